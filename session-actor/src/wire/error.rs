@@ -168,6 +168,28 @@ pub enum WireError {
         /// Its error.
         code: ErrorCode,
     },
+    /// The broker responded to a request with an error code.
+    #[error("{api:?} request to {peer} failed: {code}")]
+    Rejected {
+        /// The broker.
+        peer: Peer,
+        /// The request.
+        api: ApiKey,
+        /// The error in the response.
+        code: ErrorCode,
+    },
+    /// A request has no response at a deadline of the caller that is shorter than `request.timeout.ms`.
+    #[error("{peer} did not respond to {api:?} within {} ms ({limit})", after.as_millis())]
+    NoResponse {
+        /// The broker.
+        peer: Peer,
+        /// The request.
+        api: ApiKey,
+        /// How long the caller waited.
+        after: Duration,
+        /// The setting that the deadline comes from.
+        limit: &'static str,
+    },
     /// This client and the broker are not sure of each other.
     #[error("{peer} cannot be used with {mechanism}: {reason}")]
     Authentication {
@@ -226,6 +248,8 @@ impl WireError {
             | Self::Encode { peer, .. }
             | Self::UnsupportedVersion { peer, .. }
             | Self::Refused { peer, .. }
+            | Self::Rejected { peer, .. }
+            | Self::NoResponse { peer, .. }
             | Self::Authentication { peer, .. }
             | Self::ShutDown { peer } => Some(peer),
             Self::Unguarded { .. } => None,
@@ -238,12 +262,13 @@ impl WireError {
         match self {
             Self::Connect { source, .. } | Self::Lost { source, .. } => !Refusal::is(source),
             Self::Timeout { .. }
+            | Self::NoResponse { .. }
             | Self::Closed { .. }
             | Self::ClosedAtOnce { .. }
             | Self::Truncated { .. }
             | Self::Correlation { .. }
             | Self::ShutDown { .. } => true,
-            Self::Refused { code, .. } => code.is_retriable(),
+            Self::Refused { code, .. } | Self::Rejected { code, .. } => code.is_retriable(),
             Self::Authentication { reason, .. } => reason.is_retriable(),
             Self::FrameLength { .. }
             | Self::HttpServer { .. }
