@@ -27,7 +27,7 @@ use crate::messages::{
 };
 use crate::model::{BufferConfig, Effect, Item, Lookup, LookupCommitted, Outcome, TakeRequest};
 use crate::records::{FetchedRecords, LeasedError, LeasedItem};
-use crate::shared::{PartitionState, SharedState};
+use crate::shared::{EndWatch, PartitionState, SharedState};
 use crate::take_slot::ExpectedReader;
 use crate::ticket::Ticket;
 use crate::vital::Vital;
@@ -68,6 +68,8 @@ pub struct BufferActor {
     alarm: Alarm,
     watchdog: Watchdog,
     vital: Vital,
+    /// With `enable.partition.eof`.
+    ends: Option<EndWatch>,
     takes: u64,
     expected_reader: ExpectedReader,
     messages: u64,
@@ -101,6 +103,7 @@ impl BufferActor {
             effects: Vec::new(),
             alarm: Alarm::default(),
             vital: Vital::default(),
+            ends: None,
             takes: 0,
             expected_reader: ExpectedReader::default(),
             messages: 0,
@@ -113,6 +116,13 @@ impl BufferActor {
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
+        self
+    }
+
+    /// Queues in `ends` the partitions that a Fetch response or a resume finds at their end, and wakes the reader for them.
+    #[must_use]
+    pub fn reporting_ends(mut self, ends: EndWatch) -> Self {
+        self.ends = Some(ends);
         self
     }
 
@@ -199,6 +209,7 @@ impl BufferActor {
         let mut lookups: Vec<Lookup> = Vec::new();
         let mut committed: Vec<LookupCommitted> = Vec::new();
         let mut redirected: Vec<(PartitionId, Option<NodeId>)> = Vec::new();
+        let mut end_reached = false;
         for effect in effects.drain(..) {
             match effect {
                 Effect::Granted(grant) => {
@@ -236,6 +247,7 @@ impl BufferActor {
                 Effect::Paused(partition, paused) => {
                     if let Some(state) = self.state(partition) {
                         state.set_paused(paused);
+                        end_reached |= self.check_end(state);
                     }
                 }
                 Effect::Watermarks {
@@ -251,6 +263,7 @@ impl BufferActor {
                             last_stable_offset,
                             log_start_offset,
                         );
+                        end_reached |= self.check_end(state);
                     }
                 }
                 Effect::ReadFrom(partition, replica) => {
@@ -291,6 +304,14 @@ impl BufferActor {
                 ),
             }
         }
+        if end_reached {
+            self.machine.wake_reader(effects);
+            self.perform(now, effects);
+        }
+    }
+
+    fn check_end(&self, state: &Arc<PartitionState>) -> bool {
+        self.ends.as_ref().is_some_and(|ends| ends.check(state))
     }
 
     fn redirect(&self, partitions: Vec<(PartitionId, Option<NodeId>)>) {

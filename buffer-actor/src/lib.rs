@@ -43,7 +43,7 @@ pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
 pub use samples::{Sampled, Samples};
-pub use shared::{Lags, Offsets, PartitionState, SharedState};
+pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 pub use take_slot::TakeSlot;
 pub use ticket::Ticket;
 pub use vital::{ActorFailed, Vital};

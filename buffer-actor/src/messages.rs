@@ -1,6 +1,8 @@
 //! What is sent to the buffer, and what it sends. Each is a tell unless it says *ask*; tells between two actors arrive in the
 //! order in which they were sent.
 
+use std::time::Instant;
+
 use actix::{Message, Recipient};
 use record_batch::TopicPartition;
 use tokio::sync::oneshot;
@@ -283,4 +285,22 @@ pub struct BufferStatus {
     pub unasked: usize,
     /// Why each assigned partition has no request in flight, or that it has.
     pub reasons: Vec<(TopicPartition, crate::machine::Reason)>,
+}
+
+/// Session -> Buffer: a broker throttles this client (KIP-219), so its partitions are expected to go without Fetch requests.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct Throttled {
+    /// The broker.
+    pub node: NodeId,
+    /// When the throttle time ends.
+    pub until: Instant,
+}
+
+impl Throttled {
+    /// `node` accepts no request before `until`.
+    pub const fn new(node: NodeId, until: Instant) -> Self {
+        Self { node, until }
+    }
 }

@@ -1,6 +1,8 @@
 //! What is read without a message: positions and pause flags by partition, and the word that says that something changed.
 //! For observation, and for the reader to judge what it holds; never for a decision about a fetch.
 
+mod end;
+
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -8,6 +10,8 @@ use std::time::Instant;
 use dashmap::DashMap;
 use record_batch::TopicPartition;
 
+use self::end::EndState;
+pub use self::end::{EndWatch, PartitionEof, ReadLimit};
 use crate::command::Commands;
 use crate::consumed::{Consumed, Portion};
 use crate::ids::{FetchEpoch, NodeId};
@@ -16,6 +20,9 @@ use crate::take_slot::TakeSlot;
 
 /// In place of a node's id: no follower, as in the protocol.
 const LEADER: i32 = -1;
+
+/// The data epoch of a partition that is no longer assigned.
+const RETIRED: FetchEpoch = FetchEpoch(u64::MAX);
 
 /// Offsets of one partition that the application is told of or commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +64,7 @@ pub struct PartitionState {
     high_watermark: AtomicI64,
     last_stable_offset: AtomicI64,
     log_start_offset: AtomicI64,
+    end: Mutex<EndState>,
     /// -1 for the leader.
     read_replica: AtomicI32,
     /// Of its topic.
@@ -84,6 +92,7 @@ impl PartitionState {
             high_watermark: AtomicI64::new(-1),
             last_stable_offset: AtomicI64::new(-1),
             log_start_offset: AtomicI64::new(-1),
+            end: Mutex::default(),
             read_replica: AtomicI32::new(LEADER),
         }
     }
@@ -215,6 +224,7 @@ impl PartitionState {
             processed: offset,
             leader_epoch,
         };
+        self.end_state().position_reset();
         self.data_epoch.store(data_epoch.0, Ordering::Release);
     }
 
@@ -226,6 +236,7 @@ impl PartitionState {
         self.high_watermark.store(high, Ordering::Relaxed);
         self.last_stable_offset.store(stable, Ordering::Relaxed);
         self.log_start_offset.store(start, Ordering::Relaxed);
+        self.end_state().watermarks_received();
         if let Some(position) = self.offsets().given {
             // which end counts is the reader's to know
             self.observe_lag(now, position, -1);
@@ -239,8 +250,8 @@ impl PartitionState {
 
     /// Nothing that was read of it counts any more: it is not assigned.
     pub(crate) fn retire(&self) {
-        self.data_epoch.store(u64::MAX, Ordering::Release);
-        self.lock().data_epoch = FetchEpoch(u64::MAX);
+        self.data_epoch.store(RETIRED.0, Ordering::Release);
+        self.lock().data_epoch = RETIRED;
     }
 
     fn lock(&self) -> MutexGuard<'_, Offsets> {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::ids::PartitionId;
+use crate::ids::{NodeId, PartitionId};
 use crate::machine::Unasked;
 
 /// It looks so many times in the time that a partition may go without a request.
@@ -16,6 +16,8 @@ pub(crate) struct Watchdog {
     limit: Duration,
     next: Option<Instant>,
     suspects: BTreeMap<PartitionId, Suspect>,
+    /// When the throttle time of each throttling broker ends.
+    throttled: BTreeMap<NodeId, Instant>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -40,6 +42,7 @@ impl Watchdog {
             limit,
             next: None,
             suspects: BTreeMap::new(),
+            throttled: BTreeMap::new(),
         }
     }
 
@@ -58,6 +61,12 @@ impl Watchdog {
         }
     }
 
+    /// The partitions of `node` need no request before `until`.
+    pub(crate) fn throttled(&mut self, node: NodeId, until: Instant) {
+        let end = self.throttled.entry(node).or_insert(until);
+        *end = until.max(*end);
+    }
+
     /// A limit beyond the end of time is none.
     fn plan(&mut self, now: Instant) {
         self.next = now.checked_add(self.limit / LOOKS);
@@ -68,7 +77,11 @@ impl Watchdog {
         self.plan(now);
         let before = std::mem::take(&mut self.suspects);
         let mut findings = Vec::new();
+        self.throttled.retain(|_, until| *until >= now);
         for unasked in unasked {
+            if self.throttled.contains_key(&unasked.node) {
+                continue;
+            }
             let mut suspect = before.get(&unasked.partition).copied().unwrap_or(Suspect {
                 since: now,
                 named: false,
@@ -98,7 +111,6 @@ mod tests {
     use record_batch::TopicPartition;
 
     use super::*;
-    use crate::ids::NodeId;
     use crate::machine::Reason;
 
     const LIMIT: Duration = Duration::from_secs(40);

@@ -42,6 +42,14 @@ impl ConsumerBuilder {
         self.set("group.id", group)
     }
 
+    /// Removes `group.id` and the other group settings made so far. A tool can then read with a service's configuration without
+    /// using or overwriting that service's committed offsets.
+    #[must_use]
+    pub fn without_group(mut self) -> Self {
+        self.config.clear_group();
+        self
+    }
+
     /// `client.id`: the name under which brokers log and limit this client's requests.
     #[must_use]
     pub fn client_id(self, id: &str) -> Self {
@@ -185,7 +193,8 @@ impl ConsumerBuilder {
                 Vec::new()
             }
         };
-        let config = self.errors.into_result(self.config)?;
+        let mut config = self.errors.into_result(self.config)?;
+        config.ensure_client_id();
         for warning in warnings {
             warn!("{warning}");
         }

@@ -85,7 +85,8 @@ impl Consumer {
     }
 
     /// Gives up to `max.poll.records` records, waiting up to `timeout` for the first. It returns early, and empty, when a
-    /// position moved without a record (transaction markers, compacted batches).
+    /// position moved without a record (transaction markers, compacted batches) or there is only the end of a partition to
+    /// report ([`Records::partition_eofs`]).
     ///
     /// The future may be dropped at any await without losing a record, so it can stand in a `select!`; the next poll finds what
     /// came meanwhile. It needs no particular runtime.
@@ -118,6 +119,7 @@ impl Consumer {
     /// The consumer as a stream of what its polls give, without the empty ones. Errors come as from [`poll`](Self::poll) and the stream
     /// goes on; it ends when the consumer is closed, from a [`handle`](Self::handle) made before, or by a fault of its own
     /// ([`Error::Failed`]). A record counts as processed when the next ones are asked for. Dropping the stream drops the consumer.
+    /// With `enable.partition.eof`, an item may hold [`partition_eofs`](Records::partition_eofs) and no record.
     ///
     /// ```no_run
     /// use consumer_app::Consumer;
@@ -138,7 +140,7 @@ impl Consumer {
             let mut consumer = consumer?;
             loop {
                 match consumer.poll(STREAM_WAIT).await {
-                    Ok(records) if records.is_empty() => {}
+                    Ok(records) if records.is_empty() && records.partition_eofs().is_empty() => {}
                     Err(Error::Closed) => return None,
                     Err(Error::Failed) => return Some((Err(Error::Failed), None)),
                     polled => return Some((polled, Some(consumer))),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use actix::{Actor, ActorContext, ActorState, Addr, AsyncContext, Context, Handler, Message};
 use buffer_actor::messages::WakeReader;
 use buffer_actor::{
-    ActorFailed, Backoff, BufferActor, BufferConfig, Command, Lane, Memory, NodeId, ResetPolicy,
-    SharedState, Stop, Vital,
+    ActorFailed, Backoff, BufferActor, BufferConfig, Command, EndWatch, Lane, Memory, NodeId,
+    ResetPolicy, SharedState, Stop, Vital,
 };
 use coordinator_actor::assign::AssignError;
 use coordinator_actor::messages::{self, GroupFailed, Rebalance};
@@ -61,6 +61,8 @@ pub(crate) struct Ports {
     pub(crate) memory: Memory,
     pub(crate) stats: Arc<FetchStats>,
     pub(crate) application: ApplicationStats,
+    /// With `enable.partition.eof`.
+    ends: Option<EndWatch>,
 }
 
 impl Ports {
@@ -88,6 +90,7 @@ impl Ports {
             self.memory.clone(),
             self.application.clone(),
         )
+        .reporting_ends(self.ends.clone())
     }
 }
 
@@ -179,7 +182,7 @@ pub(crate) fn start(
             listener: membership.listener,
         });
     }
-    let buffer_actor = BufferActor::new(
+    let mut buffer_actor = BufferActor::new(
         buffer_config(config, policy),
         fastrand::u64(..),
         memory.clone(),
@@ -193,6 +196,12 @@ pub(crate) fn start(
             metadata_stale: metadata.clone().recipient(),
         },
     );
+    let ends = config
+        .enable_partition_eof()
+        .then(|| EndWatch::new(config.read_limit()));
+    if let Some(ends) = &ends {
+        buffer_actor = buffer_actor.reporting_ends(ends.clone());
+    }
     buffer_context.run(buffer_actor.watched(vital("buffer")));
     let lanes = LaneFactory {
         options: LaneOptions {
@@ -271,6 +280,7 @@ pub(crate) fn start(
         memory,
         stats,
         application: ApplicationStats::default(),
+        ends,
     };
     Ok(Started {
         ports,
@@ -316,7 +326,9 @@ impl LaneFactory {
             leaders: self.metadata.clone().recipient(),
             reached: self.metadata.clone().recipient(),
         };
-        let session = SessionActor::new(node, lane, peer, self.options.clone(), neighbours).start();
+        let session = SessionActor::new(node, lane, peer, self.options.clone(), neighbours)
+            .reporting_throttles(self.buffer.clone().recipient())
+            .start();
         LaneHandle {
             start: session.clone().recipient(),
             close: session.recipient(),

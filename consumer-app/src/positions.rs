@@ -30,6 +30,16 @@ impl ConsumerHandle {
         (end >= 0).then_some(end)
     }
 
+    /// Whether the position has reached the [`known_end`](Self::known_end). `None` if the partition is not assigned, or until a Fetch
+    /// response reports its end after the last assignment, seek or reset. Does not wait, and does not need `enable.partition.eof`;
+    /// [`Records::partition_eofs`](crate::Records::partition_eofs) reports the same condition as an event.
+    pub fn is_at_end(&self, partition: &TopicPartition) -> Option<bool> {
+        self.ports
+            .shared
+            .get(partition)?
+            .is_at_end(self.config.read_limit())
+    }
+
     /// How many offsets are left to read of a partition: from its position to the end that a broker told last, see
     /// [`known_end`](Self::known_end); Java's `currentLag`. `None` while either is not known. No message, no waiting.
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {

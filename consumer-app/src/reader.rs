@@ -2,6 +2,7 @@
 //! up to `max.poll.records` at a time. A message is sent only when the lease is empty or the change word moved.
 
 mod batches;
+mod eof;
 mod kept;
 mod part;
 #[cfg(test)]
@@ -14,7 +15,8 @@ use std::time::{Duration, Instant};
 use actix::Recipient;
 use buffer_actor::messages::{Block, ReaderGone, Take};
 use buffer_actor::{
-    Backoff, LeasedError, LeasedItem, Memory, PartitionState, SharedState, TakeId, TakeRequest,
+    Backoff, EndWatch, LeasedError, LeasedItem, Memory, PartitionState, SharedState, TakeId,
+    TakeRequest,
 };
 use coordinator_actor::Polling;
 use record_batch::{DecodeOptions, Decoder};
@@ -23,6 +25,7 @@ use tokio::sync::oneshot;
 
 use self::batches::Failures;
 pub use self::batches::{Batches, DecodeFailed, PartitionBatches};
+pub(crate) use self::eof::Polled;
 use self::kept::KeptWatch;
 use self::part::{Allowance, Part, Step};
 use crate::error::{Error, Result};
@@ -77,6 +80,8 @@ pub(crate) struct Reader {
     given: Vec<Arc<PartitionState>>,
     /// What happens in the group, if there is one.
     rebalances: Option<Rebalances>,
+    /// With `enable.partition.eof`.
+    ends: Option<EndWatch>,
 }
 
 struct Awaited {
@@ -139,6 +144,7 @@ impl Reader {
             kept: KeptWatch::default(),
             given: Vec::new(),
             rebalances: None,
+            ends: None,
         }
     }
 
@@ -160,7 +166,7 @@ impl Reader {
     }
 
     /// Polls for what `gather` makes of the lease; `None` if nothing came in time.
-    async fn poll_with<T>(
+    async fn poll_with<T: Polled>(
         &mut self,
         timeout: Duration,
         gather: fn(&mut Self, Instant) -> Option<Result<T>>,
@@ -211,7 +217,9 @@ impl Reader {
                 return Err(error.into());
             }
             self.kept.look(now, &self.memory, &self.shared);
-            if let Some(result) = gather(self, now) {
+            let mut gathered = gather(self, now);
+            self.add_eofs(&mut gathered);
+            if let Some(result) = gathered {
                 self.kept.fed();
                 return result.map(Some);
             }

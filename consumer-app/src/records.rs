@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use buffer_actor::PartitionState;
+use buffer_actor::{PartitionEof, PartitionState};
 use bytes::Bytes;
 use coordinator_actor::OffsetAndMetadata;
 use record_batch::{
     DecodedBatch, Headers, OwnedRecord, RecordCursor, TimestampType, TopicPartition,
 };
+
+use crate::reader::Polled;
 
 /// A record, as a view into the batch that it came in. `Copy`: it allocates nothing and owns nothing.
 #[derive(Clone, Copy)]
@@ -130,6 +132,7 @@ pub struct Records {
     len: usize,
     bytes: usize,
     next_offsets: Vec<(Arc<PartitionState>, OffsetAndMetadata)>,
+    eofs: Vec<PartitionEof>,
 }
 
 impl Records {
@@ -211,6 +214,33 @@ impl Records {
             .collect()
     }
 
+    /// With `enable.partition.eof=true`, the partitions whose position has reached the high watermark (the last stable offset under
+    /// `read_committed`). Handle them after the records of this poll, which may have none.
+    ///
+    /// A partition is reported once each time it reaches the end: after its assignment, even if it is empty, after a seek, and after
+    /// further records. A paused partition is reported when it is resumed. This is rdkafka's `KafkaError::PartitionEOF`, but not
+    /// an error. An empty poll does not imply the end: the broker may be slow or throttle the client.
+    ///
+    /// ```no_run
+    /// # async fn example(mut consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let mut unfinished = consumer.partitions_for("orders").await?;
+    /// consumer.assign(unfinished.clone()).await?;
+    /// while !unfinished.is_empty() {
+    ///     let records = consumer.poll(std::time::Duration::from_secs(1)).await?;
+    ///     for record in &records {
+    ///         println!("{:?}", record.value());
+    ///     }
+    ///     for eof in records.partition_eofs() {
+    ///         unfinished.retain(|partition| *partition != eof.partition);
+    ///     }
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn partition_eofs(&self) -> &[PartitionEof] {
+        &self.eofs
+    }
+
     /// The records by partition, for work on several threads.
     pub fn by_partition(self) -> impl Iterator<Item = PartitionRecords> {
         let mut partitions: Vec<PartitionRecords> = Vec::new();
@@ -224,6 +254,12 @@ impl Records {
             }
         }
         partitions.into_iter()
+    }
+}
+
+impl Polled for Records {
+    fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>) {
+        self.eofs = eofs;
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
-use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory};
+use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
 use buffer_actor::{Alarm, FetchedRecords, Lane, Memory, NodeId, Ticket};
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -83,6 +83,7 @@ pub struct SessionActor {
     peer: Peer,
     options: LaneOptions,
     neighbours: LaneNeighbours,
+    throttles: Option<Recipient<Throttled>>,
     machine: SessionMachine,
     decoder: FetchDecoder,
     /// The right to the request in flight.
@@ -155,6 +156,7 @@ impl SessionActor {
             options,
             neighbours,
             decoder: FetchDecoder::default(),
+            throttles: None,
             ticket: None,
             link: None,
             effects: Vec::new(),
@@ -165,6 +167,13 @@ impl SessionActor {
             watch,
             closing: None,
         }
+    }
+
+    /// Reports to `recipient` each response that carries a throttle time.
+    #[must_use]
+    pub fn reporting_throttles(mut self, recipient: Recipient<Throttled>) -> Self {
+        self.throttles = Some(recipient);
+        self
     }
 
     fn run(

@@ -77,7 +77,7 @@ pub struct FetchSession {
     names: BTreeMap<Box<[u8]>, BTreeMap<i32, PartitionId>>,
     refusals: u32,
     ask_again_at: Option<Instant>,
-    /// Asked for under a new epoch since the last answer.
+    /// Partitions whose watermarks the buffer may not have received under their current epoch.
     renewed: Vec<PartitionId>,
     /// Parked elsewhere than where an answer has told since that their records end.
     misparked: Derived<Vec<PartitionId>>,
@@ -260,12 +260,21 @@ impl FetchSession {
     /// What the last answer left out since it has not changed, of partitions that are asked for under a new epoch: whoever asks
     /// under that one has not been told, and a broker does not repeat it.
     pub fn untold(&mut self) -> Vec<(PartitionId, FetchEpoch, Watermarks)> {
-        let renewed = std::mem::take(&mut self.renewed);
-        let entries = renewed.into_iter().filter_map(|id| self.entry(id));
-        entries
-            .filter(|entry| entry.answer != self.answers && !entry.parked && entry.told.high >= 0)
-            .map(|entry| (entry.located.partition, entry.epoch, entry.told))
-            .collect()
+        let mut renewed = std::mem::take(&mut self.renewed);
+        renewed.sort_unstable();
+        renewed.dedup();
+        let mut untold = Vec::new();
+        for id in renewed {
+            match self.entry(id) {
+                // The other lane's request may fail, so the watermarks are still due when this lane takes over.
+                Some(entry) if entry.parked => self.renewed.push(id),
+                Some(entry) if entry.answer != self.answers && entry.told.high >= 0 => {
+                    untold.push((id, entry.epoch, entry.told));
+                }
+                _ => {}
+            }
+        }
+        untold
     }
 
     /// Judges an answer to the last plan. `partitions`: whom it mentions, `None` for one that nobody asked for.
@@ -414,6 +423,9 @@ impl FetchSession {
             request: Derived(self.requests),
             answer: self.answers,
         };
+        if ask.parked {
+            self.renewed.push(ask.partition);
+        }
         let named = entry.named();
         self.names
             .entry(self.key(&located.topic))

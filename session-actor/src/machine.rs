@@ -339,7 +339,12 @@ impl SessionMachine {
                 if !answer.leaders.is_empty() {
                     effects.push(Effect::LeadersTold(answer.leaders));
                 }
-                Outcome::Reply(self.replies(answer.partitions))
+                // An empty throttled response does not confirm that the watermarks are unchanged (KIP-219).
+                if answer.partitions.is_empty() && !answer.throttle.is_zero() {
+                    Outcome::Reply(Vec::new())
+                } else {
+                    Outcome::Reply(self.replies(answer.partitions))
+                }
             }
             Verdict::Rejected {
                 reason,

@@ -7,7 +7,7 @@ use actix::{Context, Handler, MessageResult};
 use tracing::warn;
 
 use super::BufferActor;
-use crate::messages::{BufferStatus, GetStatus};
+use crate::messages::{BufferStatus, GetStatus, Throttled};
 
 /// So many partitions are named one by one; of more at once only the number is told.
 const NAMED: usize = 10;
@@ -40,6 +40,15 @@ impl BufferActor {
                 "as many other partitions could be fetched and are not asked for"
             );
         }
+    }
+}
+
+impl Handler<Throttled> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, message: Throttled, _: &mut Context<Self>) {
+        self.messages += 1;
+        self.watchdog.throttled(message.node, message.until);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use super::partition::{Custody, Partition, Position};
+use super::partition::{Custody, LeaderEnd, Partition, Position};
 use super::{BufferMachine, Effects, Pause, Ticket};
 use crate::error::PartitionError;
 use crate::ids::{Lane, PartitionId, TicketId};
@@ -164,12 +164,23 @@ impl<D> BufferMachine<D> {
             partition.last_stable_offset = reply.last_stable_offset;
             partition.log_start_offset = reply.log_start_offset;
         }
-        // who names a follower has looked for no record: where the log ends is of use to the application once it was asked
-        if reply.high_watermark >= 0 && reply.preferred_replica.is_none() {
-            effects.push(Effect::Watermarks {
-                partition: id,
+        if reply.preferred_replica.is_some() {
+            // The leader has read no records, so its watermarks are published with the follower's response.
+            partition.leader_end = Some(LeaderEnd {
                 high_watermark: reply.high_watermark,
                 last_stable_offset: reply.last_stable_offset,
+            });
+        } else if reply.high_watermark >= 0 {
+            if partition.replica.is_none() && partition.home == Some(live.node) {
+                partition.leader_end = None;
+            }
+            let (high, stable) = partition
+                .leader_end
+                .map_or((-1, -1), |end| (end.high_watermark, end.last_stable_offset));
+            effects.push(Effect::Watermarks {
+                partition: id,
+                high_watermark: reply.high_watermark.max(high),
+                last_stable_offset: reply.last_stable_offset.max(stable),
                 log_start_offset: reply.log_start_offset,
             });
         }

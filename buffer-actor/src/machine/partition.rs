@@ -41,6 +41,13 @@ pub(super) struct Replica {
     pub(super) until: Instant,
 }
 
+/// The end of the leader's log when it last named a follower to read from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct LeaderEnd {
+    pub(super) high_watermark: i64,
+    pub(super) last_stable_offset: i64,
+}
+
 /// Whether a request may name the partition now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readiness {
@@ -113,6 +120,8 @@ pub(super) struct Partition<D> {
     pub(super) leader_epoch: i32,
     /// The follower that is read from, if one is.
     pub(super) replica: Option<Replica>,
+    /// A lagging follower reports lower watermarks, which are not the end of the partition.
+    pub(super) leader_end: Option<LeaderEnd>,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
@@ -149,6 +158,7 @@ impl<D> Partition<D> {
             home: None,
             leader_epoch: -1,
             replica: None,
+            leader_end: None,
             high_watermark: -1,
             last_stable_offset: -1,
             log_start_offset: -1,

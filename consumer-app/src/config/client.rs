@@ -1,5 +1,6 @@
 //! Keys of the client as a whole: brokers, connections, retries, metadata.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use super::ConsumerConfig;
@@ -21,7 +22,8 @@ section! {
     "bootstrap.servers" => pub bootstrap_servers: BootstrapServers as &BootstrapServers
         = Servers, BootstrapServers::default();
 
-    /// The name under which brokers log and limit this client's requests.
+    /// The name under which brokers log and limit this client's requests. If empty, it is generated as in Java:
+    /// `consumer-GROUP-N`, where GROUP is `group.id` or `null`, and N is `group.instance.id` or a counter of the process.
     "client.id" => pub client_id: String as &str = Text::SENT, String::new();
 
     /// The rack or zone of this client, so that it may read from the nearest replica (KIP-392).
@@ -86,4 +88,23 @@ section! {
 
     /// Whether asking for a topic that does not exist may create it, if the broker allows that.
     "allow.auto.create.topics" => pub allow_auto_create_topics: bool = Flag, true;
+}
+
+impl ConsumerConfig {
+    /// Generates a `client.id` if there is none: brokers do not apply default client quotas to an empty one.
+    pub(crate) fn ensure_client_id(&mut self) {
+        /// A `group.id` may fill a protocol string by itself.
+        const GROUP_CHARS: usize = 1024;
+        static SEQUENCE: AtomicU64 = AtomicU64::new(1);
+
+        if !self.client_id().is_empty() {
+            return;
+        }
+        let group = self.group_id().unwrap_or("null");
+        let member = match self.group_instance_id() {
+            Some(instance) => instance.to_owned(),
+            None => SEQUENCE.fetch_add(1, Ordering::Relaxed).to_string(),
+        };
+        self.client.client_id = format!("consumer-{group:.GROUP_CHARS$}-{member}");
+    }
 }

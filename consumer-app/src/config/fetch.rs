@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use buffer_actor::ReadLimit;
 use session_actor::wire::fetch::IsolationLevel;
 
 use super::ConsumerConfig;
@@ -44,6 +45,10 @@ section! {
     "isolation.level" => pub isolation_level: IsolationLevel
         = OneOf::<IsolationLevel>::exactly(), IsolationLevel::ReadUncommitted;
 
+    /// Whether a poll reports, in `partition_eofs`, each partition whose position has reached the high watermark (the last
+    /// stable offset under `read_committed`). The key is librdkafka's; here the signal is not an error.
+    "enable.partition.eof" => pub enable_partition_eof: bool = Flag, false;
+
     /// Whether each batch's checksum is verified before its records are given.
     "check.crcs" => pub check_crcs: bool = Flag, true;
 
@@ -54,4 +59,13 @@ section! {
     /// The most bytes that one batch may decompress to; a larger one is an error that names its offset. The default
     /// is 128 times the compressed size that brokers allow by default.
     "max.decompressed.batch.bytes" => pub max_decompressed_batch_bytes: i32 = Number::int(1), 134_217_728;
+}
+
+impl ConsumerConfig {
+    pub(crate) fn read_limit(&self) -> ReadLimit {
+        match self.isolation_level() {
+            IsolationLevel::ReadUncommitted => ReadLimit::HighWatermark,
+            IsolationLevel::ReadCommitted => ReadLimit::LastStableOffset,
+        }
+    }
 }

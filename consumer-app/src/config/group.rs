@@ -53,6 +53,14 @@ section! {
 }
 
 impl ConsumerConfig {
+    /// Resets `group.id` and every other group key to its default.
+    pub(crate) fn clear_group(&mut self) {
+        self.group = Group::default();
+        for key in KEYS {
+            self.given.remove(key.name);
+        }
+    }
+
     /// Whether what has been processed is committed from time to time; never so without a group.
     ///
     /// Key: `enable.auto.commit`.

@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use buffer_actor::{Memory, SharedState};
+use buffer_actor::{Memory, PartitionEof, SharedState};
 use record_batch::{DecodeOptions, Decoder, TopicPartition};
 
+use super::Polled;
 use super::part::{Allowance, Part};
 use crate::error::Error;
 use crate::metrics::application::clock;
@@ -17,6 +18,7 @@ use crate::records::{PartitionRecords, Records};
 #[derive(Debug, Default)]
 pub struct Batches {
     partitions: Vec<PartitionBatches>,
+    eofs: Vec<PartitionEof>,
 }
 
 impl Batches {
@@ -34,9 +36,20 @@ impl Batches {
         self.partitions.iter().map(PartitionBatches::bytes).sum()
     }
 
+    /// The partitions that are at their end once the batches delivered so far are decoded; see [`Records::partition_eofs`].
+    pub fn partition_eofs(&self) -> &[PartitionEof] {
+        &self.eofs
+    }
+
     /// The batches of each partition, for as many threads as there are.
     pub fn into_partitions(self) -> impl Iterator<Item = PartitionBatches> {
         self.partitions.into_iter()
+    }
+}
+
+impl Polled for Batches {
+    fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>) {
+        self.eofs = eofs;
     }
 }
 

@@ -1,5 +1,7 @@
 //! Where partitions end, as far as brokers have told.
 
+mod eof;
+
 use test_broker::BatchBuilder;
 
 use crate::support::{broker, builder, consumer, poll, produce, read, run, tp};

@@ -4,6 +4,7 @@
 mod idle;
 mod lone_records;
 mod nodes;
+mod quotas;
 mod random;
 mod storm;
 

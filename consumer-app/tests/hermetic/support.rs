@@ -21,6 +21,8 @@ use self::pipes::Pipe;
 pub(crate) fn builder(broker: &TestBroker) -> ConsumerBuilder {
     Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
+        // A generated id depends on the other tests of the process, and members are sorted by it.
+        .client_id("test")
         .set("auto.offset.reset", "earliest")
         .connector(Arc::new(Pipe(broker.clone())))
 }

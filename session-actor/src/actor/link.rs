@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{AsyncContext, Context, SpawnHandle};
+use buffer_actor::messages::Throttled;
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use tracing::{debug, info, warn};
@@ -324,6 +325,11 @@ impl SessionActor {
                         throttle: answer.throttle,
                     },
                 );
+                if !answer.throttle.is_zero()
+                    && let Some(recipient) = &self.throttles
+                {
+                    recipient.do_send(Throttled::new(self.node, now + answer.throttle));
+                }
                 self.read_length(ctx);
                 self.run(ctx, |machine, now, effects| {
                     machine.answer(now, answer, received, effects);

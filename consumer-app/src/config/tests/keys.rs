@@ -35,6 +35,7 @@ max.partition.fetch.bytes | 1048576 | 0 ~ 2147483647 | -1
 max.poll.records | 500 | 1 ~ 2147483647 | 0 ~ -1
 auto.offset.reset | latest | latest ~ earliest ~ none ~ by_duration:PT1H -> by_duration:PT3600S ~ by_duration:pt0.5s -> by_duration:PT0.500000000S | EARLIEST ~ smallest ~ by_duration: ~ by_duration:1h ~ by_duration:-PT1H ~ BY_DURATION:PT1H
 isolation.level | read_uncommitted | read_committed ~ read_uncommitted | READ_COMMITTED ~ ∅
+enable.partition.eof | false | true ~ false | 1 ~ yes
 check.crcs | true | false ~ TRUE -> true | no
 buffer.memory | 67108864 | 1048576 ~ 9223372036854775807 | 1048575 ~ 0 ~ -1 ~ 64MiB
 max.decompressed.batch.bytes | 134217728 | 1 ~ 2147483647 | 0 ~ -1 ~ 2147483648

@@ -1,0 +1,134 @@
+//! Detects that the position of a partition has reached the end of its log.
+//!
+//! Two threads can make that true: the reader advances the position, and the buffer records the watermarks of a Fetch response.
+//! Each calls [`EndWatch::check`] after its own update, so at least one of them sees both.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use record_batch::TopicPartition;
+
+use super::PartitionState;
+
+/// The offset up to which a consumer may read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ReadLimit {
+    /// For `isolation.level=read_uncommitted`.
+    HighWatermark,
+    /// For `isolation.level=read_committed`.
+    LastStableOffset,
+}
+
+/// The position of a partition has reached the end of its log (`enable.partition.eof`).
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionEof {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The position: the offset at which consumption continues when more records arrive.
+    pub offset: i64,
+}
+
+/// The state of one partition's signal. Its lock is taken after that of the offsets.
+#[derive(Debug, Default)]
+pub(super) struct EndState {
+    /// The watermarks come from a Fetch request that was sent after the last seek or reset.
+    is_current: bool,
+    /// The partition is in the queue of the [`EndWatch`].
+    is_queued: bool,
+    /// The position at which the end was last reported.
+    reported: Option<i64>,
+}
+
+impl EndState {
+    pub(super) const fn position_reset(&mut self) {
+        self.is_current = false;
+        self.reported = None;
+    }
+
+    pub(super) const fn watermarks_received(&mut self) {
+        self.is_current = true;
+    }
+}
+
+impl PartitionState {
+    /// Whether the position has reached `limit`; `None` until a Fetch response follows the last assignment, seek or reset.
+    pub fn is_at_end(&self, limit: ReadLimit) -> Option<bool> {
+        let offsets = self.lock();
+        Some(offsets.given? >= self.current_end(&self.end_state(), limit)?)
+    }
+
+    pub(super) fn end_state(&self) -> MutexGuard<'_, EndState> {
+        self.end.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn current_end(&self, state: &EndState, limit: ReadLimit) -> Option<i64> {
+        let end = match limit {
+            ReadLimit::HighWatermark => self.high_watermark(),
+            ReadLimit::LastStableOffset => self.last_stable_offset(),
+        };
+        (state.is_current && end >= 0).then_some(end)
+    }
+
+    /// The position if it is an end to report now, and the locked state from which that follows.
+    fn unreported_end(&self, limit: ReadLimit) -> (Option<i64>, MutexGuard<'_, EndState>) {
+        let offsets = self.lock();
+        let state = self.end_state();
+        let end = self.current_end(&state, limit);
+        let position = offsets.given.filter(|&position| {
+            end.is_some_and(|end| position >= end)
+                && state.reported != Some(position)
+                && offsets.data_epoch != super::RETIRED
+                && !self.is_paused()
+        });
+        (position, state)
+    }
+}
+
+/// Queues partitions that have reached their end, each at most once, until the reader reports them. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct EndWatch {
+    limit: ReadLimit,
+    queue: Arc<Mutex<Vec<Arc<PartitionState>>>>,
+}
+
+impl EndWatch {
+    /// A watch with an empty queue.
+    pub fn new(limit: ReadLimit) -> Self {
+        Self {
+            limit,
+            queue: Arc::default(),
+        }
+    }
+
+    /// Queues the partition if it is at an end that has not been reported. Returns whether this call queued it.
+    pub fn check(&self, partition: &Arc<PartitionState>) -> bool {
+        let (end, mut state) = partition.unreported_end(self.limit);
+        let is_new = end.is_some() && !state.is_queued;
+        if is_new {
+            state.is_queued = true;
+            self.queue().push(Arc::clone(partition));
+        }
+        is_new
+    }
+
+    /// Empties the queue and marks its ends as reported. Omits those that a seek, a pause, a revocation or new records have made stale.
+    pub fn take(&self) -> Vec<PartitionEof> {
+        let queued = std::mem::take(&mut *self.queue());
+        let report = |partition: &Arc<PartitionState>| {
+            let (end, mut state) = partition.unreported_end(self.limit);
+            state.is_queued = false;
+            let offset = end?;
+            state.reported = Some(offset);
+            Some(PartitionEof {
+                partition: partition.name().clone(),
+                offset,
+            })
+        };
+        queued.iter().filter_map(report).collect()
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Vec<Arc<PartitionState>>> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,37 @@
+//! Adds end-of-partition signals to the result of a poll (`enable.partition.eof`).
+
+use buffer_actor::{EndWatch, PartitionEof};
+
+use super::Reader;
+use crate::error::Result;
+
+/// What a poll returns.
+pub(crate) trait Polled: Default {
+    fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>);
+}
+
+impl Reader {
+    pub(crate) fn reporting_ends(mut self, ends: Option<EndWatch>) -> Self {
+        self.ends = ends;
+        self
+    }
+
+    /// Adds the ends that have been reached to `gathered`. After an error they stay queued for the next poll.
+    pub(super) fn add_eofs<T: Polled>(&self, gathered: &mut Option<Result<T>>) {
+        let Some(ends) = &self.ends else {
+            return;
+        };
+        for partition in &self.given {
+            ends.check(partition);
+        }
+        if matches!(gathered, Some(Err(_))) {
+            return;
+        }
+        let eofs = ends.take();
+        if !eofs.is_empty()
+            && let Ok(polled) = gathered.get_or_insert_with(|| Ok(T::default()))
+        {
+            polled.set_partition_eofs(eofs);
+        }
+    }
+}
