@@ -4,6 +4,8 @@ use super::{CodecError, larger};
 
 /// The largest window that deflate has, and the only one that Kafka's producers use.
 const WINDOW_BITS: u8 = 15;
+/// The magic number and the deflate method, which begin every member.
+const MEMBER_START: [u8; 3] = [0x1f, 0x8b, 8];
 
 pub(super) struct Gzip {
     inflate: Decompress,
@@ -16,7 +18,7 @@ impl Gzip {
         }
     }
 
-    /// Decompresses all gzip members of `input`.
+    /// Decompresses all gzip members of `input`. Like Java's `GZIPInputStream`, it ignores other bytes after a member.
     pub(super) fn decompress(
         &mut self,
         input: &[u8],
@@ -28,6 +30,9 @@ impl Gzip {
         while !rest.is_empty() {
             self.inflate.reset(true);
             while !self.step(&mut rest, cap, output)? {}
+            if !rest.starts_with(&MEMBER_START) {
+                break;
+            }
         }
         Ok(())
     }

@@ -74,6 +74,10 @@ pub(super) fn decompress(
             // not compared: the CRC of the batch covers all that is here
             take::<4>(&mut rest).ok_or("a frame's checksum ends early")?;
         }
+        // Kafka ignores what follows a frame, so brokers store batches with padding.
+        if !rest.starts_with(&MAGIC.to_le_bytes()) {
+            break;
+        }
     }
     output.truncate(filled);
     Ok(())

@@ -22,6 +22,10 @@ pub(super) fn decompress(input: &[u8], cap: usize, output: &mut Vec<u8>) -> Resu
                     .ok_or("the xerial header ends early")?;
                 continue;
             }
+            // snappy-java takes an incomplete length for the end of the stream, so brokers store such batches.
+            if filled > 0 && rest.len() < size_of::<i32>() {
+                break;
+            }
             let length = take(&mut rest).ok_or("a chunk's length ends early")?;
             let chunk = usize::try_from(i32::from_be_bytes(length))
                 .ok()

@@ -277,10 +277,16 @@ fn f050_garbage_as_compressed_bytes() {
 }
 
 #[test]
-fn bytes_behind_the_last_frame_are_an_error() {
+fn bytes_after_the_last_frame_are_an_error_where_java_rejects_them() {
     for codec in Codec::ALL {
-        let body = [codec.compress(&three().body), vec![0xa5; 3]].concat();
-        assert!(garbage(codec, &body).is_corrupt(), "{codec:?}");
+        for length in [3, 4] {
+            let body = [codec.compress(&three().body), vec![0xa5; length]].concat();
+            match (codec, length) {
+                (Codec::Gzip | Codec::GzipMembers | Codec::Lz4 | Codec::Lz4Checked, _)
+                | (Codec::SnappyXerial, 3) => assert_reads(codec, &body),
+                _ => assert!(garbage(codec, &body).is_corrupt(), "{codec:?}"),
+            }
+        }
     }
 }
 
@@ -351,5 +357,28 @@ fn b086_cap_is_exact_and_names_the_offsets() {
                 assert_eq!((error.base_offset(), error.last_offset()), (0, Some(1999)));
             }
         }
+    }
+}
+
+/// Java's `GZIPInputStream` and Kafka's `Lz4BlockInputStream` ignore these bytes, so brokers store such batches.
+#[test]
+fn padding_after_the_last_gzip_member_or_lz4_frame_is_ignored() {
+    let body = three().body;
+    for padding in [
+        &[0][..],
+        &[0; 4],
+        &[0; 512],
+        b"\x1f\x8b",
+        b"neither gzip nor lz4",
+    ] {
+        let gzip = |plain| [&gzip(plain), padding].concat();
+        let lz4 = |plain| [&lz4(plain, Default::default()), padding].concat();
+        assert_reads(Codec::Gzip, &gzip(&body));
+        assert_reads(Codec::Lz4, &lz4(&body));
+        assert_corrupt(Codec::Gzip, padding, "");
+        assert_corrupt(Codec::Lz4, padding, "");
+        // Padding in place of records is still an error.
+        garbage(Codec::Gzip, &gzip(&body[..10]));
+        garbage(Codec::Lz4, &lz4(&body[..10]));
     }
 }
