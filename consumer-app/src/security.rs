@@ -9,12 +9,12 @@ mod tls;
 
 use std::sync::Arc;
 
-use session_actor::wire::connect::{Authenticated, Connect};
+use session_actor::wire::connect::{Adaptive, Authenticated, Connect};
 use session_actor::wire::sasl::TokenSource;
 
 use crate::config::{ConfigError, ConfigErrors, ConsumerConfig};
 
-/// The connections of `connector`, encrypted and authenticated. Reads the files that the configuration names.
+/// The connections of `connector`, encrypted and authenticated within the setup timeout. Reads the files that the configuration names.
 pub(crate) fn secured(
     mut connector: Arc<dyn Connect>,
     config: &ConsumerConfig,
@@ -35,6 +35,11 @@ pub(crate) fn secured(
             Err(error) => errors.push(error),
         }
     }
+    connector = Arc::new(Adaptive::new(
+        connector,
+        config.socket_connection_setup_timeout(),
+        config.socket_connection_setup_timeout_max(),
+    ));
     errors.into_result(connector)
 }
 

@@ -3,6 +3,7 @@
 
 mod damage;
 mod renewal;
+mod setup;
 
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! An opened connection.
 
-use super::connect::{Connect, Stream};
-use super::error::WireError;
+use super::connect::{Connect, Probation, SetupHistory, Stream};
+use super::error::{SetupStep, WireError};
 use super::frame::{FrameReader, FrameWriter};
 use super::guarded::guarded;
 use super::negotiate::{ApiVersionsMap, negotiate};
@@ -35,8 +35,11 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects, exchanges ApiVersions and authenticates if the connector has credentials, all within `limit`. `max_len` is the
-    /// longest answer taken, in bytes.
+    /// Connects, exchanges ApiVersions and authenticates if the connector has credentials. `max_len` is the longest response
+    /// accepted, in bytes.
+    ///
+    /// `limit` is the timeout for all of this. If the connector has a [`SetupHistory`], its growing timeout applies instead,
+    /// except that a `limit` below its initial timeout is kept, as the deadline of a request.
     ///
     /// # Errors
     ///
@@ -48,10 +51,21 @@ impl Connection {
         max_len: usize,
         limit: Duration,
     ) -> Result<Self, WireError> {
-        let mut what = "the connection setup";
+        let no_history = SetupHistory::new(limit, limit);
+        let history = connector.setup_history().unwrap_or(&no_history);
+        let mut terms = history.terms(&peer.address);
+        let is_request_deadline = limit < history.initial_timeout();
+        let limit = if is_request_deadline {
+            limit
+        } else {
+            terms.timeout
+        };
+        let started = Instant::now();
+        let mut step = SetupStep::Connect;
         let opening = async {
             let address = &peer.address;
-            let connected = guarded(|| connector.connect(address.host(), address.port())).await;
+            let connecting = guarded(|| connector.connect_framed(address.host(), address.port()));
+            let (connected, probation) = Probation::capture(connecting).await;
             let connected = connected.unwrap_or_else(|said| {
                 Err(io::Error::other(format!("the connector panicked: {said}")))
             });
@@ -59,7 +73,7 @@ impl Connection {
                 peer: peer.clone(),
                 source: Arc::new(error),
             })?;
-            what = "ApiVersions";
+            step = SetupStep::ApiVersions;
             let (read, write) = split(stream);
             let mut reader = FrameReader::new(read, peer.clone(), max_len);
             let mut writer = FrameWriter::new(write, peer.clone());
@@ -68,12 +82,13 @@ impl Connection {
                 &mut reader,
                 &mut writer,
                 client_id,
+                terms.api_versions,
                 &mut next_correlation_id,
             )
             .await?;
             let (mut authenticator, mut authenticate_at) = (None, None);
             if let Some(credentials) = connector.credentials() {
-                what = "authentication";
+                step = SetupStep::Authentication;
                 let ours =
                     Authenticator::new(peer.clone(), credentials.clone(), &versions, client_id)?;
                 ours.begin(&mut writer);
@@ -81,6 +96,7 @@ impl Connection {
                 authenticate_at = ours.finish(&mut reader, &mut writer).await?;
                 authenticator = Some(ours);
             }
+            reader.probation = probation;
             Ok(Self {
                 reader,
                 writer,
@@ -90,13 +106,30 @@ impl Connection {
                 authenticate_at,
             })
         };
-        match timeout(limit, opening).await {
-            Ok(opened) => opened,
-            Err(_) => Err(WireError::Timeout {
-                peer,
-                what,
+        let error = match timeout(limit, opening).await {
+            Ok(Ok(opened)) => {
+                history.succeeded(&peer.address, started.elapsed());
+                return Ok(opened);
+            }
+            Ok(Err(error)) => error,
+            Err(_) => WireError::Timeout {
+                peer: peer.clone(),
+                what: if is_request_deadline {
+                    "the connection for a request"
+                } else {
+                    step.name()
+                },
                 after: limit,
-            }),
+            },
+        };
+        let disconnected = matches!(
+            error,
+            WireError::ClosedAtOnce { .. } | WireError::Lost { .. }
+        );
+        if disconnected && step == SetupStep::ApiVersions {
+            terms.lower_api_versions();
         }
+        history.failed(&peer.address, terms);
+        Err(error)
     }
 }

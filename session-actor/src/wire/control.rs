@@ -52,8 +52,7 @@ struct Shared {
 }
 
 impl ControlClient {
-    /// Connects, exchanges ApiVersions and starts the task that owns the connection, all within `limit`. Answers longer than
-    /// `max_len` bytes are refused.
+    /// Opens a connection and starts the task that owns it. See [`Connection::open`] for `max_len` and `limit`.
     ///
     /// # Errors
     ///
@@ -223,13 +222,13 @@ pub(super) fn decode<T: Decodable + HeaderVersion>(
     mut frame: Bytes,
 ) -> Result<T, WireError> {
     let header_version = T::header_version(version);
-    header::take_response_tags(&mut frame, schema.name(), version, header_version)
-        .and_then(|()| guard::skim(schema, version, &frame))
+    let mut body = header::take_response_tags(&mut frame, schema.name(), version, header_version)
+        .and_then(|()| guard::admit(schema, version, frame))
         .map_err(|source| WireError::Malformed {
             peer: peer.clone(),
             source,
         })?;
-    T::decode(&mut frame, version).map_err(|error| WireError::Decode {
+    T::decode(&mut body, version).map_err(|error| WireError::Decode {
         peer: peer.clone(),
         api,
         version,

@@ -23,8 +23,9 @@ pub enum WireError {
     },
     /// The deadline of a call, or of opening the connection, passed. The connection was closed.
     #[error(
-        "{peer} did not complete {what} within {} ms; it is overloaded, frozen or out of reach (request.timeout.ms)",
-        after.as_millis()
+        "{peer} did not complete {what} within {} ms; it is overloaded, frozen or out of reach ({})",
+        after.as_millis(),
+        timeout_setting(what)
     )]
     Timeout {
         /// Who did not answer.
@@ -212,6 +213,35 @@ pub enum WireError {
         /// The other end.
         peer: Peer,
     },
+}
+
+/// A step of opening a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum SetupStep {
+    Connect,
+    ApiVersions,
+    Authentication,
+}
+
+impl SetupStep {
+    const ALL: [Self; 3] = [Self::Connect, Self::ApiVersions, Self::Authentication];
+
+    /// The `what` of a [`WireError::Timeout`].
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Connect => "the connection setup",
+            Self::ApiVersions => "ApiVersions",
+            Self::Authentication => "authentication",
+        }
+    }
+}
+
+fn timeout_setting(what: &str) -> &'static str {
+    if SetupStep::ALL.iter().any(|step| step.name() == what) {
+        "socket.connection.setup.timeout.ms, socket.connection.setup.timeout.max.ms"
+    } else {
+        "request.timeout.ms"
+    }
 }
 
 fn versions(api: ApiKey, ours: VersionRange, theirs: Option<VersionRange>) -> String {

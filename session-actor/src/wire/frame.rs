@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use super::connect::Probation;
 use super::error::WireError;
 use super::peer::Peer;
 use bytes::{Buf, BufMut, BytesMut};
@@ -52,6 +53,8 @@ pub struct FrameReader<R> {
     body_len: usize,
     /// No frame has begun yet.
     fresh: bool,
+    /// Passes when the next frame begins.
+    pub(super) probation: Option<Probation>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
@@ -68,6 +71,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             body_left: 0,
             body_len: 0,
             fresh: true,
+            probation: None,
         }
     }
 
@@ -101,6 +105,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.body_left = self.body_len;
         self.start += HEAD;
         self.fresh = false;
+        if let Some(probation) = self.probation.take() {
+            probation.pass();
+        }
         Ok(self.body_len)
     }
 

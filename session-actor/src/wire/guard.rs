@@ -26,7 +26,9 @@ use schema::{Field, Kind};
 
 use super::cursor::Cursor;
 use super::malformed::{Malformed, Problem};
+use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
+use std::borrow::Cow;
 
 /// Tagged fields unknown to the schema that one message may carry. The decoder keeps each in a map of some 400 bytes, so a
 /// few bytes each would become gigabytes. Room for one in each partition of a cluster of a million.
@@ -59,7 +61,7 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
 ///
 /// The first field whose claim does not fit into the bytes there are, or bytes left over behind the last field.
 pub fn skim(schema: &Schema, version: i16, body: &[u8]) -> Result<(), Malformed> {
-    skimmed(schema, version, body)?.cursor.finish("end")
+    skimmed(schema, version, body, None)?.cursor.finish("end")
 }
 
 /// Checks a message that others may have written in a newer version than we know, and returns its length as far as we know
@@ -69,14 +71,33 @@ pub fn skim(schema: &Schema, version: i16, body: &[u8]) -> Result<(), Malformed>
 ///
 /// The first field whose claim does not fit into the bytes there are.
 pub fn skim_prefix(schema: &Schema, version: i16, bytes: &[u8]) -> Result<usize, Malformed> {
-    Ok(skimmed(schema, version, bytes)?.cursor.position())
+    Ok(skimmed(schema, version, bytes, None)?.cursor.position())
 }
 
-fn skimmed<'a>(schema: &Schema, version: i16, bytes: &'a [u8]) -> Result<Skimmer<'a>, Malformed> {
+/// Checks a response like [`skim`] and returns the bytes to decode. It tolerates two deviations of Kafka-compatible services:
+/// trailing bytes are dropped, and a null string, byte array or array that the schema forbids becomes an empty one.
+pub(super) fn admit(schema: &Schema, version: i16, body: Bytes) -> Result<Bytes, Malformed> {
+    let skimmer = skimmed(schema, version, &body, Some(Cow::Borrowed(&body)))?;
+    let end = skimmer.cursor.position();
+    let mut admitted = match skimmer.repaired {
+        Some(Cow::Owned(repaired)) => Bytes::from(repaired),
+        _ => body,
+    };
+    admitted.truncate(end);
+    Ok(admitted)
+}
+
+fn skimmed<'a>(
+    schema: &Schema,
+    version: i16,
+    bytes: &'a [u8],
+    repaired: Option<Cow<'a, [u8]>>,
+) -> Result<Skimmer<'a>, Malformed> {
     let flexible = schema.is_flexible(version);
     let mut skimmer = Skimmer {
         cursor: Cursor::new(bytes, schema.name, version, flexible),
         unknown_tags: 0,
+        repaired,
     };
     if !schema.has(version) {
         return Err(skimmer.cursor.fault(0, "version", Problem::Version));
@@ -88,6 +109,8 @@ fn skimmed<'a>(schema: &Schema, version: i16, bytes: &'a [u8]) -> Result<Skimmer
 struct Skimmer<'a> {
     cursor: Cursor<'a>,
     unknown_tags: u32,
+    /// The message with forbidden nulls replaced; `None` if they are errors.
+    repaired: Option<Cow<'a, [u8]>>,
 }
 
 impl Skimmer<'_> {
@@ -114,8 +137,23 @@ impl Skimmer<'_> {
         if present || nullable {
             Ok(())
         } else {
-            Err(self.cursor.fault(position, field.name, Problem::Null))
+            self.forbidden_null(position, field.name)
         }
+    }
+
+    /// Rejects or repairs the null between `position` and the cursor. Null and empty have encodings of the same size.
+    fn forbidden_null(&mut self, position: usize, name: &'static str) -> Result<(), Malformed> {
+        let Some(repaired) = &mut self.repaired else {
+            return Err(self.cursor.fault(position, name, Problem::Null));
+        };
+        let length = &mut repaired.to_mut()[position..self.cursor.position()];
+        if self.cursor.is_flexible() {
+            // A varint of the length plus one, lowest bits first.
+            length[0] |= 1;
+        } else {
+            length.fill(0);
+        }
+        Ok(())
     }
 
     /// A structure behind the byte that says whether there is one.
@@ -158,7 +196,7 @@ impl Skimmer<'_> {
         for _ in 0..count {
             let position = self.cursor.position();
             if !self.value(entry, name)? {
-                return Err(self.cursor.fault(position, name, Problem::Null));
+                self.forbidden_null(position, name)?;
             }
         }
         Ok(true)

@@ -88,7 +88,7 @@ fn range(min: i16, max: i16) -> VersionRange {
     VersionRange { min, max }
 }
 
-/// Asks for the broker's versions, with the newest ApiVersions first.
+/// Requests the broker's versions, starting with `version` of ApiVersions.
 ///
 /// A broker that does not have that version answers UNSUPPORTED_VERSION in the layout of v0, and may list the versions that it
 /// has (KIP-511); then the newest common one is asked with, or v0 if it lists nothing. Each attempt is with an older version
@@ -97,6 +97,7 @@ pub(super) async fn negotiate<R, W>(
     reader: &mut FrameReader<R>,
     writer: &mut FrameWriter<W>,
     client_id: &str,
+    mut version: i16,
     next_correlation_id: &mut i32,
 ) -> Result<ApiVersionsMap, WireError>
 where
@@ -105,7 +106,6 @@ where
 {
     let peer = reader.peer().clone();
     let ours = ApiVersionsRequest::VERSIONS;
-    let mut version = ours.max;
     loop {
         let correlation_id = *next_correlation_id;
         *next_correlation_id = correlation_id.wrapping_add(1);
@@ -202,7 +202,7 @@ enum Answer {
     Unsupported(Option<VersionRange>),
 }
 
-fn decode(peer: &Peer, version: i16, mut body: Bytes) -> Result<Answer, WireError> {
+fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Answer, WireError> {
     let malformed = |source| WireError::Malformed {
         peer: peer.clone(),
         source,
@@ -223,7 +223,7 @@ fn decode(peer: &Peer, version: i16, mut body: Bytes) -> Result<Answer, WireErro
             });
         }
     }
-    guard::skim(&guard::API_VERSIONS, version, &body).map_err(malformed)?;
+    let mut body = guard::admit(&guard::API_VERSIONS, version, body).map_err(malformed)?;
     let decoded = ApiVersionsResponse::decode(&mut body, version);
     decoded
         .map(Answer::Accepted)

@@ -97,7 +97,6 @@ fn oracle(frame: &Bytes, version: i16) -> Option<FetchResponse> {
     let header_version = ApiKey::Fetch.response_header_version(version);
     ResponseHeader::decode(&mut whole, header_version).ok()?;
     let response = FetchResponse::decode(&mut whole, version).ok()?;
-    assert!(whole.is_empty());
     Some(response)
 }
 
@@ -192,7 +191,7 @@ proptest! {
             let cut = frame.slice(..random.0.usize(..frame.len()));
             prop_assert!(decoder.decode(version, &cut, usize::MAX).is_err());
             let longer: Bytes = [&frame[..], &[0]].concat().into();
-            prop_assert!(decoder.decode(version, &longer, usize::MAX).is_err());
+            assert_same(&longer, version, &mut decoder, &expected);
         }
     }
 

@@ -1,6 +1,6 @@
 use std::sync::Arc;
 
-use super::{Connect, ConnectFuture};
+use super::{Connect, ConnectFuture, SetupHistory};
 use crate::wire::sasl::Credentials;
 
 /// The connections of another connector, to brokers that want to know who we are (`security.protocol` = `SASL_SSL` or
@@ -20,6 +20,14 @@ impl Authenticated {
 impl Connect for Authenticated {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         self.below.connect(host, port)
+    }
+
+    fn connect_framed<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        self.below.connect_framed(host, port)
+    }
+
+    fn setup_history(&self) -> Option<&SetupHistory> {
+        self.below.setup_history()
     }
 
     fn credentials(&self) -> Option<&Credentials> {

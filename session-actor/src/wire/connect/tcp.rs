@@ -1,3 +1,4 @@
+use super::rotation::Rotation;
 use super::{Connect, ConnectFuture, Stream};
 use std::collections::HashMap;
 use std::io;
@@ -68,9 +69,12 @@ impl Resolve for SystemResolver {
 /// `use_all_dns_ips`), without Nagle's delay and with keep-alive, as the Java client does. It asks after 20 s, where the operating system
 /// would after two hours: a machine that is gone without a word is noticed within 35 s, also by who may wait for an answer for longer,
 /// as JoinGroup does (`max.poll.interval.ms`).
+///
+/// An address that fails, or that accepts the connection and then does not respond as a broker, is tried last next time.
 pub struct TcpConnect {
     options: TcpOptions,
     resolver: Box<dyn Resolve>,
+    rotation: Rotation,
     /// Attempts in a row by host and port that failed or were given up; no entry for those that work.
     failures: Mutex<HashMap<(Box<str>, u16), u32>>,
 }
@@ -86,11 +90,12 @@ impl TcpConnect {
         Self {
             options,
             resolver,
+            rotation: Rotation::default(),
             failures: Mutex::default(),
         }
     }
 
-    async fn attempt(&self, host: &str, port: u16) -> io::Result<Stream> {
+    async fn attempt(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let resolved = self.resolver.resolve(host, port).await;
         let mut addresses = resolved.map_err(|error| {
             let text =
@@ -98,19 +103,24 @@ impl TcpConnect {
             io::Error::new(io::ErrorKind::NotFound, text)
         })?;
         let limit = self.setup_timeout(host, port);
-        // Another one first at each attempt: whoever waits gives up before an address that does not even refuse has had its time.
-        let before = self.failures(host, port) as usize;
-        let first = before.checked_rem(addresses.len()).unwrap_or(0);
-        addresses.rotate_left(first);
+        self.rotation.sort(&mut addresses);
         // until it is known better, since it may be dropped
         self.note(host, port, true);
         let mut failed = Vec::new();
         for address in addresses {
+            let probation = self.rotation.begin(address);
             match timeout(limit, self.dial(address)).await {
-                Ok(Ok(stream)) => return Ok(boxed(stream)),
+                Ok(Ok(stream)) => {
+                    self.note(host, port, false);
+                    probation.hand_over();
+                    return Ok(stream);
+                }
                 Ok(Err(error)) => failed.push((address, error)),
                 Err(_) => {
-                    let text = format!("no answer within {} ms", limit.as_millis());
+                    let text = format!(
+                        "no answer within {} ms (socket.connection.setup.timeout.ms)",
+                        limit.as_millis()
+                    );
                     failed.push((address, io::Error::new(io::ErrorKind::TimedOut, text)));
                 }
             }
@@ -162,22 +172,16 @@ impl TcpConnect {
 
 impl Connect for TcpConnect {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move { Ok(Box::new(self.attempt(host, port).await?) as Stream) })
+    }
+
+    #[cfg(target_os = "linux")]
+    fn connect_framed<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(async move {
             let stream = self.attempt(host, port).await?;
-            self.note(host, port, false);
-            Ok(stream)
+            Ok(Box::new(low_water::LowWater::new(stream)) as Stream)
         })
     }
-}
-
-#[cfg(target_os = "linux")]
-fn boxed(stream: TcpStream) -> Stream {
-    Box::new(low_water::LowWater::new(stream))
-}
-
-#[cfg(not(target_os = "linux"))]
-fn boxed(stream: TcpStream) -> Stream {
-    Box::new(stream)
 }
 
 /// One error that names every address tried; its kind is that of the last.

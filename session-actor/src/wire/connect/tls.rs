@@ -1,7 +1,6 @@
 //! TLS around whatever else makes connections (`security.protocol` = `SSL` or `SASL_SSL`).
 
 mod explain;
-mod piecemeal;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -18,10 +17,9 @@ use tokio_rustls::TlsConnector;
 
 pub use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem};
 
-use self::piecemeal::Piecemeal;
 use self::stream::TlsStream;
 use self::verifier::BrokerVerifier;
-use super::{Connect, ConnectFuture, Stream};
+use super::{Connect, ConnectFuture, SetupHistory, Stream};
 use crate::wire::frame::READ_AHEAD;
 use crate::wire::sasl::Credentials;
 
@@ -115,7 +113,7 @@ impl TlsConnect {
     async fn handshake(&self, host: &str, port: u16) -> io::Result<Stream> {
         let name = server_name(host)?;
         let below = self.below.connect(host, port).await?;
-        let below = BufReader::with_capacity(READ_AHEAD, Piecemeal(below));
+        let below = BufReader::with_capacity(READ_AHEAD, below);
         let shaken = self.connector.connect(name, below).await;
         let stream = shaken.map_err(explain::handshake)?;
         Ok(Box::new(TlsStream(stream)))
@@ -125,6 +123,10 @@ impl TlsConnect {
 impl Connect for TlsConnect {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(self.handshake(host, port))
+    }
+
+    fn setup_history(&self) -> Option<&SetupHistory> {
+        self.below.setup_history()
     }
 
     fn credentials(&self) -> Option<&Credentials> {

@@ -124,7 +124,7 @@ impl FetchDecoder {
     ///
     /// # Errors
     ///
-    /// The first field whose claim does not fit into the bytes there are, or bytes left over behind the last field.
+    /// The first field whose claim does not fit into the bytes there are. Trailing bytes are ignored.
     pub fn decode<'a>(
         &'a mut self,
         version: i16,
@@ -152,7 +152,6 @@ impl FetchDecoder {
             0 if version >= NODE_ENDPOINTS_SINCE => self.node_endpoints(section).map(|()| true),
             _ => Ok(false),
         })?;
-        cursor.finish("end")?;
         Ok(FetchResponse {
             throttle_time_ms,
             error_code: ErrorCode(error_code),
@@ -305,9 +304,9 @@ fn tagged<'a>(
     Ok(())
 }
 
-/// Count of an array that may not be null.
+/// Count of an array. Null counts as empty.
 fn list(cursor: &mut Cursor<'_>, least: usize, field: &'static str) -> Result<usize, Malformed> {
-    required(cursor, field, |cursor, field| cursor.count(least, field))
+    Ok(cursor.count(least, field)?.unwrap_or(0))
 }
 
 fn required<'a, T>(

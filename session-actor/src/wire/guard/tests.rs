@@ -200,3 +200,39 @@ fn a_newer_subscription_may_be_longer_than_we_know() {
         })
     ));
 }
+
+#[test]
+fn an_admitted_response_passes_the_strict_check() {
+    let handshake = &super::SASL_HANDSHAKE;
+    let versions = &super::API_VERSIONS;
+    let cases: [(_, _, &[u8], &[u8]); 4] = [
+        // A null array and a trailing byte.
+        (handshake, 1, b"\0\0\xff\xff\xff\xff\x07", &[0; 6]),
+        // A null string in an array.
+        (
+            handshake,
+            1,
+            b"\0\0\0\0\0\x01\xff\xff",
+            b"\0\0\0\0\0\x01\0\0",
+        ),
+        // A null in an overlong varint.
+        (
+            versions,
+            3,
+            b"\0\0\x80\0\0\0\0\0\0",
+            b"\0\0\x81\0\0\0\0\0\0",
+        ),
+        // A null in a tagged field.
+        (
+            versions,
+            3,
+            b"\0\0\x01\0\0\0\0\x01\0\x01\0",
+            b"\0\0\x01\0\0\0\0\x01\0\x01\x01",
+        ),
+    ];
+    for (schema, version, sent, expected) in cases {
+        let admitted = super::admit(schema, version, sent.into()).expect("tolerated");
+        assert_eq!(admitted, expected);
+        assert_eq!(skim(schema, version, &admitted), Ok(()));
+    }
+}

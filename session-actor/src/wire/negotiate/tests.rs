@@ -256,7 +256,7 @@ async fn f077_whoever_closes_or_stays_silent_is_named() {
     assert_eq!(
         error.to_string(),
         "broker 1 at b1:9092 did not complete ApiVersions within 30000 ms; \
-         it is overloaded, frozen or out of reach (request.timeout.ms)"
+         it is overloaded, frozen or out of reach (socket.connection.setup.timeout.ms, socket.connection.setup.timeout.max.ms)"
     );
 
     let http = negotiated(|mut broker| async move {

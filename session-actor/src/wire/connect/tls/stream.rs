@@ -8,11 +8,11 @@ use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio_rustls::client;
 
 use super::explain;
-use super::piecemeal::Piecemeal;
+use crate::wire::connect::Stream;
 
 /// A stream whose errors say what to do. With TLS 1.3 a broker that does not like our certificate says so only here, since the handshake
 /// is over for us before it has looked (RFC 8446, section 4.4.2.4).
-pub(super) struct TlsStream(pub(super) client::TlsStream<BufReader<Piecemeal>>);
+pub(super) struct TlsStream(pub(super) client::TlsStream<BufReader<Stream>>);
 
 impl AsyncRead for TlsStream {
     fn poll_read(

@@ -417,32 +417,3 @@ fn hosts_that_no_certificate_can_be_for_are_refused() {
     let zoned = server_name("fe80::1%eth0").unwrap();
     assert!(matches!(zoned, ServerName::IpAddress(_)));
 }
-
-/// A stream that waits for as much as there is room for, as a TCP stream may for a frame's body (`tcp/low_water.rs`).
-#[tokio::test]
-async fn no_read_below_tls_has_so_much_room_that_it_is_taken_for_one_of_a_body() {
-    struct Watched(DuplexStream, Arc<Mutex<usize>>);
-    impl tokio::io::AsyncRead for Watched {
-        fn poll_read(
-            mut self: std::pin::Pin<&mut Self>,
-            context: &mut std::task::Context<'_>,
-            buf: &mut tokio::io::ReadBuf<'_>,
-        ) -> std::task::Poll<io::Result<()>> {
-            let mut most = self.1.lock().unwrap();
-            *most = buf.remaining().max(*most);
-            drop(most);
-            std::pin::Pin::new(&mut self.0).poll_read(context, buf)
-        }
-    }
-    let (ours, mut theirs) = duplex(1 << 20);
-    let most = Arc::new(Mutex::new(0));
-    let mut piecemeal = Piecemeal(Box::new(tokio::io::join(
-        Watched(ours, Arc::clone(&most)),
-        tokio::io::sink(),
-    )));
-    theirs.write_all(&vec![7; 100_000]).await.unwrap();
-    let mut read = vec![0; 100_000];
-    piecemeal.read_exact(&mut read).await.unwrap();
-    assert!(read.iter().all(|byte| *byte == 7));
-    assert_eq!(*most.lock().unwrap(), READ_AHEAD);
-}
