@@ -171,11 +171,20 @@ pub(crate) fn handle(
             answer(context, &offset_fetch::handle(cluster, context, &request))
         }
         Request::SaslHandshake(request) => {
-            answer(context, &client.handshake(&cluster.settings.sasl, &request))
+            let mut response = client.handshake(&cluster.settings.sasl, &request);
+            if let Some(forced) = context.forced_at_top() {
+                *client = Client::Refused;
+                response.error_code = forced.error.code();
+            }
+            answer(context, &response)
         }
         Request::SaslAuthenticate(request) => {
             let (settings, known) = (&cluster.settings.sasl, &cluster.credentials);
             let mut response = client.authenticate(settings, known, context.now, &request);
+            if let Some(forced) = context.forced_at_top() {
+                *client = Client::Refused;
+                response.error_code = forced.error.code();
+            }
             if context.version == 0 {
                 response.session_lifetime_ms = 0;
             }

@@ -1,6 +1,7 @@
 //! Progress that does not stop: what one node, partition or poll does adds nothing to the delay of the others' records, whoever
 //! waits has a reason, and who has nothing to do does nothing.
 
+mod fault_matrix;
 mod idle;
 mod lone_records;
 mod nodes;

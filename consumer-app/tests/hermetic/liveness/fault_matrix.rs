@@ -1,0 +1,44 @@
+//! The fault matrix: every API that the consumer sends, with every way in which it can fail, once and permanently.
+//!
+//! `table` generates the cells; `scenario` runs one and defines what must hold. `FAULT_MATRIX` selects the cells whose names
+//! contain all of its words, and prints their errors and requests:
+//!
+//! ```text
+//! FAULT_MATRIX='Heartbeat Classic Once' cargo test -p consumer-app --test hermetic fault_matrix -- --nocapture
+//! ```
+
+mod scenario;
+mod table;
+
+use std::panic::catch_unwind;
+
+use crate::support::run;
+
+#[test]
+fn every_fault_heals_or_reaches_the_caller() {
+    let filter = std::env::var("FAULT_MATRIX").unwrap_or_default();
+    let mut cells = table::cells();
+    cells.retain(|cell| {
+        let name = cell.to_string();
+        filter
+            .split_whitespace()
+            .all(|word| name.split(' ').any(|part| part == word))
+    });
+    assert!(!cells.is_empty(), "no cell matches FAULT_MATRIX={filter:?}");
+    let verbose = !filter.is_empty();
+    let failures: Vec<_> = cells
+        .iter()
+        .filter_map(|&cell| {
+            let outcome = catch_unwind(|| run(scenario::check(cell, verbose)));
+            let outcome = outcome.unwrap_or_else(|_| Err("panicked".to_owned()));
+            outcome.err().map(|reason| format!("{cell}: {reason}"))
+        })
+        .collect();
+    println!("{} cells", cells.len());
+    assert!(
+        failures.is_empty(),
+        "{} cells failed:\n{}",
+        failures.len(),
+        failures.join("\n")
+    );
+}

@@ -1,0 +1,243 @@
+//! The cells of the fault matrix.
+
+use std::fmt;
+
+use consumer_app::{Error, ErrorCode};
+use test_broker::ApiKey;
+
+macro_rules! codes {
+    ($($name:ident)*) => { &[$(ErrorCode::$name),*] };
+}
+
+// The codes that Kafka documents for each response, and those that the Java consumer handles for it.
+const API_VERSIONS: &[ErrorCode] = codes![UNSUPPORTED_VERSION INVALID_REQUEST];
+const SASL_HANDSHAKE: &[ErrorCode] = codes![UNSUPPORTED_SASL_MECHANISM ILLEGAL_SASL_STATE];
+const SASL_AUTHENTICATE: &[ErrorCode] = codes![SASL_AUTHENTICATION_FAILED ILLEGAL_SASL_STATE];
+const METADATA: &[ErrorCode] = codes![REBOOTSTRAP_REQUIRED];
+const METADATA_TOPIC: &[ErrorCode] = codes![
+    UNKNOWN_TOPIC_OR_PARTITION LEADER_NOT_AVAILABLE INVALID_TOPIC_EXCEPTION TOPIC_AUTHORIZATION_FAILED UNKNOWN_TOPIC_ID
+    INVALID_REPLICATION_FACTOR
+];
+const METADATA_PARTITION: &[ErrorCode] =
+    codes![LEADER_NOT_AVAILABLE REPLICA_NOT_AVAILABLE LISTENER_NOT_FOUND];
+/// Common to all requests to a partition's leader.
+const LEADER: &[ErrorCode] = codes![
+    TOPIC_AUTHORIZATION_FAILED REPLICA_NOT_AVAILABLE NOT_LEADER_OR_FOLLOWER FENCED_LEADER_EPOCH UNKNOWN_LEADER_EPOCH
+    UNKNOWN_TOPIC_OR_PARTITION KAFKA_STORAGE_ERROR LEADER_NOT_AVAILABLE OFFSET_NOT_AVAILABLE
+];
+const LIST_OFFSETS: &[ErrorCode] =
+    codes![UNSUPPORTED_FOR_MESSAGE_FORMAT UNSUPPORTED_VERSION REQUEST_TIMED_OUT];
+const FETCH: &[ErrorCode] =
+    codes![FETCH_SESSION_ID_NOT_FOUND INVALID_FETCH_SESSION_EPOCH FETCH_SESSION_TOPIC_ID_ERROR];
+const FETCH_PARTITION: &[ErrorCode] = codes![
+    OFFSET_OUT_OF_RANGE UNSUPPORTED_COMPRESSION_TYPE CORRUPT_MESSAGE UNKNOWN_TOPIC_ID INCONSISTENT_TOPIC_ID
+];
+/// Common to all requests about a group.
+const GROUP: &[ErrorCode] = codes![
+    COORDINATOR_LOAD_IN_PROGRESS COORDINATOR_NOT_AVAILABLE NOT_COORDINATOR GROUP_AUTHORIZATION_FAILED
+];
+const FIND_COORDINATOR: &[ErrorCode] = codes![INVALID_REQUEST];
+const MEMBER: &[ErrorCode] = codes![UNKNOWN_MEMBER_ID FENCED_INSTANCE_ID];
+const GENERATION: &[ErrorCode] = codes![ILLEGAL_GENERATION REBALANCE_IN_PROGRESS];
+const JOIN_GROUP: &[ErrorCode] = codes![
+    INCONSISTENT_GROUP_PROTOCOL INVALID_SESSION_TIMEOUT INVALID_GROUP_ID GROUP_MAX_SIZE_REACHED MEMBER_ID_REQUIRED
+    REBALANCE_IN_PROGRESS UNSUPPORTED_VERSION
+];
+const SYNC_GROUP: &[ErrorCode] = codes![INCONSISTENT_GROUP_PROTOCOL];
+const CONSUMER_GROUP_HEARTBEAT: &[ErrorCode] = codes![
+    INVALID_REQUEST FENCED_MEMBER_EPOCH UNSUPPORTED_ASSIGNOR UNRELEASED_INSTANCE_ID GROUP_MAX_SIZE_REACHED
+    TOPIC_AUTHORIZATION_FAILED INVALID_REGULAR_EXPRESSION GROUP_ID_NOT_FOUND UNSUPPORTED_VERSION
+];
+const OFFSET_COMMIT: &[ErrorCode] = codes![
+    UNKNOWN_TOPIC_OR_PARTITION UNKNOWN_TOPIC_ID REQUEST_TIMED_OUT OFFSET_METADATA_TOO_LARGE INVALID_COMMIT_OFFSET_SIZE
+    TOPIC_AUTHORIZATION_FAILED GROUP_ID_NOT_FOUND STALE_MEMBER_EPOCH
+];
+const OFFSET_FETCH: &[ErrorCode] = codes![UNKNOWN_MEMBER_ID STALE_MEMBER_EPOCH];
+const OFFSET_FETCH_PARTITION: &[ErrorCode] = codes![
+    UNKNOWN_TOPIC_OR_PARTITION TOPIC_AUTHORIZATION_FAILED UNSTABLE_OFFSET_COMMIT
+];
+/// Possible in any response. Kafka has not assigned the second code.
+const ANY: &[ErrorCode] = &[ErrorCode::UNKNOWN_SERVER_ERROR, ErrorCode(30_000)];
+
+/// Which requests fail, and where in the response the error code is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    Request,
+    Topic,
+    Partition,
+    LeaderNode,
+    CoordinatorNode,
+}
+
+/// How the consumer gets its partition: by manual assignment or by one of the group protocols.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Assigned,
+    Classic,
+    Consumer,
+}
+
+/// What the consumer is doing when the fault begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Activity {
+    Starting,
+    Reading,
+    Reconnecting,
+    /// Validating its position after a leader change.
+    Validating,
+    /// Leaving the group and joining it again.
+    Resubscribing,
+    ManualCommit,
+    AutoCommit,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Failure {
+    Code(ErrorCode),
+    Disconnect,
+    /// The response is late, but within the request timeout.
+    Delay,
+    NoResponse,
+    /// The node closes the connection at the request and then rejects the login.
+    Authentication,
+}
+
+impl Failure {
+    /// Whether the error identifies this failure: by Kafka's name, by a variant of its own, or in words.
+    pub(super) fn is_cause_of(self, error: &Error) -> bool {
+        let text = format!("{error} {error:?}");
+        let signs: &[&str] = match self {
+            Self::Code(code) if text.contains(&code.to_string()) => return true,
+            Self::Code(ErrorCode::SASL_AUTHENTICATION_FAILED) | Self::Authentication => {
+                &["reason: Refused"]
+            }
+            Self::Code(ErrorCode::UNSUPPORTED_SASL_MECHANISM) => &["reason: Mechanism"],
+            Self::Code(ErrorCode::ILLEGAL_SASL_STATE) => &["reason: NotWanted"],
+            Self::Code(ErrorCode::UNSUPPORTED_VERSION) => &["Unsupported"],
+            Self::Code(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => &["TopicAuthorization"],
+            Self::Code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => &["UnknownPartition"],
+            Self::Code(ErrorCode::INVALID_TOPIC_EXCEPTION) => &["InvalidTopic"],
+            Self::Code(ErrorCode::CORRUPT_MESSAGE) => &["CorruptMessage"],
+            Self::Code(ErrorCode::FENCED_INSTANCE_ID) => &["Fenced"],
+            Self::Code(ErrorCode::REBALANCE_IN_PROGRESS) => &["Rebalanc"],
+            Self::Code(_) => &[],
+            Self::Disconnect => &["closed the connection"],
+            Self::Delay | Self::NoResponse => &["Timeout", "TimedOut", "REQUEST_TIMED_OUT"],
+        };
+        signs.iter().any(|sign| text.contains(sign))
+    }
+
+    /// Another process uses this member's `group.instance.id`. Rejoining would fence that process in turn.
+    pub(super) const fn is_fatal(self) -> bool {
+        matches!(
+            self,
+            Self::Code(ErrorCode::FENCED_INSTANCE_ID | ErrorCode::UNRELEASED_INSTANCE_ID)
+        )
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Frequency {
+    Once,
+    Permanent,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Cell {
+    pub(super) api: ApiKey,
+    pub(super) scope: Scope,
+    pub(super) mode: Mode,
+    pub(super) activity: Activity,
+    pub(super) failure: Failure,
+    pub(super) frequency: Frequency,
+}
+
+impl fmt::Display for Cell {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:?} {:?} {:?} {:?} {:?} ",
+            self.api, self.scope, self.mode, self.activity, self.frequency
+        )?;
+        match self.failure {
+            Failure::Code(code) => f.write_str(code.name().unwrap_or("UnknownCode")),
+            other => write!(f, "{other:?}"),
+        }
+    }
+}
+
+pub(super) fn cells() -> Vec<Cell> {
+    use Activity::{
+        AutoCommit, ManualCommit, Reading, Reconnecting, Resubscribing, Starting, Validating,
+    };
+    use Mode::{Assigned, Classic, Consumer};
+    use Scope::{CoordinatorNode, LeaderNode, Partition, Request, Topic};
+    type Row<'a> = (
+        ApiKey,
+        Scope,
+        &'a [Mode],
+        &'a [Activity],
+        &'a [&'a [ErrorCode]],
+    );
+    const BOTH: &[Mode] = &[Classic, Consumer];
+
+    #[rustfmt::skip]
+    let rows: &[Row<'_>] = &[
+        (ApiKey::ApiVersions,            Request,         &[Assigned], &[Starting],                 &[API_VERSIONS]),
+        (ApiKey::ApiVersions,            LeaderNode,      &[Assigned], &[Reconnecting],             &[API_VERSIONS]),
+        (ApiKey::ApiVersions,            CoordinatorNode, BOTH,        &[Starting],                 &[API_VERSIONS]),
+        (ApiKey::SaslHandshake,          Request,         &[Assigned], &[Starting],                 &[SASL_HANDSHAKE]),
+        (ApiKey::SaslHandshake,          LeaderNode,      &[Assigned], &[Reconnecting],             &[SASL_HANDSHAKE]),
+        (ApiKey::SaslHandshake,          CoordinatorNode, BOTH,        &[Starting],                 &[SASL_HANDSHAKE]),
+        (ApiKey::SaslAuthenticate,       Request,         &[Assigned], &[Starting],                 &[SASL_AUTHENTICATE]),
+        (ApiKey::SaslAuthenticate,       LeaderNode,      &[Assigned], &[Reconnecting],             &[SASL_AUTHENTICATE]),
+        (ApiKey::SaslAuthenticate,       CoordinatorNode, BOTH,        &[Starting],                 &[SASL_AUTHENTICATE]),
+        (ApiKey::Metadata,               Request,         &[Assigned], &[Starting, Reading],        &[METADATA]),
+        (ApiKey::Metadata,               Request,         BOTH,        &[Starting],                 &[METADATA]),
+        (ApiKey::Metadata,               Topic,           &[Assigned], &[Starting, Reading],        &[METADATA_TOPIC]),
+        (ApiKey::Metadata,               Partition,       &[Assigned], &[Starting, Reading],        &[METADATA_PARTITION]),
+        (ApiKey::ListOffsets,            Request,         &[Assigned], &[Starting],                 &[LEADER, LIST_OFFSETS]),
+        (ApiKey::OffsetForLeaderEpoch,   Request,         &[Assigned], &[Validating],               &[LEADER]),
+        (ApiKey::Fetch,                  Request,         &[Assigned], &[Starting, Reading],        &[FETCH]),
+        (ApiKey::Fetch,                  Partition,       &[Assigned], &[Reading],                  &[LEADER, FETCH_PARTITION]),
+        (ApiKey::FindCoordinator,        Request,         BOTH,        &[Starting],                 &[GROUP, FIND_COORDINATOR]),
+        (ApiKey::JoinGroup,              Request,         &[Classic],  &[Starting],                 &[GROUP, MEMBER, JOIN_GROUP]),
+        (ApiKey::SyncGroup,              Request,         &[Classic],  &[Starting],                 &[GROUP, MEMBER, GENERATION, SYNC_GROUP]),
+        (ApiKey::Heartbeat,              Request,         &[Classic],  &[Reading],                  &[GROUP, MEMBER, GENERATION]),
+        (ApiKey::LeaveGroup,             Request,         &[Classic],  &[Resubscribing],            &[GROUP, MEMBER]),
+        (ApiKey::ConsumerGroupHeartbeat, Request,         &[Consumer], &[Starting, Reading],        &[GROUP, MEMBER, CONSUMER_GROUP_HEARTBEAT]),
+        (ApiKey::OffsetCommit,           Request,         BOTH,        &[ManualCommit, AutoCommit], &[GROUP, MEMBER, GENERATION, OFFSET_COMMIT]),
+        (ApiKey::OffsetFetch,            Request,         BOTH,        &[Starting],                 &[GROUP, OFFSET_FETCH]),
+        (ApiKey::OffsetFetch,            Partition,       BOTH,        &[Starting],                 &[OFFSET_FETCH_PARTITION]),
+    ];
+    let mut cells = Vec::new();
+    for &(api, scope, modes, activities, codes) in rows {
+        let codes = codes.iter().copied().flatten().chain(ANY);
+        let mut failures: Vec<_> = codes.copied().map(Failure::Code).collect();
+        // These affect a whole request, so the API's other row has them.
+        if !matches!(scope, Topic | Partition) {
+            failures.extend([
+                Failure::Disconnect,
+                Failure::Delay,
+                Failure::NoResponse,
+                Failure::Authentication,
+            ]);
+        }
+        for &mode in modes {
+            for &activity in activities {
+                for &failure in &failures {
+                    let cell = |frequency| Cell {
+                        api,
+                        scope,
+                        mode,
+                        activity,
+                        failure,
+                        frequency,
+                    };
+                    cells.extend([Frequency::Once, Frequency::Permanent].map(cell));
+                }
+            }
+        }
+    }
+    cells
+}
