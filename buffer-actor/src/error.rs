@@ -116,6 +116,27 @@ pub enum PartitionError {
         /// The code as sent.
         error_code: i16,
     },
+    /// Metadata has named no leader for most of `default.api.timeout.ms`. The consumer keeps retrying.
+    #[error("{partition}: Metadata names no leader: {cause}; check the partition's replicas")]
+    LeaderUnavailable {
+        /// Which partition.
+        partition: TopicPartition,
+        /// The last error code.
+        error_code: i16,
+        /// That code with its Kafka name.
+        cause: String,
+    },
+    /// Looking up the position (ListOffsets) or validating it (OffsetForLeaderEpoch) has failed for most of
+    /// `default.api.timeout.ms`. The consumer keeps retrying.
+    #[error("{partition}: {cause}; check the partition's leader, or seek to an offset")]
+    LookupFailed {
+        /// Which partition.
+        partition: TopicPartition,
+        /// The last error code.
+        error_code: i16,
+        /// The request, and that code with its Kafka name.
+        cause: String,
+    },
 }
 
 impl PartitionError {
@@ -131,6 +152,8 @@ impl PartitionError {
             | Self::NoProgress { partition, .. }
             | Self::UnknownPartition { partition }
             | Self::InvalidTopic { partition }
+            | Self::LeaderUnavailable { partition, .. }
+            | Self::LookupFailed { partition, .. }
             | Self::LookupRefused { partition, .. }
             | Self::UnexpectedError { partition, .. } => partition,
         }

@@ -5,9 +5,12 @@
 
 mod actor;
 mod codec;
+mod connections;
+mod failure;
 mod listing;
 mod lookups;
 mod machine;
+mod partition_counts;
 mod queries;
 mod refresh;
 #[cfg(test)]
@@ -23,5 +26,6 @@ pub(crate) use actor::Panic;
 pub(crate) use actor::{
     AskPartitions, ListOffsets, ListTopics, MetadataActor, Neighbours, Options,
 };
-pub(crate) use machine::{MetadataConfig, PartitionsUnknown};
+pub(crate) use machine::MetadataConfig;
+pub(crate) use partition_counts::PartitionsUnknown;
 pub(crate) use queries::OffsetsUnknown;

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use record_batch::TopicPartition;
 
-use super::partition::Position;
+use super::partition::{Position, Validity};
 use super::{BufferMachine, Effects};
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, PartitionId};
@@ -90,10 +90,21 @@ impl<D> BufferMachine<D> {
         effects: &mut Effects<D>,
     ) {
         if let Some(id) = self.partitions.find(name) {
+            // a seek may have made the lookup unnecessary
+            if matches!(error, PartitionError::LookupFailed { .. }) && !self.awaits_lookup(id) {
+                return;
+            }
             self.report(id, error);
             self.notice_data(now, id, effects);
             self.settle(effects);
         }
+    }
+
+    fn awaits_lookup(&self, id: PartitionId) -> bool {
+        self.partitions.get(id).is_some_and(|partition| {
+            matches!(partition.position, Position::Wanted(_))
+                || matches!(partition.validity, Validity::Asked(_))
+        })
     }
 
     /// The planner learned of new leaders: what is in flight to the old ones is void, what was read from them stays.

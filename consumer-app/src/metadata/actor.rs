@@ -13,7 +13,9 @@ use buffer_actor::messages::{
 };
 use buffer_actor::{Alarm, EpochAnswer, Vital};
 use fetch_actor::messages::LeaderUnknown;
-use kafka_protocol::messages::{ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest};
+use kafka_protocol::messages::{
+    ApiKey, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
+};
 use record_batch::TopicPartition;
 use session_actor::messages::{LeadersTold, NodeReached, RefreshMetadata};
 use session_actor::wire::connect::Connect;
@@ -25,11 +27,14 @@ use tokio::sync::oneshot;
 use tracing::{debug, info, warn};
 
 use super::codec;
+use super::connections::Connections;
 use super::listing::{Answer, TopicList};
 use super::lookups::Asked;
-use super::machine::{Effect, MetadataConfig, MetadataMachine, PartitionsUnknown};
+use super::machine::{Effect, MetadataConfig, MetadataMachine};
+use super::partition_counts::PartitionsUnknown;
 use super::queries::{Listed, OffsetsUnknown, QueryId};
 use super::turns::Topics;
+use super::view::View;
 use crate::error::Error;
 use crate::offsets::OffsetSpec;
 use crate::status::Status;
@@ -76,11 +81,9 @@ pub(crate) struct MetadataActor {
     options: Options,
     neighbours: Neighbours,
     status: Status,
-    /// Control connections that work, and when they were last used. Sorted, so that a simulation closes them in the same order
-    /// whenever it is repeated.
-    clients: BTreeMap<Address, (ControlClient, Instant)>,
+    connections: Connections,
     /// Who wants to know the partitions of a topic.
-    askers: HashMap<Arc<str>, Vec<oneshot::Sender<Result<usize, PartitionsUnknown>>>>,
+    askers: HashMap<QueryId, oneshot::Sender<Result<usize, PartitionsUnknown>>>,
     /// Who wants to know offsets.
     queries: HashMap<QueryId, oneshot::Sender<Result<Listed, OffsetsUnknown>>>,
     /// Who wants to know all topics.
@@ -105,7 +108,7 @@ impl MetadataActor {
             options,
             neighbours,
             status,
-            clients: BTreeMap::new(),
+            connections: Connections::default(),
             askers: HashMap::new(),
             queries: HashMap::new(),
             listings: HashMap::new(),
@@ -136,20 +139,12 @@ impl MetadataActor {
             self.perform(effect, ctx);
         }
         self.effects = effects;
-        let next_idle = self.close_idle(now);
+        let next_idle = self
+            .options
+            .max_idle
+            .and_then(|max_idle| self.connections.close_idle(now, max_idle));
         let next = self.machine.poll_timeout().into_iter().chain(next_idle);
         self.alarm.set(next.min(), ctx, Self::ring);
-    }
-
-    /// Connections that carried nothing for long are closed, before something on the way drops them silently. Returns when
-    /// the next one is to be closed.
-    fn close_idle(&mut self, now: Instant) -> Option<Instant> {
-        let max_idle = self.options.max_idle?;
-        let idle_until = |used: Instant| used.checked_add(max_idle);
-        self.clients
-            .retain(|_, (_, used)| idle_until(*used).is_none_or(|until| now < until));
-        let used = self.clients.values().map(|(_, used)| *used);
-        used.filter_map(idle_until).min()
     }
 
     fn ring(&mut self, ctx: &mut Context<Self>) {
@@ -173,10 +168,11 @@ impl MetadataActor {
                     topics = snapshot.topics.len(),
                     "metadata changed"
                 );
-                self.clients.retain(|address, (client, _)| {
-                    client.failure().is_none()
-                        && snapshot.brokers.values().any(|known| known == address)
-                });
+                let is_broker =
+                    |address: &Address| snapshot.brokers.values().any(|known| known == address);
+                self.connections.retain(is_broker);
+                self.said
+                    .retain(|(address, _)| address.as_ref().is_none_or(is_broker));
                 for neighbour in &self.neighbours.snapshot {
                     neighbour.do_send(SnapshotChanged(Arc::clone(&snapshot)));
                 }
@@ -210,10 +206,13 @@ impl MetadataActor {
                     }
                 }
             }
-            Effect::Partitions(topic, count) => {
-                for asker in self.askers.remove(&topic).into_iter().flatten() {
+            Effect::SubscriptionStalled(topic, error) => {
+                self.tell(Error::UnknownTopic { topic, error })
+            }
+            Effect::Partitions(query, count) => {
+                if let Some(asker) = self.askers.remove(&query) {
                     // whoever stopped waiting does not mind
-                    let _ = asker.send(count.clone());
+                    let _ = asker.send(count);
                 }
             }
             Effect::Missing(topic, error) => {
@@ -230,39 +229,48 @@ impl MetadataActor {
         limit: Duration,
         ctx: &mut Context<Self>,
     ) {
-        let client = self.client(&peer);
+        let client = self.connections.get(&peer.address);
         let options = self.options.clone();
         let creates = options.auto_create && may_create;
         let asking = async move {
-            let client = connected(client, &options, peer, limit).await?;
-            let version = client.version::<MetadataRequest>()?;
-            let request = codec::metadata_request(&topics, creates, version);
-            let response = client.call_version(version, &request, limit).await;
-            Ok((client, codec::view(response?, version)))
+            let request = request_metadata(client, &options, peer.clone(), &topics, creates);
+            if limit >= options.request_timeout {
+                return request.await;
+            }
+            // not a deadline of the connection, which would abort the lookups on it
+            let response = tokio::time::timeout(limit, request).await;
+            response.map_err(|_| WireError::NoResponse {
+                peer,
+                api: ApiKey::Metadata,
+                after: limit,
+                limit: "the failover timeout, which doubles with each attempt",
+            })?
         };
         ctx.spawn(wrap_future::<_, Self>(asking).map(|answer, actor, ctx| {
             let result = answer.map(|(client, view)| {
                 actor.adopt(client);
                 view
             });
+            if let Err(WireError::NoResponse { peer, .. }) = &result {
+                actor.connections.retire(&peer.address);
+            }
             if let Err(error) = &result {
                 actor.complain(error);
             }
-            actor.run(ctx, |machine, now, effects| match result.transpose() {
-                Some(result) => machine.refreshed(now, result, effects),
-                None => machine.rebootstrap(now, effects),
+            actor.run(ctx, |machine, now, effects| {
+                machine.refreshed(now, result, effects);
             });
         }));
     }
 
     fn ask_offsets(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
         let asked: Arc<[Asked]> = asked.into();
-        let client = self.client(&peer);
+        let client = self.connections.get(&peer.address);
         let options = self.options.clone();
         let wanted = Arc::clone(&asked);
         let asking = async move {
             let limit = options.request_timeout;
-            let client = connected(client, &options, peer, limit).await?;
+            let client = connected(client, &options, peer).await?;
             let version = client.version::<ListOffsetsRequest>()?;
             let isolation = options.isolation_level;
             let request = codec::offsets_request(&wanted, isolation, version, wall_clock(), limit);
@@ -293,11 +301,11 @@ impl MetadataActor {
 
     fn ask_epochs(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
         let request = codec::epochs_request(&asked);
-        let client = self.client(&peer);
+        let client = self.connections.get(&peer.address);
         let options = self.options.clone();
         let asking = async move {
             let limit = options.request_timeout;
-            let client = connected(client, &options, peer, limit).await?;
+            let client = connected(client, &options, peer).await?;
             let is_new = |version: &i16| *version >= codec::EPOCHS_FOR_CONSUMERS;
             let version = client.version::<OffsetForLeaderEpochRequest>();
             let response = match version.ok().filter(is_new) {
@@ -331,12 +339,7 @@ impl MetadataActor {
         self.neighbours.wake_reader.do_send(WakeReader);
     }
 
-    fn client(&self, peer: &Peer) -> Option<ControlClient> {
-        let (client, _) = self.clients.get(&peer.address)?;
-        client.failure().is_none().then(|| client.clone())
-    }
-
-    /// Keeps a connection that answered, if it leads to a broker that metadata names; a bootstrap address is closed after use.
+    /// A connection delivered a response.
     fn adopt(&mut self, client: ControlClient) {
         let said = self.said.len();
         let address = Some(&client.peer().address);
@@ -344,18 +347,15 @@ impl MetadataActor {
         if self.said.len() < said {
             info!(peer = %client.peer(), "answers again");
         }
-        if client.peer().node.is_some() {
-            let now = tokio::time::Instant::now().into_std();
-            self.clients
-                .insert(client.peer().address.clone(), (client, now));
-        }
+        let now = tokio::time::Instant::now().into_std();
+        self.connections.keep(now, client);
     }
 
     /// What an address fails with is said once, until it answers.
     fn complain(&mut self, error: &WireError) {
         let address = error.peer().map(|peer| peer.address.clone());
         if self.said.insert((address, discriminant(error))) {
-            warn!(%error, "no answer about the cluster; other brokers are asked, with growing pauses");
+            warn!(%error, "metadata or offset request failed; retrying with backoff");
         } else {
             debug!(%error, "still no answer");
         }
@@ -370,23 +370,43 @@ fn wall_clock() -> i64 {
     })
 }
 
+async fn request_metadata(
+    client: Option<ControlClient>,
+    options: &Options,
+    peer: Peer,
+    topics: &Topics,
+    auto_create: bool,
+) -> Result<(ControlClient, View), WireError> {
+    let client = connected(client, options, peer.clone()).await?;
+    let version = client.version::<MetadataRequest>()?;
+    let request = codec::metadata_request(topics, auto_create, version);
+    let response = client
+        .call_version(version, &request, options.request_timeout)
+        .await?;
+    let api = ApiKey::Metadata;
+    let view = codec::view(response, topics, version).map_err(|code| WireError::Rejected {
+        peer,
+        api,
+        code,
+    })?;
+    Ok((client, view))
+}
+
 /// A connection that is there, or a new one.
 async fn connected(
     client: Option<ControlClient>,
     options: &Options,
     peer: Peer,
-    limit: Duration,
 ) -> Result<ControlClient, WireError> {
     if let Some(client) = client {
         return Ok(client);
     }
-    let limit = limit.min(options.setup_timeout);
     ControlClient::connect(
         options.connector.as_ref(),
         peer,
         &options.client_id,
         MAX_RESPONSE_BYTES,
-        limit,
+        options.setup_timeout,
     )
     .await
 }
@@ -491,12 +511,10 @@ impl Handler<AskPartitions> for MetadataActor {
 
     fn handle(&mut self, message: AskPartitions, ctx: &mut Context<Self>) -> Self::Result {
         let (asker, answer) = oneshot::channel();
-        self.askers
-            .entry(Arc::clone(&message.0))
-            .or_default()
-            .push(asker);
+        let query = self.new_query();
+        self.askers.insert(query, asker);
         self.run(ctx, |machine, now, effects| {
-            machine.ask_partitions(now, message.0, effects);
+            machine.ask_partitions(now, query, message.0, effects);
         });
         // the machine answers each question by its deadline
         let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);

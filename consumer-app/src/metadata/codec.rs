@@ -35,7 +35,11 @@ fn topic_name(name: &str) -> TopicName {
 /// The first version of Metadata in which topics may be asked for by id (KIP-516).
 const METADATA_BY_ID: i16 = 12;
 
-/// A request for these topics in a version of the API. Where ids cannot be asked for, all topics are.
+/// The first version of Metadata that can name a topic without creating it.
+const METADATA_WITHOUT_CREATION: i16 = 4;
+
+/// A request for these topics. It lists all topics instead if the version cannot select by id, or would create a topic against
+/// `auto_create`.
 pub(super) fn metadata_request(
     topics: &Topics,
     auto_create: bool,
@@ -47,23 +51,32 @@ pub(super) fn metadata_request(
             .with_topic_id(*id)
             .with_name(None)
     };
+    let always_creates = version < METADATA_WITHOUT_CREATION;
     let topics = match topics {
-        Topics::Names(names) => Some(names.iter().map(named).collect()),
+        Topics::Names(names) if auto_create || !always_creates => {
+            Some(names.iter().map(named).collect())
+        }
         Topics::Ids(ids) if version >= METADATA_BY_ID => Some(ids.iter().map(with_id).collect()),
-        Topics::Ids(_) | Topics::All => None,
+        // version 0 has no null array: an empty one selects all topics
+        Topics::Names(_) | Topics::Ids(_) | Topics::All => (version == 0).then(Vec::new),
     };
     MetadataRequest::default()
         .with_topics(topics)
-        .with_allow_auto_topic_creation(auto_create)
+        .with_allow_auto_topic_creation(auto_create || always_creates)
 }
 
 /// Brokers before 2.4 tell an epoch that is out of date while a partition is reassigned, and refuse who goes by it (KAFKA-9212).
 const RELIABLE_LEADER_EPOCHS: i16 = 9;
 
-/// An answer in a version of the API. `None`: the broker wants this client to begin again with its bootstrap servers (KIP-1102).
-pub(super) fn view(response: MetadataResponse, version: i16) -> Option<View> {
-    if ErrorCode(response.error_code) == ErrorCode::REBOOTSTRAP_REQUIRED {
-        return None;
+/// The response to a request for `requested`, or its top-level error (KIP-1102) if it is unusable.
+pub(super) fn view(
+    response: MetadataResponse,
+    requested: &Topics,
+    version: i16,
+) -> Result<View, ErrorCode> {
+    let error = ErrorCode(response.error_code);
+    if error == ErrorCode::REBOOTSTRAP_REQUIRED || (!error.is_ok() && response.topics.is_empty()) {
+        return Err(error);
     }
     let racks = response
         .brokers
@@ -97,8 +110,14 @@ pub(super) fn view(response: MetadataResponse, version: i16) -> Option<View> {
                     offline: nodes(&partition.offline_replicas),
                 })
                 .collect();
+            let name = match topic.name {
+                Some(name) => name.0.to_string(),
+                // the error of a topic that was requested by id
+                None if topic.error_code != 0 => topic.topic_id.to_string(),
+                None => return None,
+            };
             Some(TopicView {
-                name: topic.name?.0.to_string(),
+                name,
                 id: topic.topic_id,
                 error: ErrorCode(topic.error_code),
                 internal: topic.is_internal,
@@ -106,11 +125,33 @@ pub(super) fn view(response: MetadataResponse, version: i16) -> Option<View> {
             })
         })
         .collect();
-    Some(View {
+    let topics = match requested {
+        Topics::Names(names) => select(topics, names),
+        Topics::Ids(_) | Topics::All => topics,
+    };
+    Ok(View {
         brokers,
         racks,
         topics,
     })
+}
+
+/// Exactly the named topics; one that the response omits is unknown.
+fn select(topics: Vec<TopicView>, names: &[Arc<str>]) -> Vec<TopicView> {
+    let mut by_name: BTreeMap<_, _> = topics
+        .into_iter()
+        .map(|topic| (topic.name.clone(), topic))
+        .collect();
+    let selected = names.iter().map(|name| {
+        by_name.remove(&**name).unwrap_or_else(|| TopicView {
+            name: name.to_string(),
+            id: Uuid::nil(),
+            error: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            internal: false,
+            partitions: Vec::new(),
+        })
+    });
+    selected.collect()
 }
 
 fn nodes(ids: &[BrokerId]) -> Vec<NodeId> {

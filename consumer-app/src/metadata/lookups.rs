@@ -5,27 +5,34 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use buffer_actor::{Backoff, FetchEpoch, Jitter, Lookup, NodeId, PartitionId, ResetTo, Sought};
+use kafka_protocol::messages::ApiKey;
 use record_batch::TopicPartition;
 use session_actor::ClusterSnapshot;
+use session_actor::wire::{Peer, WireError};
 
+use super::failure::{Failure, Stall};
 use super::queries::QueryId;
 use crate::offsets::OffsetSpec;
 
 /// How often a leader is asked again that knows less than what was read.
 const DEPOSED_RETRIES: u32 = 5;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 pub(super) struct Lookups {
     retry: Backoff,
+    api_timeout: Duration,
     jitter: Jitter,
     pending: BTreeMap<Key, Pending>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug)]
 struct Pending {
     asked: Asked,
     failures: u32,
     phase: Phase,
+    last_failure: Option<Failure>,
+    /// Positions only: a call has its own deadline.
+    stall: Option<Stall>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +86,7 @@ pub(super) enum Api {
 }
 
 impl Wanted {
-    const fn api(self) -> Api {
+    pub(super) const fn api(self) -> Api {
         match self {
             Self::Offset(_) | Self::Since(_) => Api::ListOffsets,
             Self::EpochEnd(_) => Api::OffsetForLeaderEpoch,
@@ -113,17 +120,26 @@ impl From<Lookup> for Asked {
 }
 
 impl Lookups {
-    pub(super) const fn new(retry: Backoff, seed: u64) -> Self {
+    pub(super) const fn new(retry: Backoff, api_timeout: Duration, seed: u64) -> Self {
         Self {
             retry,
+            api_timeout,
             jitter: Jitter::new(seed),
             pending: BTreeMap::new(),
         }
     }
 
     /// Begins a lookup; one in flight for the same partition and asker does not count any more.
-    pub(super) fn insert(&mut self, asked: Asked) {
+    pub(super) fn insert(&mut self, now: Instant, asked: Asked) {
+        // leader changes restart a lookup, and must not postpone the report for ever
+        let (stall, last_failure) = match (self.pending.remove(&asked.key()), asked.asker) {
+            (Some(former), _) => (former.stall, former.last_failure),
+            (None, Asker::Position(..)) => (Some(Stall::begin(now, self.api_timeout)), None),
+            (None, Asker::Query(_)) => (None, None),
+        };
         let pending = Pending {
+            stall,
+            last_failure,
             failures: 0,
             phase: Phase::Due,
             asked,
@@ -198,7 +214,7 @@ impl Lookups {
     }
 
     /// The lookup failed and is tried again after a pause. Returns whether it still counts.
-    pub(super) fn retry(&mut self, now: Instant, asked: &Asked) -> bool {
+    pub(super) fn retry(&mut self, now: Instant, asked: &Asked, failure: Failure) -> bool {
         let random = self.jitter.next();
         let key = asked.key();
         if !self.counts(&key, asked) {
@@ -207,6 +223,7 @@ impl Lookups {
         if let Some(pending) = self.pending.get_mut(&key) {
             let delay = self.retry.delay(pending.failures, random);
             pending.failures = pending.failures.saturating_add(1);
+            pending.last_failure = Some(failure);
             pending.phase = Phase::Resting(now + delay);
         }
         true
@@ -228,13 +245,51 @@ impl Lookups {
         pending.is_some_and(|pending| pending.asked.asker == asked.asker)
     }
 
+    /// The position lookups that are due for a report, with their last failure. A missing leader is reported separately.
+    pub(super) fn stalled(
+        &mut self,
+        now: Instant,
+        snapshot: &ClusterSnapshot,
+    ) -> Vec<(Asked, Failure)> {
+        let stalled = self.pending.values_mut().filter_map(|pending| {
+            let stall = pending.stall.as_mut()?;
+            if !stall.take_due(now) {
+                return None;
+            }
+            let (node, _) = leader(snapshot, &pending.asked.name)?;
+            let no_response = WireError::NoResponse {
+                peer: Peer {
+                    node: Some(node.0),
+                    address: snapshot.brokers.get(&node)?.clone(),
+                },
+                api: match pending.asked.wanted.api() {
+                    Api::ListOffsets => ApiKey::ListOffsets,
+                    Api::OffsetForLeaderEpoch => ApiKey::OffsetForLeaderEpoch,
+                },
+                after: stall.interval(),
+                limit: "90 % of default.api.timeout.ms",
+            };
+            let failure = pending
+                .last_failure
+                .clone()
+                .unwrap_or(Failure::Wire(no_response));
+            Some((pending.asked.clone(), failure))
+        });
+        stalled.collect()
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        let stalls = self
+            .pending
+            .values()
+            .filter_map(|pending| pending.stall.as_ref());
         self.pending
             .values()
             .filter_map(|pending| match pending.phase {
                 Phase::Resting(until) => Some(until),
                 Phase::Due | Phase::InFlight => None,
             })
+            .chain(stalls.map(Stall::next_report))
             .min()
     }
 

@@ -1,6 +1,7 @@
 //! The decisions of metadata: what to ask, what an answer changes, what the application must hear. No clock, no I/O.
 
 mod epochs;
+mod failures;
 mod merge;
 mod offsets;
 
@@ -13,8 +14,10 @@ use record_batch::TopicPartition;
 use session_actor::wire::{Address, ErrorCode, Peer, WireError};
 use session_actor::{ClusterSnapshot, WatchTopics};
 
+use super::failure::Stall;
 use super::listing::{Answer, Listings};
 use super::lookups::{Api, Asked, Asker, Lookups, Wanted};
+use super::partition_counts::{PartitionCounts, PartitionsUnknown};
 use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
 use super::refresh::Refresh;
 use super::topic_ids::TopicIds;
@@ -23,9 +26,6 @@ use super::turns::{Kind, Topics, Turns};
 use super::view::View;
 use super::watch::Watch;
 use crate::offsets::{ListedOffset, OffsetSpec};
-
-/// So often in a row a broker must be of no use before the application hears of it: one broken answer is no news.
-const FAILURES_BEFORE_TOLD: u32 = 3;
 
 /// What metadata needs to know of the configuration. Names are those of the Java client's keys.
 #[derive(Debug, Clone)]
@@ -89,28 +89,11 @@ pub(super) enum Effect {
     /// To those who asked for all topics.
     Topics(Vec<QueryId>, Answer),
     /// To whoever asked: how many partitions a topic has, or why that is not known.
-    Partitions(Arc<str>, Result<usize, PartitionsUnknown>),
+    Partitions(QueryId, Result<usize, PartitionsUnknown>),
+    /// To the application: Metadata keeps returning this error for a topic of the subscription.
+    SubscriptionStalled(Arc<str>, ErrorCode),
     /// For the log.
     Missing(Arc<str>, ErrorCode),
-}
-
-/// Why the partitions of a topic are not known.
-#[derive(Debug, Clone)]
-pub(crate) enum PartitionsUnknown {
-    /// The brokers say so.
-    Refused(ErrorCode),
-    /// No broker could be asked.
-    Unreachable(WireError),
-}
-
-/// Somebody wants to know a topic's partitions.
-#[derive(Debug, Clone, Copy)]
-struct Question {
-    /// No longer than until then.
-    until: Instant,
-    /// No longer than until then once the brokers said that there is no such topic.
-    unknown_until: Option<Instant>,
-    error: ErrorCode,
 }
 
 /// See the [module's documentation](super).
@@ -119,12 +102,13 @@ pub(super) struct MetadataMachine {
     config: MetadataConfig,
     snapshot: Arc<ClusterSnapshot>,
     assigned: BTreeMap<PartitionId, TopicPartition>,
-    /// Topics that somebody asked about, and until when.
-    questions: BTreeMap<Arc<str>, Question>,
+    partition_counts: PartitionCounts,
     /// Topics and partitions that metadata does not show.
     troubles: Troubles,
     topic_ids: TopicIds,
     watch: Watch,
+    /// The kinds of request whose responses keep a topic of the subscription from being assigned.
+    subscription_stalls: BTreeMap<Kind, Stall>,
     turns: Turns,
     refresh: Refresh,
     lookups: Lookups,
@@ -146,13 +130,14 @@ impl MetadataMachine {
     pub(super) fn new(config: MetadataConfig, seed: u64) -> Self {
         Self {
             refresh: Refresh::new(config.retry, config.reconnect, config.request_timeout, seed),
-            lookups: Lookups::new(config.retry, seed),
+            lookups: Lookups::new(config.retry, config.api_timeout, seed),
             queries: Queries::default(),
             listings: Listings::default(),
             config,
             snapshot: Arc::default(),
             assigned: BTreeMap::new(),
-            questions: BTreeMap::new(),
+            partition_counts: PartitionCounts::default(),
+            subscription_stalls: BTreeMap::new(),
             troubles: Troubles::default(),
             topic_ids: TopicIds::default(),
             watch: Watch::default(),
@@ -218,6 +203,9 @@ impl MetadataMachine {
         } else if !topics.names.is_subset(&former.names) {
             self.turns.want(Kind::Names);
         }
+        if *former != topics {
+            self.subscription_stalls.clear();
+        }
         self.watch.replace(topics);
         let mut next = ClusterSnapshot::clone(&self.snapshot);
         if listed {
@@ -247,13 +235,14 @@ impl MetadataMachine {
     pub(super) fn ask_partitions(
         &mut self,
         now: Instant,
+        id: QueryId,
         topic: Arc<str>,
         effects: &mut Vec<Effect>,
     ) {
         let watched = self.watch.topics();
         if watched.all || watched.names.contains(&topic) || self.is_assigned(&topic) {
             if let Some(known) = self.snapshot.topics.get(&topic) {
-                effects.push(Effect::Partitions(topic, Ok(known.partitions.len())));
+                effects.push(Effect::Partitions(id, Ok(known.partitions.len())));
                 return;
             }
         } else {
@@ -261,27 +250,9 @@ impl MetadataMachine {
             self.forget(&[Arc::clone(&topic)], effects);
         }
         let until = now + self.config.api_timeout;
-        let question = Question {
-            until,
-            unknown_until: None,
-            error: ErrorCode::LEADER_NOT_AVAILABLE,
-        };
-        self.questions.entry(topic).or_insert(question).until = until;
+        self.partition_counts.begin(id, topic, until);
         self.turns.want(Kind::Names);
         self.act(now, effects);
-    }
-
-    /// Tells everybody who waits for a broker that there is none.
-    fn unreachable(&mut self, error: WireError, effects: &mut Vec<Effect>) {
-        for topic in std::mem::take(&mut self.questions).into_keys() {
-            let why = PartitionsUnknown::Unreachable(error.clone());
-            effects.push(Effect::Partitions(topic, Err(why)));
-        }
-        let ended = self.queries.unreachable(&error);
-        self.end_queries(ended, effects);
-        end_listings(self.listings.end(), Some(error.clone()), effects);
-        self.told_unreachable = true;
-        effects.push(Effect::Unreachable(error));
     }
 
     /// Leaders are to be asked.
@@ -292,7 +263,7 @@ impl MetadataMachine {
         effects: &mut Vec<Effect>,
     ) {
         for lookup in lookups {
-            self.lookups.insert(lookup.into());
+            self.lookups.insert(now, lookup.into());
         }
         self.act(now, effects);
     }
@@ -308,12 +279,15 @@ impl MetadataMachine {
         let until = now + self.config.api_timeout;
         self.queries.begin(id, until, wanted.keys().cloned());
         for (name, spec) in wanted {
-            self.lookups.insert(Asked {
-                asker: Asker::Query(id),
-                name,
-                wanted: Wanted::Offset(spec),
-                leader_epoch: -1,
-            });
+            self.lookups.insert(
+                now,
+                Asked {
+                    asker: Asker::Query(id),
+                    name,
+                    wanted: Wanted::Offset(spec),
+                    leader_epoch: -1,
+                },
+            );
         }
         self.act(now, effects);
     }
@@ -347,70 +321,32 @@ impl MetadataMachine {
             }
             Err(error) => {
                 self.turns.failed();
-                let hopeless = !error.is_retriable();
+                // KIP-1102; with metadata.recovery.strategy=none it is an ordinary failure, as in the Java client
+                let rebootstrap = matches!(
+                    error,
+                    WireError::Rejected {
+                        code: ErrorCode::REBOOTSTRAP_REQUIRED,
+                        ..
+                    }
+                );
+                if rebootstrap && self.config.rebootstrap.is_some() {
+                    self.refresh.distrust(&self.snapshot);
+                }
+                let hopeless = !error.is_retriable() && !rebootstrap;
                 self.last_error = Some(error.clone());
                 let rounds = self.refresh.failed_rounds();
                 let bootstrap = self.bootstrap();
                 self.refresh.failed(now, &self.snapshot, &bootstrap);
                 // what answers is no broker, or not one that we can speak with: waiting does not help
-                if hopeless && self.refresh.failed_rounds() > rounds && rounds == 0 {
-                    self.unreachable(error, effects);
+                if hopeless && self.refresh.failed_rounds() > rounds {
+                    self.fail_calls(&error, effects);
+                    if rounds == 0 {
+                        self.unreachable(error, effects);
+                    }
                 }
             }
         }
         self.act(now, effects);
-    }
-
-    /// A broker answered that this client shall forget the brokers that it knows (KIP-1102).
-    pub(super) fn rebootstrap(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        self.turns.failed();
-        // without permission to begin again it is an answer of no use, as in the Java client
-        if self.config.rebootstrap.is_some() {
-            self.refresh.distrust(&self.snapshot);
-        }
-        let bootstrap = self.bootstrap();
-        self.refresh.failed(now, &self.snapshot, &bootstrap);
-        self.act(now, effects);
-    }
-
-    /// A node was reached, or not, by somebody else; `failures` times in a row it was of no use.
-    pub(super) fn node_reached(
-        &mut self,
-        now: Instant,
-        failure: Option<WireError>,
-        failures: u32,
-        effects: &mut Vec<Effect>,
-    ) {
-        match failure {
-            None => self.reachable(effects),
-            Some(error) => {
-                self.unusable(now, &error, failures, effects);
-                self.last_error = Some(error);
-            }
-        }
-    }
-
-    /// Tells of a broker that is there and cannot be used, while others may be: of what will not pass by itself, and seldom.
-    fn unusable(
-        &mut self,
-        now: Instant,
-        error: &WireError,
-        failures: u32,
-        effects: &mut Vec<Effect>,
-    ) {
-        let told = self.told_unusable.is_some_and(|at| now < at);
-        if !error.is_retriable() && failures >= FAILURES_BEFORE_TOLD && !told {
-            self.told_unusable = Some(now + self.config.api_timeout);
-            effects.push(Effect::Unusable(error.clone()));
-        }
-    }
-
-    fn reachable(&mut self, effects: &mut Vec<Effect>) {
-        self.silent_since = None;
-        self.last_error = None;
-        if std::mem::take(&mut self.told_unreachable) {
-            effects.push(Effect::Reachable);
-        }
     }
 
     fn report_after(&self) -> Duration {
@@ -425,14 +361,8 @@ impl MetadataMachine {
             .map(|at| at + self.config.max_age);
         let silence = self.silent_since.map(|at| at + self.config.api_timeout);
         let report = self.troubles.next_report();
-        let question = self
-            .questions
-            .values()
-            .flat_map(|question| [Some(question.until), question.unknown_until])
-            .flatten()
-            .min();
         [
-            question,
+            self.partition_counts.poll_timeout(),
             age,
             silence,
             report,
@@ -465,22 +395,14 @@ impl MetadataMachine {
         gone.retain(|topic| !self.is_assigned(topic));
         let watched = self.watch.clone();
         let is_asked_for = |topic: &str| watched.is_asked_for(topic);
-        gone.extend(self.troubles.report(now, is_asked_for, effects));
+        gone.extend(
+            self.troubles
+                .report(now, &self.snapshot, is_asked_for, effects),
+        );
         self.forget(&gone, effects);
-        if self
-            .silent_since
-            .is_some_and(|at| at + self.config.api_timeout <= now)
-        {
-            self.silent_since = Some(now);
-            if let Some(error) = self.last_error.clone() {
-                self.unreachable(error, effects);
-            }
-        }
-        self.answer_questions(now, effects);
-        let overdue = self.queries.overdue(now);
-        self.end_queries(overdue, effects);
-        let overdue = self.listings.overdue(now);
-        end_listings(overdue, self.last_error.clone(), effects);
+        self.report_stalled_lookups(now, effects);
+        self.report_outage(now, effects);
+        self.expire_calls(now, effects);
         self.act(now, effects);
     }
 
@@ -558,19 +480,12 @@ impl MetadataMachine {
             .map(TopicPartition::topic)
             .chain(self.lookups.topics())
             .map(Arc::from)
-            .chain(self.questions.keys().cloned())
+            .chain(self.partition_counts.topics().cloned())
             .chain(watched.names.iter().cloned())
             .chain(with_id.map(|(name, _)| Arc::clone(name)))
             .collect();
         names.sort_unstable();
         names.dedup();
         names
-    }
-}
-
-/// Tells those who wait for a list of topics that none will come.
-fn end_listings(ended: Vec<QueryId>, error: Option<WireError>, effects: &mut Vec<Effect>) {
-    if !ended.is_empty() {
-        effects.push(Effect::Topics(ended, Err(error)));
     }
 }

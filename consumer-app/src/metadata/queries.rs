@@ -1,11 +1,12 @@
 //! Questions of the application about offsets: each is answered as a whole, or with what is missing at its deadline.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Instant;
 
 use record_batch::TopicPartition;
 use session_actor::wire::{ErrorCode, WireError};
 
+use super::failure::Failure;
 use crate::offsets::ListedOffset;
 
 /// One call of a handle.
@@ -18,7 +19,7 @@ pub(crate) type Listed = BTreeMap<TopicPartition, Option<ListedOffset>>;
 /// Why a question is not answered.
 #[derive(Debug, Clone)]
 pub(crate) enum OffsetsUnknown {
-    /// These partitions are missing, and this is what the brokers said last.
+    /// The last error of each of these partitions. Others may have failed for another reason.
     Refused(Vec<TopicPartition>, ErrorCode),
     /// No broker could be asked.
     Unreachable(WireError),
@@ -30,14 +31,40 @@ pub(super) struct Queries(BTreeMap<QueryId, Query>);
 #[derive(Debug)]
 struct Query {
     until: Instant,
-    missing: BTreeSet<TopicPartition>,
+    missing: BTreeMap<TopicPartition, Missing>,
     found: Listed,
-    /// What the brokers said last of one that is missing.
-    refused: ErrorCode,
-    /// The last failure on the way to a broker; none since one answered.
-    lost: Option<WireError>,
-    /// Since the brokers said that there is no such topic or partition: no longer than until then.
+}
+
+/// A partition whose offset is not known yet.
+#[derive(Debug, Default)]
+struct Missing {
+    /// Why the last Metadata response named no leader.
+    metadata: Option<ErrorCode>,
+    /// Why the last ListOffsets request failed.
+    lookup: Option<Failure>,
+    /// An earlier deadline, while the partition does not exist.
     unknown_until: Option<Instant>,
+}
+
+impl Missing {
+    fn failure(&self) -> Option<Failure> {
+        self.metadata
+            .map(Failure::Code)
+            .or_else(|| self.lookup.clone())
+    }
+
+    fn code(&self) -> Option<ErrorCode> {
+        self.failure()
+            .map_or(Some(ErrorCode::REQUEST_TIMED_OUT), |failure| failure.code())
+    }
+
+    /// Updates the deadline after a response. Returns the error code if it is not retriable.
+    fn review(&mut self, unknown_until: Instant) -> Option<ErrorCode> {
+        let code = self.code();
+        let is_unknown = code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        self.unknown_until = is_unknown.then(|| self.unknown_until.unwrap_or(unknown_until));
+        code.filter(|code| !code.is_retriable())
+    }
 }
 
 /// What has become of a question.
@@ -52,11 +79,8 @@ impl Queries {
     ) {
         let query = Query {
             until,
-            missing: partitions.collect(),
+            missing: partitions.map(|name| (name, Missing::default())).collect(),
             found: Listed::new(),
-            refused: ErrorCode::REQUEST_TIMED_OUT,
-            lost: None,
-            unknown_until: None,
         };
         self.0.insert(id, query);
     }
@@ -69,8 +93,7 @@ impl Queries {
         offset: Option<ListedOffset>,
     ) -> Option<Ended> {
         let query = self.0.get_mut(&id)?;
-        query.lost = None;
-        if let Some(partition) = query.missing.take(partition) {
+        if let Some((partition, _)) = query.missing.remove_entry(partition) {
             query.found.insert(partition, offset);
         }
         if !query.missing.is_empty() {
@@ -80,51 +103,37 @@ impl Queries {
         Some((id, Ok(query.found)))
     }
 
-    /// A broker refused to answer for one partition. Returns the end of the question if waiting does not help.
-    pub(super) fn refused(
+    /// ListOffsets failed for one partition. Ends the call if the error code is not retriable.
+    pub(super) fn failed(
         &mut self,
         id: QueryId,
         partition: &TopicPartition,
-        error: ErrorCode,
+        failure: Failure,
         unknown_until: Instant,
     ) -> Option<Ended> {
-        let query = self.0.get_mut(&id)?;
-        query.lost = None;
-        query.refused = error;
-        if error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION {
-            query.unknown_until.get_or_insert(unknown_until);
-        } else if !error.is_retriable() {
-            self.0.remove(&id)?;
-            let partitions = vec![partition.clone()];
-            return Some((id, Err(OffsetsUnknown::Refused(partitions, error))));
-        }
-        None
+        let missing = self.0.get_mut(&id)?.missing.get_mut(partition)?;
+        missing.lookup = Some(failure);
+        let fatal = missing.review(unknown_until)?;
+        Some((id, Err(self.0.remove(&id)?.rejected(fatal))))
     }
 
-    /// A broker was not reached or did not answer.
-    pub(super) fn lost(&mut self, id: QueryId, error: &WireError) {
-        if let Some(query) = self.0.get_mut(&id) {
-            query.lost = Some(error.clone());
-        }
-    }
-
-    /// Metadata does not show these topics, or does not show partitions of them. Returns the questions that end with it.
-    pub(super) fn absent(
+    /// Records each partition's error in a Metadata response. Ends the calls that meet one that is not retriable.
+    pub(super) fn refreshed(
         &mut self,
         unknown_until: Instant,
-        reason: impl Fn(&TopicPartition) -> Option<ErrorCode>,
+        error_of: impl Fn(&TopicPartition) -> Option<ErrorCode>,
     ) -> Vec<Ended> {
-        let open = self.0.iter();
-        let absent: Vec<_> = open
-            .filter_map(|(id, query)| {
-                let mut absent = query.missing.iter();
-                absent.find_map(|name| Some((*id, name.clone(), reason(name)?)))
-            })
-            .collect();
-        let absent = absent.into_iter();
-        absent
-            .filter_map(|(id, name, error)| self.refused(id, &name, error, unknown_until))
-            .collect()
+        let mut ended = Vec::new();
+        self.0.retain(|id, query| {
+            let mut fatal = None;
+            for (name, missing) in &mut query.missing {
+                missing.metadata = error_of(name);
+                fatal = fatal.or(missing.review(unknown_until));
+            }
+            ended.extend(fatal.map(|code| (*id, Err(query.rejected(code)))));
+            fatal.is_none()
+        });
+        ended
     }
 
     /// No broker can be reached: nothing will be answered.
@@ -134,11 +143,12 @@ impl Queries {
             .collect()
     }
 
-    /// Those that waited long enough.
-    pub(super) fn overdue(&mut self, now: Instant) -> Vec<Ended> {
+    /// Ends the calls whose deadline has passed. `outage`: why no broker responds, if none does.
+    pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
         let is_over = |query: &Query| query.deadline() <= now;
         let over = self.0.extract_if(.., |_, query| is_over(query));
-        over.map(|(id, query)| (id, Err(query.reason()))).collect()
+        over.map(|(id, query)| (id, Err(query.reason(outage))))
+            .collect()
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -148,18 +158,31 @@ impl Queries {
 
 impl Query {
     fn deadline(&self) -> Instant {
-        self.unknown_until
-            .map_or(self.until, |at| at.min(self.until))
+        let unknown = self
+            .missing
+            .values()
+            .filter_map(|missing| missing.unknown_until);
+        unknown.fold(self.until, Instant::min)
     }
 
-    /// Why it has not been answered by now.
-    fn reason(&self) -> OffsetsUnknown {
-        match &self.lost {
-            Some(error) => OffsetsUnknown::Unreachable(error.clone()),
-            None => {
-                let missing = self.missing.iter().cloned();
-                OffsetsUnknown::Refused(missing.collect(), self.refused)
-            }
+    /// Why the call reached its deadline.
+    fn reason(&self, outage: Option<&WireError>) -> OffsetsUnknown {
+        if self.deadline() < self.until {
+            return self.rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
+        let failure = self.missing.values().find_map(Missing::failure);
+        match failure.or_else(|| outage.cloned().map(Failure::Wire)) {
+            Some(Failure::Wire(error)) => OffsetsUnknown::Unreachable(error),
+            Some(Failure::Code(code)) => self.rejected(code),
+            None => self.rejected(ErrorCode::REQUEST_TIMED_OUT),
+        }
+    }
+
+    fn rejected(&self, code: ErrorCode) -> OffsetsUnknown {
+        let affected = self
+            .missing
+            .iter()
+            .filter(|(_, missing)| missing.code() == Some(code));
+        OffsetsUnknown::Refused(affected.map(|(name, _)| name.clone()).collect(), code)
     }
 }

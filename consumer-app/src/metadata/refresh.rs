@@ -9,7 +9,8 @@ use session_actor::ClusterSnapshot;
 use session_actor::wire::{Address, Peer};
 
 /// The first try is given this long, each further one of its round twice as long: a broker that took the request and froze must not hold up
-/// the others for `request.timeout.ms`. Each round in vain doubles it, too: all of them may be that slow.
+/// the others for `request.timeout.ms`. Each round in vain doubles it, too: all of them may be that slow. It is never
+/// less than twice the recent latency, and does not apply when there is no other address to try.
 const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,6 +34,10 @@ pub(super) struct Refresh {
     fruitless: u32,
     /// Where the next round begins, so that no broker is asked by everybody.
     turn: usize,
+    /// Where the latest request went, and when.
+    last_sent: Option<(Peer, Instant)>,
+    /// A decaying maximum of the time that responses took.
+    latency: Duration,
 }
 
 /// A request for metadata.
@@ -63,6 +68,8 @@ impl Refresh {
             unanswered_since: None,
             fruitless: 0,
             turn: seed as usize,
+            last_sent: None,
+            latency: Duration::ZERO,
         }
     }
 
@@ -127,15 +134,27 @@ impl Refresh {
         self.tried.insert(peer.address.clone());
         self.in_flight = true;
         self.wanted = false;
-        Some(Attempt {
-            peer,
-            limit: (FIRST_LIMIT * 2u32.pow(tries)).min(self.request_timeout),
-        })
+        self.last_sent = Some((peer.clone(), now));
+        let mut addresses = snapshot.brokers.values().chain(bootstrap);
+        let limit = if addresses.all(|address| *address == peer.address) {
+            self.request_timeout
+        } else {
+            (FIRST_LIMIT.max(self.latency * 2) * 2u32.pow(tries)).min(self.request_timeout)
+        };
+        Some(Attempt { peer, limit })
+    }
+
+    /// Where the latest request went.
+    pub(super) fn last_peer(&self) -> Option<&Peer> {
+        self.last_sent.as_ref().map(|(peer, _)| peer)
     }
 
     /// An answer came. `fruitful`: it told what was to be known, so the next wish may be fulfilled at once.
     pub(super) fn succeeded(&mut self, now: Instant, fruitful: bool) {
         self.in_flight = false;
+        if let Some((_, sent)) = self.last_sent {
+            self.latency = (now - sent).max(self.latency * 3 / 4);
+        }
         self.failed_rounds = 0;
         self.unanswered_since = None;
         self.tried.clear();

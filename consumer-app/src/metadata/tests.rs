@@ -18,7 +18,9 @@ use record_batch::TopicPartition;
 use session_actor::wire::{Address, ErrorCode, Peer, WireError};
 use uuid::Uuid;
 
-use super::machine::{Effect, MetadataConfig, MetadataMachine, Offset, PartitionsUnknown};
+use super::machine::{Effect, MetadataConfig, MetadataMachine, Offset};
+use super::partition_counts::PartitionsUnknown;
+use super::queries::QueryId;
 use super::view::{PartitionView, TopicView, View};
 use crate::offsets::ListedOffset;
 
@@ -428,7 +430,9 @@ fn an_answer_with_nonsense_indices_sizes_nothing() {
 fn a_question_about_a_topic_is_answered_when_it_is_known_or_known_to_be_missing() {
     let mut world = World::new();
     let ask = |world: &mut World| {
-        world.run(|machine, now, effects| machine.ask_partitions(now, "t".into(), effects))
+        world.run(|machine, now, effects| {
+            machine.ask_partitions(now, QueryId(1), "t".into(), effects)
+        })
     };
     assert_eq!(asked(&ask(&mut world)), [91]);
     let effects = world.answer(view(&[(1, 0), (1, 0)]));
@@ -482,8 +486,8 @@ fn f077_who_asked_about_a_topic_is_told_when_there_is_no_broker_to_ask() {
         },
     };
     let mut world = World::new();
-    world.run(|machine, now, effects| machine.ask_partitions(now, "t".into(), effects));
-    world.run(|machine, now, effects| machine.ask_partitions(now, "u".into(), effects));
+    world.run(|machine, now, effects| machine.ask_partitions(now, QueryId(1), "t".into(), effects));
+    world.run(|machine, now, effects| machine.ask_partitions(now, QueryId(2), "u".into(), effects));
     assert_eq!(asked(&world.fail(http(91))), [92]);
     // waiting does not help
     let effects = world.fail(http(92));
@@ -491,17 +495,17 @@ fn f077_who_asked_about_a_topic_is_told_when_there_is_no_broker_to_ask() {
         .iter()
         .filter_map(|effect| match effect {
             Effect::Partitions(
-                topic,
+                QueryId(call),
                 Err(PartitionsUnknown::Unreachable(WireError::HttpServer { .. })),
-            ) => Some(topic.as_ref()),
+            ) => Some(*call),
             _ => None,
         })
         .collect();
-    assert_eq!(told, ["t", "u"]);
+    assert_eq!(told, [1, 2]);
 
     // waiting did not help for default.api.timeout.ms
     let mut world = World::new();
-    world.run(|machine, now, effects| machine.ask_partitions(now, "t".into(), effects));
+    world.run(|machine, now, effects| machine.ask_partitions(now, QueryId(1), "t".into(), effects));
     let begin = world.now;
     world.fail(lost(91));
     world.fail(lost(92));

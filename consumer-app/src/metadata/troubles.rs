@@ -9,6 +9,7 @@ use record_batch::TopicPartition;
 use session_actor::ClusterSnapshot;
 use session_actor::wire::ErrorCode;
 
+use super::failure::Stall;
 use super::machine::Effect;
 use super::view::missing_error;
 
@@ -21,6 +22,8 @@ struct Trouble {
     /// The brokers say it of the topic; else it is about the partition alone.
     of_topic: bool,
     next_report: Instant,
+    /// For errors that usually resolve, such as an election.
+    stall: Stall,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -38,13 +41,17 @@ impl Troubles {
 
     /// When the application is to hear of one.
     pub(super) fn next_report(&self) -> Option<Instant> {
-        self.0.values().map(|trouble| trouble.next_report).min()
+        self.0
+            .values()
+            .map(|trouble| trouble.next_report.min(trouble.stall.next_report()))
+            .min()
     }
 
     /// An answer came. What is wrong for the first time is told at `first_report` if it lasts.
     pub(super) fn note<'a>(
         &mut self,
         first_report: Instant,
+        stall: Stall,
         assigned: impl IntoIterator<Item = &'a TopicPartition>,
         errors: &BTreeMap<Arc<str>, ErrorCode>,
         snapshot: &ClusterSnapshot,
@@ -72,6 +79,7 @@ impl Troubles {
                         error,
                         of_topic,
                         next_report: first_report,
+                        stall,
                     };
                     self.0.insert(name.clone(), trouble);
                 }
@@ -84,11 +92,24 @@ impl Troubles {
     pub(super) fn report(
         &mut self,
         now: Instant,
+        snapshot: &ClusterSnapshot,
         is_asked_for: impl Fn(&str) -> bool,
         effects: &mut Vec<Effect>,
     ) -> Vec<Arc<str>> {
         let mut unknown = Vec::new();
         for (name, trouble) in &mut self.0 {
+            // a partition whose leader is still cached is fetched despite a topic error
+            if trouble.stall.take_due(now)
+                && missing_error(name, trouble.error).is_none()
+                && of_partition(name, snapshot).is_some()
+            {
+                let error = PartitionError::LeaderUnavailable {
+                    partition: name.clone(),
+                    error_code: trouble.error.0,
+                    cause: trouble.error.to_string(),
+                };
+                effects.push(Effect::Report(name.clone(), error));
+            }
             if trouble.next_report > now {
                 continue;
             }
@@ -110,13 +131,13 @@ impl Troubles {
 }
 
 /// What is wrong with a partition of a topic about which the brokers say nothing wrong.
-fn of_partition(name: &TopicPartition, snapshot: &ClusterSnapshot) -> Option<ErrorCode> {
+pub(super) fn of_partition(name: &TopicPartition, snapshot: &ClusterSnapshot) -> Option<ErrorCode> {
     let index = usize::try_from(name.partition()).ok();
     let topic = snapshot.topics.get(name.topic());
     let partition = topic.and_then(|topic| topic.partitions.get(index?));
-    match partition {
-        None => Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-        Some(partition) if partition.node.is_none() => Some(ErrorCode::LEADER_NOT_AVAILABLE),
-        Some(_) => None,
-    }
+    let Some(partition) = partition else {
+        return Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    };
+    let address = partition.node.and_then(|node| snapshot.brokers.get(&node));
+    address.is_none().then_some(ErrorCode::LEADER_NOT_AVAILABLE)
 }

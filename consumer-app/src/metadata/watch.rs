@@ -91,7 +91,7 @@ impl Watch {
     pub(super) fn is_waiting_for_names(&self) -> bool {
         self.refused
             .values()
-            .any(|refused| refused.error.is_retriable())
+            .any(|refused| refused.error.is_retriable() || !lasts(refused.error))
     }
 
     /// Whether an id belongs to no known topic.
@@ -127,7 +127,7 @@ impl Watch {
 }
 
 /// Whether it will not pass by itself in a moment, as an election does.
-const fn lasts(error: ErrorCode) -> bool {
+pub(super) const fn lasts(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

@@ -1,5 +1,7 @@
 //! Whatever asks a broker ends by `default.api.timeout.ms`, with an error that can be retried.
 
+mod metadata;
+
 use std::pin::Pin;
 use std::time::Duration;
 

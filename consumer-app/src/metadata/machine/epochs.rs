@@ -6,6 +6,7 @@ use buffer_actor::EpochAnswer;
 use session_actor::wire::{ErrorCode, WireError};
 use session_actor::{ClusterSnapshot, NewLeader, PartitionLeader};
 
+use super::super::failure::Failure;
 use super::super::lookups::{Asked, Asker};
 use super::super::turns::Kind;
 use super::super::view::lookup_error;
@@ -22,7 +23,7 @@ impl MetadataMachine {
     ) {
         let answers = match result {
             Ok(answers) => {
-                self.reachable(effects);
+                self.broker_responded(effects);
                 self.failed_lookups = 0;
                 answers
             }
@@ -49,7 +50,7 @@ impl MetadataMachine {
                 Ok(answer) if self.lookups.finish(asked) => found.push((id, epoch, answer)),
                 Ok(_) => {}
                 Err(code) => {
-                    let counts = self.lookups.retry(now, asked);
+                    let counts = self.lookups.retry(now, asked, Failure::Code(code));
                     self.turns.want(Kind::Names);
                     if counts && let Some(error) = lookup_error(&asked.name, code) {
                         effects.push(Effect::Report(asked.name.clone(), error));

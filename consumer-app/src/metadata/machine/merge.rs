@@ -8,11 +8,13 @@ use buffer_actor::PartitionId;
 use session_actor::ClusterSnapshot;
 use session_actor::wire::ErrorCode;
 
+use super::super::failure::Stall;
 use super::super::listing::list;
 use super::super::topic_ids::TopicId;
+use super::super::troubles::of_partition;
 use super::super::turns::Kind;
 use super::super::view::{TopicView, View, merge_topic};
-use super::{Effect, MetadataMachine, PartitionsUnknown};
+use super::{Effect, MetadataMachine};
 
 impl MetadataMachine {
     /// Brings an answer into the snapshot, and sees to what it leaves open. Returns whether that is nothing.
@@ -36,6 +38,11 @@ impl MetadataMachine {
             topics: self.snapshot.topics.clone(),
             missing: BTreeMap::new(),
         };
+        // a broker that is starting, or that rejects the request, lists no brokers
+        if next.brokers.is_empty() {
+            next.brokers.clone_from(&self.snapshot.brokers);
+            next.racks.clone_from(&self.snapshot.racks);
+        }
         let mut errors: BTreeMap<Arc<str>, ErrorCode> = BTreeMap::new();
         let mut described = BTreeSet::new();
         let mut recreated = Vec::new();
@@ -90,45 +97,38 @@ impl MetadataMachine {
             }
         }
         self.publish(next, effects);
+        let retries_subscription = self.retry_subscription(now, kind, &errors, effects);
         // by id nothing is told of what is known by name
         if kind == Kind::Ids {
             return !self.watch.is_waiting_for_ids(&self.snapshot.topics);
         }
-        for (topic, question) in &mut self.questions {
-            if let Some(&error) = errors.get(topic) {
-                question.error = error;
-                question.unknown_until.get_or_insert(now + report_after);
-            }
-        }
-        self.answer_questions(now, effects);
+        self.partition_counts
+            .refreshed(&self.snapshot, &errors, now + report_after, effects);
         self.troubles.note(
             now + report_after,
+            Stall::begin(now, self.config.api_timeout),
             self.assigned.values(),
             &errors,
             &self.snapshot,
             effects,
         );
-        let snapshot = Arc::clone(&self.snapshot);
-        let absent =
-            self.queries
-                .absent(now + report_after, |name| match errors.get(name.topic()) {
-                    Some(error) => Some(*error),
-                    None => {
-                        let known = &snapshot.topics.get(name.topic())?.partitions;
-                        let index = usize::try_from(name.partition());
-                        let exists = index.is_ok_and(|index| index < known.len());
-                        (!exists).then_some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
-                    }
-                });
-        self.end_queries(absent, effects);
+        let ended = self.queries.refreshed(now + report_after, |name| {
+            match errors.get(name.topic()) {
+                Some(error) => Some(*error),
+                None if described.contains(name.topic()) => of_partition(name, &self.snapshot),
+                // the call began after the request was sent
+                None => None,
+            }
+        });
+        self.end_queries(ended, effects);
         let complete = self.troubles.is_empty()
-            && self.questions.is_empty()
+            && self.partition_counts.is_empty()
             && !self.lookups.is_leaderless(&self.snapshot)
             && !self.watch.is_waiting_for_names();
         if !complete {
             self.turns.want(Kind::Names);
         }
-        complete
+        complete && !retries_subscription
     }
 
     /// Whether anybody wants to know of the topic. A list may have been asked for by a watch that is over, or in place of ids.
@@ -168,25 +168,5 @@ impl MetadataMachine {
             next.topics.retain(|topic, _| !topics.contains(topic));
             self.publish(next, effects);
         }
-    }
-
-    /// Answers questions that can be answered, and those that waited long enough.
-    pub(super) fn answer_questions(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let topics = &self.snapshot.topics;
-        self.questions.retain(|topic, question| {
-            if let Some(known) = topics.get(topic) {
-                effects.push(Effect::Partitions(
-                    Arc::clone(topic),
-                    Ok(known.partitions.len()),
-                ));
-                return false;
-            }
-            let waits = now < question.until && question.unknown_until.is_none_or(|at| now < at);
-            if !waits {
-                let why = PartitionsUnknown::Refused(question.error);
-                effects.push(Effect::Partitions(Arc::clone(topic), Err(why)));
-            }
-            waits
-        });
     }
 }

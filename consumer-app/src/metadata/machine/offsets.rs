@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use session_actor::wire::{ErrorCode, WireError};
 
+use super::super::failure::Failure;
 use super::super::lookups::{Asked, Asker, Wanted};
 use super::super::turns::Kind;
 use super::super::view::lookup_error;
@@ -21,7 +22,7 @@ impl MetadataMachine {
     ) {
         match result {
             Ok(answers) => {
-                self.reachable(effects);
+                self.broker_responded(effects);
                 self.failed_lookups = 0;
                 self.answered(now, asked, answers, effects);
             }
@@ -41,11 +42,16 @@ impl MetadataMachine {
         self.failed_lookups = self.failed_lookups.saturating_add(1);
         self.unusable(now, &error, self.failed_lookups, effects);
         self.turns.want(Kind::Names);
+        let unknown_until = now + self.report_after();
         for asked in asked {
-            if self.lookups.retry(now, asked)
+            let failure = Failure::Wire(error.clone());
+            if self.lookups.retry(now, asked, failure.clone())
                 && let Asker::Query(query) = asked.asker
             {
-                self.queries.lost(query, &error);
+                let ended = self
+                    .queries
+                    .failed(query, &asked.name, failure, unknown_until);
+                self.end_queries(ended, effects);
             }
         }
         self.last_error = Some(error);
@@ -72,18 +78,22 @@ impl MetadataMachine {
                 // no record is so new
                 (Asker::Position(..), Ok(None)) if matches!(asked.wanted, Wanted::Since(_)) => {
                     if self.lookups.finish(asked) {
-                        self.lookups.insert(Asked {
-                            wanted: Wanted::Offset(OffsetSpec::Latest),
-                            ..asked.clone()
-                        });
+                        self.lookups.insert(
+                            now,
+                            Asked {
+                                wanted: Wanted::Offset(OffsetSpec::Latest),
+                                ..asked.clone()
+                            },
+                        );
                     }
                 }
                 // an end that the broker does not know yet
                 (Asker::Position(..), Ok(None)) => {
-                    self.lookups.retry(now, asked);
+                    self.lookups
+                        .retry(now, asked, Failure::Code(ErrorCode::OFFSET_NOT_AVAILABLE));
                 }
                 (Asker::Position(..), Err(code)) => {
-                    let counts = self.lookups.retry(now, asked);
+                    let counts = self.lookups.retry(now, asked, Failure::Code(code));
                     self.turns.want(Kind::Names);
                     if counts && let Some(error) = lookup_error(&asked.name, code) {
                         effects.push(Effect::Report(asked.name.clone(), error));
@@ -101,11 +111,14 @@ impl MetadataMachine {
                     }
                 }
                 (Asker::Query(query), Err(code)) => {
-                    if self.lookups.retry(now, asked) {
+                    if self.lookups.retry(now, asked, Failure::Code(code)) {
                         self.turns.want(Kind::Names);
-                        let refused = self
-                            .queries
-                            .refused(query, &asked.name, code, unknown_until);
+                        let refused = self.queries.failed(
+                            query,
+                            &asked.name,
+                            Failure::Code(code),
+                            unknown_until,
+                        );
                         ended.extend(refused);
                     }
                 }

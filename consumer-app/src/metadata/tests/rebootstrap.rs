@@ -2,6 +2,17 @@
 
 use super::*;
 
+fn rebootstrap_required() -> WireError {
+    WireError::Rejected {
+        peer: Peer {
+            node: Some(1),
+            address: address(1),
+        },
+        api: kafka_protocol::messages::ApiKey::Metadata,
+        code: ErrorCode::REBOOTSTRAP_REQUIRED,
+    }
+}
+
 #[test]
 fn without_rebootstrap_only_known_brokers_are_asked_once_there_are_some() {
     let mut world = World::new();
@@ -28,7 +39,7 @@ fn a_broker_that_wants_the_client_to_begin_again_sends_it_to_the_bootstrap() {
     world.answer(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
-    let effects = world.run(|machine, now, effects| machine.rebootstrap(now, effects));
+    let effects = world.fail(rebootstrap_required());
     assert_eq!(asked(&effects), [91]);
 }
 
@@ -47,7 +58,7 @@ fn without_rebootstrap_a_broker_that_wants_it_is_asked_again() {
     world.wait(Duration::from_millis(120));
     let mut asked_after = Vec::new();
     for _ in 0..3 {
-        let effects = world.run(|machine, now, effects| machine.rebootstrap(now, effects));
+        let effects = world.fail(rebootstrap_required());
         asked_after.extend(asked(&effects));
         if world
             .machine
