@@ -14,6 +14,7 @@ mod stdout;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod throttle;
 mod usage;
 
 use std::process::ExitCode;

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use consumer_app::{Consumer, ConsumerBuilder, Error};
 
+use super::log;
 use super::usage::WrongUsage;
 
 /// Which cluster, with which settings.
@@ -62,15 +63,28 @@ impl Connection {
         for (key, value) in &own.weak {
             builder = builder.set(key, value);
         }
+        let mut names_group = false;
         if let Some(path) = &self.config {
-            builder = builder.config(&file::read(path)?);
+            let config = file::read(path)?;
+            names_group = config.group_id().is_some();
+            builder = builder.config(&config);
         }
         for property in &self.property {
             let (key, value) = pair(property)?;
+            names_group |= key == "group.id";
             builder = builder.set(key, value);
         }
         if let Some(servers) = &self.bootstrap_server {
             builder = builder.bootstrap_servers(servers);
+        }
+        // The settings may be those of a service, whose offsets only --group may use or move.
+        if !own.strong.iter().any(|(key, _)| *key == "group.id") {
+            if names_group {
+                log::note(
+                    "group.id is ignored without --group: no committed offset is used or changed",
+                );
+            }
+            builder = builder.without_group();
         }
         for (key, value) in &own.strong {
             builder = builder.set(key, value);

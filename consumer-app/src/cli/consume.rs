@@ -2,6 +2,7 @@
 
 mod begin;
 mod ends;
+mod gap;
 mod silence;
 
 use std::collections::BTreeMap;
@@ -13,12 +14,13 @@ use clap::builder::NonEmptyStringValueParser;
 use consumer_app::{Consumer, ConsumerHandle, Error, PartitionError, Records, TopicPartition};
 use tracing::warn;
 
-use self::ends::{Ends, Next, Seen};
+use self::ends::Ends;
 use self::silence::{Silence, Stage};
 use super::connect::{Connection, Own};
 use super::interrupt::Interrupt;
 use super::output::{OutputFormat, Reader, RecordView, RecordWriter, Separator, TextLayout};
 use super::start_from::StartFrom;
+use super::throttle::Throttle;
 use super::usage::WrongUsage;
 use super::{log, stdout};
 
@@ -40,7 +42,7 @@ pub(super) struct Arguments {
     partition: Vec<i32>,
     /// Read as a member of this group, from where it committed; --from is for partitions of which it committed nothing. What was
     /// printed is committed.
-    #[arg(short, long, conflicts_with_all = ["partition", "exit_at_end"], value_parser = NonEmptyStringValueParser::new())]
+    #[arg(short, long, conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
     /// Where to begin: beginning, latest or an offset. By default where auto.offset.reset says, which is latest unless set,
     /// or beginning with --exit-at-end.
@@ -49,7 +51,7 @@ pub(super) struct Arguments {
     /// End after so many records.
     #[arg(short = 'c', long, value_name = "N")]
     max_records: Option<u64>,
-    /// End each partition where its log ends now, and the program with the last of them.
+    /// End each partition where its log ends now, and the program with the last of them (with --group: of those assigned).
     #[arg(short = 'e', long)]
     exit_at_end: bool,
     /// What to print of each record.
@@ -92,7 +94,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         // the last records may not have been printed: to a group they do not count as processed
         Ok(End::ReaderGone) | Err(_) => ConsumerHandle::close(&consumer, CLOSE).await?,
     }
-    if end? == End::Interrupted && (arguments.exit_at_end || arguments.max_records.is_some()) {
+    if end? == End::Interrupted && arguments.is_bounded() {
         bail!("interrupted before the end");
     }
     Ok(())
@@ -109,7 +111,10 @@ impl Arguments {
             }
             own.strong.push(("group.id", group));
         }
-        if self.max_records.is_some() {
+        if self.exit_at_end {
+            own.strong.push(("enable.partition.eof", "true"));
+        }
+        if self.is_bounded() {
             // a poll may give more than is to be printed
             own.strong.push(("enable.auto.commit", "false"));
         }
@@ -139,6 +144,10 @@ impl Arguments {
             strong: vec![("auto.offset.reset", reset)],
             ..Own::default()
         })
+    }
+
+    fn is_bounded(&self) -> bool {
+        self.exit_at_end || self.max_records.is_some()
     }
 
     fn has_all(&self, printed: u64) -> bool {
@@ -173,11 +182,8 @@ async fn print(
     if writer.finish()? == Reader::Gone {
         return end.and(Ok(End::ReaderGone));
     }
-    if arguments.group.is_some() && arguments.max_records.is_some() {
-        // another member reads on of what went to it
-        let own = consumer.assignment();
-        printed.retain(|partition, _| own.contains(partition));
-        consumer.commit_offsets(printed).await?;
+    if arguments.group.is_some() && arguments.is_bounded() {
+        commit(consumer, &mut printed).await?;
     }
     end
 }
@@ -193,9 +199,15 @@ async fn follow(
     printed: &mut Printed,
 ) -> anyhow::Result<End> {
     let mut silence = Silence::new(now());
+    let mut throttle = Throttle::default();
     let mut ends = begin::begin(consumer, arguments, &mut silence).await?;
     loop {
-        if arguments.has_all(writer.records()) || are_reached(&mut ends, consumer).await? {
+        if arguments.has_all(writer.records()) {
+            return Ok(End::Done);
+        }
+        if let Some(ends) = &ends
+            && ends.are_reached(consumer).await?
+        {
             return Ok(End::Done);
         }
         // not zero, or what the buffer has would not be asked for
@@ -211,9 +223,17 @@ async fn follow(
         };
         if !records.is_empty() {
             silence.heard(now());
-        } else if let Some(why) = silence.look(now(), || Stage::of(consumer)) {
-            log::note(why);
+        } else if now() >= silence.next_look() {
+            silence.set_throttled(throttle.is_active(consumer).await?);
+            if let Some(why) = silence.look(now(), || Stage::of(consumer)) {
+                log::note(why);
+            }
         }
+        let eofs = records.partition_eofs().to_vec();
+        let moved = ends.iter().flat_map(|_| records.next_offsets());
+        let moved: BTreeMap<_, _> = moved
+            .map(|(partition, next)| (partition, next.offset))
+            .collect();
         let written = write(
             writer,
             records,
@@ -230,23 +250,30 @@ async fn follow(
         if written == Reader::Gone || polled == Reader::Gone {
             return Ok(End::ReaderGone);
         }
+        if let Some(ends) = &mut ends
+            && !arguments.has_all(writer.records())
+        {
+            if arguments.group.is_some() {
+                // Trailing transaction markers are committed too, so that no lag remains.
+                let within = moved.iter().filter(|(name, next)| **next <= ends.of(name));
+                printed.extend(within.map(|(name, next)| (name.clone(), *next)));
+                if let Err(error) = commit(consumer, printed).await {
+                    warn!(%error, "commit failed; retrying after the next poll");
+                }
+            }
+            ends.polled(consumer, &moved, &eofs).await?;
+        }
     }
 }
 
-/// Ends the partitions that are to end where they are now; whether all have ended.
-async fn are_reached(ends: &mut Option<Ends>, consumer: &Consumer) -> anyhow::Result<bool> {
-    let Some(ends) = ends else {
-        return Ok(false);
-    };
-    match ends.look(now(), |partition| Seen::of(consumer, partition)) {
-        Next::Wait => {}
-        Next::Stop(reached) => consumer.pause(&reached).await?,
-        Next::Alone(partition, position) => {
-            consumer.assign(None::<TopicPartition>).await?;
-            consumer.assign_at([(partition, position)]).await?;
-        }
+/// Commits what was printed since the last commit, except of partitions that went to another member.
+async fn commit(consumer: &Consumer, printed: &mut Printed) -> Result<(), Error> {
+    printed.retain(|partition, _| consumer.position(partition).is_some());
+    if !printed.is_empty() {
+        consumer.commit_offsets(printed.clone()).await?;
+        printed.clear();
     }
-    Ok(ends.are_reached())
+    Ok(())
 }
 
 /// Goes on from what a person at a terminal can wait for, or need not care about.

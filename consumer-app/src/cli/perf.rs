@@ -9,6 +9,7 @@ use anyhow::{anyhow, ensure};
 use clap::builder::NonEmptyStringValueParser;
 use consumer_app::Consumer;
 use serde::Serialize;
+use tokio::time::Instant;
 
 use self::cost::Cost;
 use super::connect::{Connection, Own};
@@ -16,9 +17,10 @@ use super::interrupt::Interrupt;
 use super::output::Reader;
 use super::stdout;
 use super::tally::{Rate, Tally};
+use super::throttle::Throttle;
 
-/// Polls in a row without a record after which a pass is given up.
-const PATIENCE: u32 = 60;
+/// A pass fails when no position has moved for this long, unless a quota is the reason.
+const PATIENCE: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
 /// How long the brokers may take to be told of the end.
 const CLOSE: Duration = Duration::from_secs(5);
@@ -119,7 +121,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> anyhow::Result<Pass> {
     // also where there is a group: a topic that does not exist is told
     let partitions = consumer.partitions_for(&arguments.topic).await?;
-    let begin = tokio::time::Instant::now();
+    let begin = Instant::now();
     let before = Cost::so_far()?;
     if arguments.group.is_some() {
         consumer.subscribe([&arguments.topic]).await?;
@@ -144,20 +146,38 @@ async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> anyhow::Result<
 
 async fn read(consumer: &mut Consumer, records: u64) -> anyhow::Result<Tally> {
     let mut tally = Tally::default();
-    let mut in_vain = 0;
+    let mut throttle = Throttle::default();
+    let mut idle_since = None;
     while tally.records < records {
         let polled = consumer.poll(POLL).await?;
-        in_vain = if polled.is_empty() { in_vain + 1 } else { 0 };
-        ensure!(
-            in_vain < PATIENCE,
-            "{} of {records} records came, and nothing more for {} s; does the topic have so many?",
-            tally.records,
-            (POLL * PATIENCE).as_secs()
-        );
+        let has_moved = !polled.is_empty() || !polled.next_offsets().is_empty();
+        if has_moved || (throttle.is_active(consumer).await? && !is_at_end(consumer)) {
+            idle_since = None;
+        } else {
+            ensure!(
+                idle_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE,
+                "{} of {records} records came, and nothing more for {} s; {}",
+                tally.records,
+                PATIENCE.as_secs(),
+                if is_at_end(consumer) {
+                    "does the topic have so many?"
+                } else {
+                    "the end of the topic was not reached"
+                }
+            );
+        }
         let left = usize::try_from(records - tally.records).unwrap_or(usize::MAX);
         for record in polled.iter().take(left) {
             tally.add(&record);
         }
     }
     Ok(tally)
+}
+
+fn is_at_end(consumer: &Consumer) -> bool {
+    let assigned = consumer.assignment();
+    !assigned.is_empty()
+        && assigned
+            .iter()
+            .all(|partition| consumer.is_at_end(partition) == Some(true))
 }

@@ -242,3 +242,100 @@ fn f073_a_partition_that_is_read_to_its_end_is_not_fetched_on() {
     });
     assert!(!fetched_on, "{:?}", broker.requests());
 }
+
+#[test]
+fn responses_without_records_do_not_end_a_partition() {
+    let cases = [
+        (
+            Fault::throttle(Duration::from_millis(200)),
+            "the broker throttles this client",
+        ),
+        // as after a read from tiered storage that timed out
+        (Fault::records(Vec::new()), "there is more"),
+    ];
+    let running = cases.map(|(fault, note)| {
+        let broker = Broker::with_topic("t", 1);
+        broker.fill("t", 0, 4);
+        broker.inject(Fault::delay(Duration::from_millis(100)).on(ApiKey::Fetch));
+        // The first response establishes the session and reports the high watermark.
+        broker.inject(Fault::records(Vec::new()).on(ApiKey::Fetch));
+        let words = ["consume", "-b", &broker.address, "-t", "t", "-e"];
+        let program = Program::start(&words);
+        broker.wait_for_request(|request| {
+            request.fetch().is_some_and(|fetch| fetch.session_epoch > 0)
+        });
+        broker.inject(fault.on(ApiKey::Fetch));
+        (broker, program, note)
+    });
+    for (broker, program, note) in running {
+        program.wait_for_word(note);
+        broker.clear_faults();
+        let ended = program.ended();
+        assert_eq!((ended.code, ended.lines().len()), (Some(0), 4), "{ended:?}");
+    }
+}
+
+#[test]
+fn a_group_member_prints_and_commits_up_to_the_end_at_its_start() {
+    for protocol in ["group.protocol=classic", "group.protocol=consumer"] {
+        let broker = Broker::with_topic("t", 2);
+        broker.fill("t", 0, 3);
+        let member = ["-g", "g", "-X", protocol];
+        let held = broker.inject(Fault::close().on(ApiKey::Fetch));
+        let words = ["consume", "-b", &broker.address, "-t", "t", "-e"];
+        let program = Program::start(&[words.as_slice(), &member].concat());
+        broker.wait_for_request(|request| request.fetch().is_some());
+        broker.fill("t", 0, 2);
+        broker.fill("t", 1, 1);
+        broker.remove_fault(held);
+        let ended = program.ended();
+        assert_eq!(
+            (ended.code, ended.text()),
+            (Some(0), "0\n1\n2\n"),
+            "{ended:?}"
+        );
+        let rest = BTreeMap::from([(0, vec![3, 4]), (1, vec![0])]);
+        assert_eq!(offsets(&broker, &member), rest);
+        assert_eq!(offsets(&broker, &member), BTreeMap::new());
+    }
+}
+
+#[test]
+fn a_log_that_shrinks_is_read_to_its_new_end() {
+    let broker = Broker::with_topic("t", 1);
+    broker.fill("t", 0, 2);
+    broker.fill("t", 0, 2);
+    let held = broker.inject(Fault::close().on(ApiKey::Fetch));
+    // A group member fetches only after it has looked up the ends.
+    let program = Program::start(&["consume", "-b", &broker.address, "-t", "t", "-e", "-g", "g"]);
+    broker.wait_for_request(|request| request.fetch().is_some());
+    broker.truncate("t", 0, 2).unwrap();
+    broker.remove_fault(held);
+    let ended = program.ended();
+    assert_eq!((ended.code, ended.text()), (Some(0), "0\n1\n"));
+    assert!(ended.stderr.contains("ends at 2, not 4"), "{ended:?}");
+}
+
+#[test]
+fn a_member_exits_although_another_member_has_some_or_all_partitions() {
+    for partitions in [1, 2] {
+        let broker = Broker::with_topic("t", partitions);
+        broker.fill("t", 0, 3);
+        let member = ["-g", "g", "-X", "heartbeat.interval.ms=100"];
+        // The range assignor gives partition 0 to the first member id.
+        let words = [
+            "consume",
+            "-b",
+            &broker.address,
+            "-t",
+            "t",
+            "-o",
+            "beginning",
+            "-X",
+            "client.id=a",
+        ];
+        let other = Program::start(&[words.as_slice(), &member].concat());
+        other.wait_for_lines(3);
+        assert_eq!(offsets(&broker, &member), BTreeMap::new());
+    }
+}

@@ -1,6 +1,6 @@
 //! `consume --group`, `perf --group` and `lag`.
 
-use test_broker::ProducerRecord;
+use test_broker::{ApiKey, ProducerRecord};
 
 use crate::broker::Broker;
 use crate::process::run;
@@ -102,4 +102,40 @@ fn an_offset_is_no_place_to_begin_for_a_group() {
     let ended = run(&words);
     assert_eq!(ended.code, Some(2));
     assert!(ended.stderr.contains("--from"), "{}", ended.stderr);
+}
+
+#[test]
+fn the_group_in_a_services_settings_is_neither_used_nor_moved() {
+    let broker = filled();
+    assert_eq!(run(&consume(&broker, "2")).code, Some(0));
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("service.properties");
+    let settings =
+        "group.id=g\ngroup.instance.id=a\nenable.auto.commit=true\nsession.timeout.ms=9000";
+    std::fs::write(&file, settings).unwrap();
+    for source in [["-X", "group.id=g"], ["-F", file.to_str().unwrap()]] {
+        let output = |words: &[&str]| {
+            let ended = run(&[words, &["-b", &broker.address], &source].concat());
+            assert_eq!(ended.code, Some(0), "{ended:?}");
+            ended.text().to_owned()
+        };
+        broker.clear_requests();
+        assert_eq!(
+            output(&["consume", "-t", "t", "-o", "beginning", "-c", "1"]),
+            "a\n"
+        );
+        assert_eq!(
+            output(&["consume", "-t", "t", "-p", "0", "-e"]),
+            "a\nb\nc\nd\ne\n"
+        );
+        assert!(output(&["perf", "-t", "t", "--records", "5"]).starts_with("5 records"));
+        assert!(broker.requests_of(ApiKey::FindCoordinator).is_empty());
+        assert_eq!(
+            output(&["lag", "-g", "g"]),
+            "t-0: committed 2, end 5, lag 3\n"
+        );
+        for api in [ApiKey::OffsetCommit, ApiKey::JoinGroup, ApiKey::LeaveGroup] {
+            assert!(broker.requests_of(api).is_empty(), "{api:?}");
+        }
+    }
 }

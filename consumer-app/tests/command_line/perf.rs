@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use nix::sys::signal::Signal;
-use test_broker::ProducerRecord;
+use test_broker::{BatchBuilder, ProducerRecord};
 
 use crate::broker::Broker;
 use crate::process::{Program, run};
@@ -126,4 +126,17 @@ fn a_pass_that_is_interrupted_is_a_failure_and_ends_its_sessions() {
         (Some(1), "consumer-app: interrupted\n")
     );
     broker.wait_for_no_session();
+}
+
+#[test]
+fn empty_polls_before_the_end_do_not_end_a_pass() {
+    let broker = Broker::with_topic("t", 1);
+    for offset in 0..100 {
+        let marker = BatchBuilder::end_transaction(7, 0, true).base_offset(offset);
+        broker.append_raw("t", 0, &marker.build()).unwrap();
+    }
+    broker.fill("t", 0, 1);
+    let words = ["perf", "-b", &broker.address, "-t", "t", "--records", "1"];
+    let ended = run(&[words.as_slice(), &["-X", "max.partition.fetch.bytes=1"]].concat());
+    assert_eq!(ended.code, Some(0), "{}", ended.stderr);
 }

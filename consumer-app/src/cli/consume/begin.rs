@@ -26,8 +26,14 @@ pub(super) async fn begin(
     )
     .await?;
     if arguments.group.is_some() {
+        let ends = if arguments.exit_at_end {
+            let ends = consumer.end_offsets(&partitions).await;
+            Some(Ends::new(ends.context("cannot find where it ends now")?))
+        } else {
+            None
+        };
         consumer.subscribe(&arguments.topic).await?;
-        return Ok(None);
+        return Ok(ends);
     }
     if arguments.exit_at_end {
         consumer.assign(partitions.iter().cloned()).await?;
@@ -154,5 +160,11 @@ async fn bounded(
             }
         }
     }
-    Ok(Ends::new(ends, now()))
+    let (done, open): (Vec<_>, Vec<_>) = ends
+        .into_iter()
+        .partition(|(partition, end)| consumer.position(partition) >= Some(*end));
+    consumer
+        .pause(done.iter().map(|(partition, _)| partition))
+        .await?;
+    Ok(Ends::new(open))
 }

@@ -1,152 +1,127 @@
-//! The end of each partition as it was at the start, for a program that is to end there, however much is produced
-//! meanwhile. No I/O: what to do is returned.
-
-#[cfg(test)]
-mod tests;
+//! `--exit-at-end`: each partition is read up to the end offset that it had at the start, however much is produced meanwhile.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
-use consumer_app::{Consumer, TopicPartition};
-use tracing::debug;
+use consumer_app::{Consumer, Error, PartitionEof, Result, TopicPartition};
 
-/// When no position has moved for so long, what is left may be offsets without records, which nothing steps over.
-const QUIET: Duration = Duration::from_secs(1);
+use super::gap::GapCheck;
+use crate::cli::log;
 
 /// The partitions that have not been read to their ends.
 #[derive(Debug)]
 pub(super) struct Ends {
-    open: BTreeMap<TopicPartition, Goal>,
-    moved: Instant,
-    alone: Option<Alone>,
-}
-
-#[derive(Debug)]
-struct Goal {
-    position: Option<i64>,
-    end: i64,
-}
-
-/// The only partition that is assigned. So an answer about it without records was not filled by others: there are none.
-#[derive(Debug)]
-struct Alone {
-    partition: TopicPartition,
-    is_answered: bool,
-}
-
-/// What is known of an assigned partition.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Seen {
-    /// The next offset to be printed.
-    pub(super) position: Option<i64>,
-    /// Whether a broker has answered a fetch of it since it was assigned.
-    pub(super) is_answered: bool,
-}
-
-impl Seen {
-    pub(super) fn of(consumer: &Consumer, partition: &TopicPartition) -> Self {
-        Self {
-            position: consumer.position(partition),
-            is_answered: consumer.known_end(partition).is_some(),
-        }
-    }
-}
-
-/// What is to be done before the next poll.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Next {
-    /// Nothing.
-    Wait,
-    /// Nothing more is wanted of these.
-    Stop(Vec<TopicPartition>),
-    /// Assign this partition anew, at this offset, and no other.
-    Alone(TopicPartition, i64),
+    open: BTreeMap<TopicPartition, i64>,
+    gap: GapCheck,
 }
 
 impl Ends {
-    pub(super) fn new(ends: impl IntoIterator<Item = (TopicPartition, i64)>, now: Instant) -> Self {
-        let goal = |end| Goal {
-            position: None,
-            end,
-        };
+    pub(super) fn new(ends: impl IntoIterator<Item = (TopicPartition, i64)>) -> Self {
         Self {
-            open: ends
-                .into_iter()
-                .map(|(name, end)| (name, goal(end)))
-                .collect(),
-            moved: now,
-            alone: None,
+            open: ends.into_iter().collect(),
+            gap: GapCheck::default(),
         }
     }
 
-    /// The offset at which a partition ends; of one that has ended nothing is to be printed.
+    /// The offset at which a partition ends; nothing is printed of one that has ended.
     pub(super) fn of(&self, partition: &TopicPartition) -> i64 {
-        self.open.get(partition).map_or(i64::MIN, |goal| goal.end)
+        self.open.get(partition).copied().unwrap_or(i64::MIN)
     }
 
-    /// Whether all have ended.
-    pub(super) fn are_reached(&self) -> bool {
-        self.open.is_empty()
+    /// Takes in a poll whose records have been printed: the partitions that it moved, and those that it found at their end.
+    pub(super) async fn polled(
+        &mut self,
+        consumer: &Consumer,
+        moved: &BTreeMap<TopicPartition, i64>,
+        eofs: &[PartitionEof],
+    ) -> Result<()> {
+        for (partition, &next) in moved {
+            // A partition that is being produced to may never signal its end.
+            if next >= self.of(partition) {
+                self.finish(consumer, partition).await?;
+            }
+        }
+        for eof in eofs {
+            if eof.offset >= self.of(&eof.partition) || self.has_shrunk(consumer, eof).await? {
+                self.finish(consumer, &eof.partition).await?;
+            }
+        }
+        if !moved.is_empty() {
+            self.gap = GapCheck::default();
+            return Ok(());
+        }
+        for (partition, position) in self.gap.look(consumer, self.open.keys()).await? {
+            let end = self.of(&partition);
+            log::note(format_args!(
+                "{partition}: the broker has no records from offset {position} to the end, {end}"
+            ));
+            self.finish(consumer, &partition).await?;
+        }
+        Ok(())
     }
 
-    /// Between two polls, the former having waited for records and these having been printed.
-    pub(super) fn look(&mut self, now: Instant, seen: impl Fn(&TopicPartition) -> Seen) -> Next {
-        let mut reached = Vec::new();
-        for (name, goal) in &mut self.open {
-            // those that are not assigned just now stay where they were
-            let Some(position) = seen(name).position else {
-                continue;
-            };
-            if goal.position != Some(position) {
-                goal.position = Some(position);
-                self.moved = now;
-                self.alone = self.alone.take().map(|alone| Alone {
-                    is_answered: false,
-                    ..alone
-                });
-            }
-            if position >= goal.end {
-                reached.push(name.clone());
-            }
+    /// An early end is that of a truncated log or of a lagging replica. The leader knows which.
+    async fn has_shrunk(&self, consumer: &Consumer, eof: &PartitionEof) -> Result<bool> {
+        let PartitionEof {
+            partition, offset, ..
+        } = eof;
+        let ends = consumer.end_offsets([partition]).await?;
+        let has_shrunk = ends.get(partition).is_some_and(|end| end <= offset);
+        if has_shrunk {
+            let former = self.of(partition);
+            log::note(format_args!(
+                "{partition}: the log was truncated or recreated; it ends at {offset}, not {former}"
+            ));
         }
-        if !reached.is_empty() {
-            self.open.retain(|name, _| !reached.contains(name));
-            return Next::Stop(reached);
-        }
-        match &mut self.alone {
-            None if now.saturating_duration_since(self.moved) < QUIET => return Next::Wait,
-            None => {}
-            Some(Alone {
-                partition,
-                is_answered,
-            }) => {
-                if let Some(goal) = self.open.get(partition) {
-                    // the poll after the answer would have given what it brought
-                    if !*is_answered {
-                        *is_answered = seen(partition).is_answered;
-                        return Next::Wait;
-                    }
-                    debug!(%partition, position = goal.position, end = goal.end, "offsets without records up to its end");
-                    let partition = partition.clone();
-                    self.open.remove(&partition);
-                }
-            }
-        }
-        self.next_alone()
+        Ok(has_shrunk)
     }
 
-    fn next_alone(&mut self) -> Next {
-        let first = self
-            .open
+    async fn finish(&mut self, consumer: &Consumer, partition: &TopicPartition) -> Result<()> {
+        self.open.remove(partition);
+        unless_revoked(consumer.pause([partition]).await)
+    }
+
+    /// Whether everything that is this consumer's to read has been read.
+    pub(super) async fn are_reached(&self, consumer: &Consumer) -> Result<bool> {
+        if self.open.is_empty() || consumer.subscription().is_none() {
+            return Ok(self.open.is_empty());
+        }
+        if consumer
+            .assignment()
             .iter()
-            .find_map(|(name, goal)| Some((name.clone(), goal.position?)));
-        let Some((partition, position)) = first else {
-            return Next::Wait;
-        };
-        self.alone = Some(Alone {
-            partition: partition.clone(),
-            is_answered: false,
-        });
-        Next::Alone(partition, position)
+            .any(|partition| self.open.contains_key(partition))
+        {
+            return Ok(false);
+        }
+        // The assignment may have been read while it changed. The metrics give a later view of it.
+        let assigned = consumer.metrics().await?.partitions;
+        if assigned.is_empty() {
+            return self.are_committed(consumer).await;
+        }
+        Ok(!assigned
+            .keys()
+            .any(|partition| self.open.contains_key(partition)))
+    }
+
+    /// A member without partitions may still receive some, so it waits until the group has nothing left to read.
+    async fn are_committed(&self, consumer: &Consumer) -> Result<bool> {
+        // Before the first join there is no assignment to judge by.
+        if consumer.group_metadata().await?.generation_id <= 0 {
+            return Ok(false);
+        }
+        let committed = consumer.committed(self.open.keys()).await?;
+        let starts = consumer.beginning_offsets(self.open.keys()).await?;
+        Ok(self.open.iter().all(|(partition, end)| {
+            let committed = committed.get(partition).and_then(Option::as_ref);
+            committed.is_some_and(|next| next.offset >= *end)
+                || starts.get(partition).is_some_and(|start| start >= end)
+        }))
+    }
+}
+
+/// Ignores the failure of a call for a partition that the group has just revoked.
+pub(super) fn unless_revoked(result: Result<()>) -> Result<()> {
+    match result {
+        Err(Error::NoPosition(_)) => Ok(()),
+        other => other,
     }
 }

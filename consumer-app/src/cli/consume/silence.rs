@@ -22,6 +22,9 @@ pub(super) struct Silence {
     said: Option<Cause>,
     /// A topic that is read to its end and now and then gets a record would have it said each time.
     has_said_at_end: bool,
+    is_throttled: bool,
+    /// A quota causes one silence after another.
+    has_said_throttled: bool,
 }
 
 /// How far the program has come.
@@ -69,13 +72,17 @@ enum Cause {
     NoPosition,
     NoAnswer,
     Stuck,
+    Throttled,
     AtEnd,
 }
 
 impl View {
-    fn cause(&self) -> Cause {
+    fn cause(&self, is_throttled: bool) -> Cause {
         match (self.position, self.end) {
             (None, _) => Cause::NoPosition,
+            (Some(position), end) if is_throttled && end.is_none_or(|end| position < end) => {
+                Cause::Throttled
+            }
             (Some(_), None) => Cause::NoAnswer,
             (Some(position), Some(end)) if position < end => Cause::Stuck,
             (Some(_), Some(_)) => Cause::AtEnd,
@@ -101,6 +108,8 @@ impl Silence {
             next_look: now + PATIENCE,
             said: None,
             has_said_at_end: false,
+            is_throttled: false,
+            has_said_throttled: false,
         }
     }
 
@@ -108,6 +117,11 @@ impl Silence {
     pub(super) fn heard(&mut self, now: Instant) {
         self.next_look = now + PATIENCE;
         self.said = None;
+    }
+
+    /// Whether a broker throttles this client.
+    pub(super) fn set_throttled(&mut self, is_throttled: bool) {
+        self.is_throttled = is_throttled;
     }
 
     /// When [`look`](Self::look) may next have something to say.
@@ -121,14 +135,18 @@ impl Silence {
             return None;
         }
         self.next_look = now + LOOK;
-        let (cause, text) = explain(&stage())?;
+        let (cause, text) = explain(&stage(), self.is_throttled)?;
         let is_new = self.said.replace(cause) != Some(cause);
-        let is_known = cause == Cause::AtEnd && std::mem::replace(&mut self.has_said_at_end, true);
+        let is_known = match cause {
+            Cause::AtEnd => std::mem::replace(&mut self.has_said_at_end, true),
+            Cause::Throttled => std::mem::replace(&mut self.has_said_throttled, true),
+            _ => false,
+        };
         (is_new && !is_known).then_some(text)
     }
 }
 
-fn explain(stage: &Stage) -> Option<(Cause, String)> {
+fn explain(stage: &Stage, is_throttled: bool) -> Option<(Cause, String)> {
     let views = match stage {
         Stage::Topics(topics) => {
             let text = format!(
@@ -139,14 +157,19 @@ fn explain(stage: &Stage) -> Option<(Cause, String)> {
         }
         Stage::Reading(views) => views,
     };
-    let cause = views.iter().map(View::cause).min()?;
+    let cause = views.iter().map(|view| view.cause(is_throttled)).min()?;
     let mut text = String::from(match cause {
         Cause::NoTopics | Cause::NoPosition => "waiting: no leader has told the position of ",
         Cause::NoAnswer => "waiting: no leader has answered a fetch of ",
         Cause::Stuck => "waiting: there is more, but nothing comes of ",
+        Cause::Throttled => "waiting: the broker throttles this client (quota); reading ",
         Cause::AtEnd => "waiting at the end: nothing newer in ",
     });
-    let concerned = || views.iter().filter(|view| view.cause() == cause);
+    let concerned = || {
+        views
+            .iter()
+            .filter(|view| view.cause(is_throttled) == cause)
+    };
     for (index, view) in concerned().take(NAMED).enumerate() {
         if index > 0 {
             text.push_str(", ");
