@@ -14,6 +14,7 @@ mod data_path {
     pub(crate) mod labs;
     pub(crate) mod offsets;
     pub(crate) mod overlap;
+    pub(crate) mod quota;
     pub(crate) mod records;
     pub(crate) mod shared;
     pub(crate) mod transactions;
