@@ -30,6 +30,7 @@ mod partition;
 mod partitions;
 mod replica;
 mod reserve;
+mod room;
 mod session_view;
 mod take;
 #[cfg(test)]
@@ -53,6 +54,7 @@ use self::memory::MemoryQueue;
 use self::partition::{Custody, Partition, Position, Readiness, Validity};
 use self::partitions::Partitions;
 use self::reserve::Node;
+use self::room::Room;
 use self::take::Reader;
 use crate::backoff::Jitter;
 use crate::error::PartitionError;
@@ -117,6 +119,8 @@ pub struct BufferMachine<D> {
     tickets: BTreeMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
+    /// For discarded responses, oldest first.
+    rooms: Vec<Room>,
     reader: Reader,
     /// Partitions that have something for the reader, the one served longest ago first.
     ready: VecDeque<PartitionId>,
@@ -148,6 +152,7 @@ impl<D> BufferMachine<D> {
             nodes: BTreeMap::new(),
             tickets: BTreeMap::new(),
             memory_queue: MemoryQueue::default(),
+            rooms: Vec::new(),
             reader: Reader::default(),
             ready: VecDeque::new(),
             backoffs: BTreeSet::new(),

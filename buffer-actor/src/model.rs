@@ -106,7 +106,7 @@ pub struct Ask {
     /// Named only so that it stays in the session, at its high watermark and with limit 0: the other lane holds it.
     /// What the broker sends for it is thrown away.
     pub parked: bool,
-    /// Rises whenever a reply brought data: where a broker keeps no session, lower comes first (KIP-74 fairness).
+    /// Rises whenever a reply brought data: in a full request, lower comes first (KIP-74 fairness).
     pub served: u64,
 }
 

@@ -50,6 +50,7 @@ impl<D> BufferMachine<D> {
         live.origin.bytes = received;
         self.budget.convert(live.reserved, received);
         self.memory_queue.forget(ticket);
+        self.end_retry(ticket, &outcome, received);
         match outcome {
             Outcome::Reply(replies) => {
                 let brings = |reply: &&PartitionReply<D>| reply.fetched.is_some();

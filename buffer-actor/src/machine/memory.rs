@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::time::Instant;
 
 use super::reserve::Wait;
+use super::room::Room;
 use super::{BufferMachine, Effects, Position};
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Effect, Item, Origin};
@@ -22,6 +23,13 @@ struct WaitingReply {
     ticket: TicketId,
     more: u64,
     deadline: Instant,
+}
+
+/// How a response gets its memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Admission {
+    Fits,
+    Overdraws,
 }
 
 impl MemoryQueue {
@@ -57,6 +65,10 @@ impl<D> BufferMachine<D> {
         if !self.tickets.contains_key(&ticket) || self.memory_queue.contains(ticket) {
             return;
         }
+        // A retry that overdraws must not wait for itself if its response has grown.
+        self.memory_queue
+            .overdrawn
+            .take_if(|overdrawn| *overdrawn == ticket);
         self.memory_queue.waiting.push_back(WaitingReply {
             ticket,
             more,
@@ -65,51 +77,59 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Lets replies in, in order. The head may overdraw the budget, one at a time, as soon as no records are buffered or
-    /// leased. Reservations do not count for that: two nodes that wait for each other's would block for ever.
+    /// Admits waiting responses, in order.
     pub(super) fn serve_waiting_replies(&mut self, effects: &mut Effects<D>) {
-        // bytes of what was dropped here, which come back in a moment
         let mut dropped = 0;
-        while let Some(head) = self.memory_queue.waiting.front() {
-            let free = self.budget.free() + dropped;
-            let fits = head.more <= free;
+        while let Some(&WaitingReply { ticket, more, .. }) = self.memory_queue.waiting.front()
+            && let Some(admission) = self.admission(more, &mut dropped)
+        {
+            self.memory_queue.waiting.pop_front();
+            self.admitted(ticket, admission);
+            self.budget.reserve(more);
+            if let Some(live) = self.tickets.get_mut(&ticket) {
+                live.reserved += more;
+            }
+            effects.push(Effect::ReadReply(ticket));
+        }
+    }
+
+    /// Whether a response may take `bytes` more. One at a time may overdraw the budget, as soon as no records are buffered or
+    /// leased. Reservations do not count for that: two nodes that wait for each other's would block for ever.
+    ///
+    /// `dropped` sums the bytes of paused partitions that were dropped to make room and are about to be released.
+    pub(super) fn admission(&mut self, bytes: u64, dropped: &mut u64) -> Option<Admission> {
+        loop {
+            let free = self.budget.free() + *dropped;
+            if bytes <= free {
+                return Some(Admission::Fits);
+            }
             let mut drained = self.queued_bytes == 0 && self.leased_bytes == 0;
             if mutated!(self, OverdrawWaitsForReservations) {
                 drained &= self.tickets.len() == 1;
             }
-            if mutated!(self, NoOverdraw) {
-                drained = false;
+            if drained && self.memory_queue.overdrawn.is_none() && !mutated!(self, NoOverdraw) {
+                return Some(Admission::Overdraws);
             }
-            let overdraws = !fits && drained && self.memory_queue.overdrawn.is_none();
-            if !fits && !overdraws {
-                let lacking = head.more - free;
-                let queued = self.queued_bytes;
-                let mut made = 0;
-                if !mutated!(self, PausedDataStays) {
-                    // no node is granted anything before the reply is in: whoever has nothing to read waits for it
-                    let all = self.partitions.iter().map(|(id, _)| id).collect();
-                    made = self.make_room(all, lacking);
-                }
-                // with the last of the paused data gone, the head may overdraw
-                let emptied = queued > 0 && self.queued_bytes == 0;
-                if made == 0 && !emptied {
-                    break;
-                }
-                dropped += made;
-                continue;
+            if mutated!(self, PausedDataStays) {
+                return None;
             }
-            let Some(head) = self.memory_queue.waiting.pop_front() else {
-                break;
-            };
-            if overdraws {
-                self.memory_queue.overdrawn = Some(head.ticket);
-                self.counters.overdrawn_replies += 1;
+            let queued = self.queued_bytes;
+            // No request is granted before this response is admitted, so every partition waits for it.
+            let all = self.partitions.iter().map(|(id, _)| id).collect();
+            let made = self.make_room(all, bytes - free);
+            // With the last of the paused data gone, the response may overdraw.
+            let emptied = queued > 0 && self.queued_bytes == 0;
+            if made == 0 && !emptied {
+                return None;
             }
-            self.budget.reserve(head.more);
-            if let Some(ticket) = self.tickets.get_mut(&head.ticket) {
-                ticket.reserved += head.more;
-            }
-            effects.push(Effect::ReadReply(head.ticket));
+            *dropped += made;
+        }
+    }
+
+    pub(super) fn admitted(&mut self, ticket: TicketId, admission: Admission) {
+        if admission == Admission::Overdraws {
+            self.memory_queue.overdrawn = Some(ticket);
+            self.counters.overdrawn_replies += 1;
         }
     }
 
@@ -189,6 +209,9 @@ impl<D> BufferMachine<D> {
             let overdue = reply.deadline <= now;
             if overdue {
                 counters.discarded_replies += 1;
+                let request = self.tickets.get(&reply.ticket);
+                self.rooms
+                    .extend(request.map(|request| Room::new(request, reply.more)));
                 effects.push(Effect::DiscardReply(reply.ticket));
             }
             !overdue

@@ -59,12 +59,21 @@ pub(super) enum Wait {
 
 /// What [`BufferMachine::consider`] found.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+pub(super) enum Verdict {
     Wait(Wait),
     Ask {
         asks: Arc<Vec<Ask>>,
         max_wait: MaxWait,
     },
+}
+
+/// The size of a request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Size {
+    /// The limit to send.
+    pub(super) max_bytes: u32,
+    /// The bytes to set aside for its response.
+    pub(super) reserved: u64,
 }
 
 impl Node {
@@ -208,7 +217,7 @@ impl<D> BufferMachine<D> {
         self.serve_waiting_replies(effects);
         // A reply that waits for memory comes before any new request, and the first lane that waits for memory before the
         // others: else small requests would starve large ones.
-        let mut scarce = !self.memory_queue.is_empty();
+        let mut scarce = !self.memory_queue.is_empty() || self.serve_rooms(effects);
         for lane in Lane::ALL {
             self.touch_nodes();
             self.settle_lane(lane, &mut scarce, effects);
@@ -239,6 +248,10 @@ impl<D> BufferMachine<D> {
                         self.size_request(id, lane, &asks)
                     };
                     if let Some(size) = size {
+                        let size = Size {
+                            max_bytes: u32::try_from(size).unwrap_or(u32::MAX),
+                            reserved: size + framing(asks.len()),
+                        };
                         self.grant(id, lane, asks, max_wait, size, effects);
                     } else {
                         *scarce = true;
@@ -249,7 +262,7 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    fn wait(&mut self, id: NodeId, lane: Lane, wait: Wait) {
+    pub(super) fn wait(&mut self, id: NodeId, lane: Lane, wait: Wait) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
@@ -265,7 +278,7 @@ impl<D> BufferMachine<D> {
     }
 
     /// What the lane may ask for, memory aside.
-    fn consider(&mut self, id: NodeId, lane: Lane) -> Verdict {
+    pub(super) fn consider(&mut self, id: NodeId, lane: Lane) -> Verdict {
         match lane {
             Lane::Session => self.consider_session(id),
             Lane::Quick => self.consider_quick(id),
@@ -438,15 +451,15 @@ impl<D> BufferMachine<D> {
         (drained && idle).then(|| free.min(wish.most).max(wish.floor))
     }
 
-    fn grant(
+    pub(super) fn grant(
         &mut self,
         id: NodeId,
         lane: Lane,
         asks: Arc<Vec<Ask>>,
         max_wait: MaxWait,
-        size: u64,
+        size: Size,
         effects: &mut Effects<D>,
-    ) {
+    ) -> TicketId {
         self.last_ticket += 1;
         let ticket = TicketId(self.last_ticket);
         let changes = match (lane, self.nodes.get_mut(&id)) {
@@ -476,9 +489,11 @@ impl<D> BufferMachine<D> {
                 partition.asked = true;
             }
         }
-        let reserved = size + framing(asks.len());
+        let Size {
+            max_bytes,
+            reserved,
+        } = size;
         self.budget.reserve(reserved);
-        let max_bytes = u32::try_from(size).unwrap_or(u32::MAX);
         self.tickets.insert(
             ticket,
             Ticket {
@@ -516,6 +531,7 @@ impl<D> BufferMachine<D> {
             asks,
             changes: Derived(changes),
         }));
+        ticket
     }
 
     /// The lane's request came back in whatever way.

@@ -1,5 +1,7 @@
 //! The budget (KIP-81): what a consumer holds of fetched bytes, and that a full buffer holds nobody up for ever.
 
+mod large_batch;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -81,10 +81,8 @@ impl FetchSession {
         self.base.0 = base;
         self.begins = self.wants_session && self.ask_again_at.is_none_or(|at| at <= now);
         let mut order: Vec<&Ask> = asks.iter().collect();
-        if !self.begins {
-            // a broker turns the order only within a session (KAFKA-12330)
-            order.sort_by_key(|ask| ask.served);
-        }
+        // A broker rotates partitions only within a session (KAFKA-12330), and sends an oversized batch only for the first with records.
+        order.sort_by_key(|ask| ask.served);
         let mut named = Vec::with_capacity(asks.len());
         for ask in order {
             if let Some(located) = table.get(ask.partition) {

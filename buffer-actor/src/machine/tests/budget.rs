@@ -119,8 +119,22 @@ fn a_reply_that_waited_half_the_request_timeout_is_thrown_away() {
         machine.done(now, ticket, Outcome::Discarded, 0, effects);
     });
     assert_eq!(world.machine.counters().discarded_replies, 1);
+    assert_eq!(world.reserve(Lane::Session), None, "it would not fit yet");
+    world.run(|machine, _, effects| machine.withdraw(second.node, Lane::Session, effects));
+    world.take();
+    world.take();
     let again = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&again), [(10, false)], "the position did not move");
+    assert!(again.reserved >= second.reserved + (8 << 20));
+    // A throttled response keeps the room; a lost connection releases it.
+    let mut retry = again;
+    for (received, is_kept) in [(20, true), (0, false)] {
+        world.run(|machine, now, effects| {
+            machine.done(now, retry.ticket, Outcome::Failed, received, effects);
+        });
+        retry = world.reserve(Lane::Session).unwrap();
+        assert_eq!(retry.reserved > 8 << 20, is_kept);
+    }
 }
 
 #[test]
