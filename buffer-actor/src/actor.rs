@@ -547,13 +547,23 @@ impl Handler<Seek> for BufferActor {
 
     fn handle(&mut self, message: Seek, ctx: &mut Context<Self>) -> Result<(), NotAssigned> {
         let name = message.partition;
-        Self::handle(self, ctx, |machine, now, effects| match message.to {
+        let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
             SeekTo::Offset(offset) => machine.seek(now, &name, offset, effects),
             SeekTo::Behind(offset, leader_epoch) => {
                 machine.seek_behind(now, &name, offset, leader_epoch, effects)
             }
             SeekTo::End(end) => machine.seek_to(now, &name, end, effects),
-        })
+        });
+        // The next commit still covers a partition that is being revoked, and must not pass the records that this seek wants again.
+        let (offset, leader_epoch) = match message.to {
+            SeekTo::Offset(offset) => (Some(offset), None),
+            SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
+            SeekTo::End(_) => (None, None),
+        };
+        match sought {
+            Err(_) if self.shared.seek_revoked(&name, offset, leader_epoch) => Ok(()),
+            sought => sought,
+        }
     }
 }
 

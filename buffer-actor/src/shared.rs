@@ -2,6 +2,7 @@
 //! For observation, and for the reader to judge what it holds; never for a decision about a fetch.
 
 mod end;
+mod progress;
 
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,6 +13,7 @@ use record_batch::TopicPartition;
 
 use self::end::EndState;
 pub use self::end::{EndWatch, PartitionEof, ReadLimit};
+use self::progress::Progress;
 use crate::command::Commands;
 use crate::consumed::{Consumed, Portion};
 use crate::ids::{FetchEpoch, NodeId};
@@ -57,10 +59,10 @@ struct LagSamples {
 #[derive(Debug)]
 pub struct PartitionState {
     name: TopicPartition,
-    /// As in `offsets`, to be read without the lock.
+    /// As in `progress`, to be read without the lock.
     data_epoch: AtomicU64,
     paused: AtomicBool,
-    offsets: Mutex<Offsets>,
+    progress: Mutex<Progress>,
     high_watermark: AtomicI64,
     last_stable_offset: AtomicI64,
     log_start_offset: AtomicI64,
@@ -83,12 +85,7 @@ impl PartitionState {
             lent: AtomicU64::new(0),
             data_epoch: AtomicU64::new(0),
             paused: AtomicBool::new(false),
-            offsets: Mutex::new(Offsets {
-                data_epoch: FetchEpoch(0),
-                given: None,
-                processed: None,
-                leader_epoch: None,
-            }),
+            progress: Mutex::new(Progress::new()),
             high_watermark: AtomicI64::new(-1),
             last_stable_offset: AtomicI64::new(-1),
             log_start_offset: AtomicI64::new(-1),
@@ -127,7 +124,7 @@ impl PartitionState {
 
     /// Position and what was processed.
     pub fn offsets(&self) -> Offsets {
-        *self.lock()
+        self.lock().offsets
     }
 
     /// The high watermark that the last reply told, -1 before.
@@ -149,31 +146,6 @@ impl PartitionState {
     pub fn read_replica(&self) -> Option<NodeId> {
         let node = self.read_replica.load(Ordering::Relaxed);
         (node != LEADER).then_some(NodeId(node))
-    }
-
-    /// The reader gave out records up to `next`, fetched under `epoch`. Without effect if a seek came in between; returns
-    /// whether it had one.
-    pub fn give(&self, epoch: FetchEpoch, next: i64, leader_epoch: Option<i32>) -> bool {
-        let mut offsets = self.lock();
-        let valid = epoch >= offsets.data_epoch;
-        if valid {
-            offsets.given = Some(next);
-            offsets.leader_epoch = leader_epoch;
-        }
-        valid
-    }
-
-    /// What was given from `position` on, fetched under `epoch`, turned out to be unreadable: it counts neither as given nor as processed.
-    /// Without effect if a seek came in between.
-    pub fn take_back_from(&self, epoch: FetchEpoch, position: i64) {
-        let mut offsets = self.lock();
-        if epoch >= offsets.data_epoch {
-            // another thread may have taken back more
-            let back = |offset: i64| offset.min(position);
-            offsets.given = offsets.given.map(back);
-            offsets.processed = offsets.processed.map(back);
-            offsets.leader_epoch = None;
-        }
     }
 
     /// Counts what the application was given.
@@ -204,26 +176,14 @@ impl PartitionState {
         }
     }
 
-    /// A poll begins, or the application commits what it was given: that counts as processed. Returns the offsets after that.
-    pub fn process(&self) -> Offsets {
-        let mut offsets = self.lock();
-        offsets.processed = offsets.given;
-        *offsets
-    }
-
     pub(crate) fn jump(
         &self,
         data_epoch: FetchEpoch,
         offset: Option<i64>,
         leader_epoch: Option<i32>,
     ) {
-        let mut offsets = self.lock();
-        *offsets = Offsets {
-            data_epoch,
-            given: offset,
-            processed: offset,
-            leader_epoch,
-        };
+        let mut progress = self.lock();
+        progress.jump(data_epoch, offset, leader_epoch);
         self.end_state().position_reset();
         self.data_epoch.store(data_epoch.0, Ordering::Release);
     }
@@ -251,11 +211,11 @@ impl PartitionState {
     /// Nothing that was read of it counts any more: it is not assigned.
     pub(crate) fn retire(&self) {
         self.data_epoch.store(RETIRED.0, Ordering::Release);
-        self.lock().data_epoch = RETIRED;
+        self.lock().offsets.data_epoch = RETIRED;
     }
 
-    fn lock(&self) -> MutexGuard<'_, Offsets> {
-        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -266,6 +226,9 @@ pub struct SharedState(Arc<Inner>);
 #[derive(Debug, Default)]
 struct Inner {
     partitions: DashMap<TopicPartition, Arc<PartitionState>>,
+    /// Revoked partitions whose offsets the member may still commit.
+    revoked: DashMap<TopicPartition, Arc<PartitionState>>,
+    stores_manually: AtomicBool,
     /// By topic, also of topics that are not assigned any more: what was given does not become less.
     consumed: DashMap<Arc<str>, Arc<Consumed>>,
     changes: AtomicU64,
@@ -287,6 +250,43 @@ impl SharedState {
     /// An assigned partition.
     pub fn get(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
         self.0.partitions.get(name).map(|state| Arc::clone(&state))
+    }
+
+    /// A partition whose offset may be committed: it is assigned, or revoked and not yet released.
+    pub fn owned(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
+        let revoked = || self.0.revoked.get(name).map(|state| Arc::clone(&state));
+        self.get(name).or_else(revoked)
+    }
+
+    /// Stops deliveries from an assigned partition at once. It stays [`owned`](Self::owned) until it is released.
+    pub fn revoke(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
+        let state = self.get(name).filter(|state| state.lock().revoke())?;
+        self.0.revoked.insert(name.clone(), Arc::clone(&state));
+        Some(state)
+    }
+
+    /// Ends the ownership of a revoked partition.
+    pub fn release(&self, name: &TopicPartition) {
+        self.0.revoked.remove(name);
+    }
+
+    /// Sets the position that a commit carries for a revoked partition. Returns false if there is no such partition.
+    pub(crate) fn seek_revoked(
+        &self,
+        name: &TopicPartition,
+        offset: Option<i64>,
+        leader_epoch: Option<i32>,
+    ) -> bool {
+        let state = self.0.revoked.get(name);
+        state
+            .inspect(|state| state.lock().jump(RETIRED, offset, leader_epoch))
+            .is_some()
+    }
+
+    /// For partitions assigned from now on, commits carry only [stored](PartitionState::store) offsets
+    /// (`enable.auto.offset.store=false`).
+    pub fn store_offsets_manually(&self) {
+        self.0.stores_manually.store(true, Ordering::Relaxed);
     }
 
     /// All assigned partitions, in no order.
@@ -328,6 +328,9 @@ impl SharedState {
     }
 
     pub(crate) fn insert(&self, state: Arc<PartitionState>) {
+        if self.0.stores_manually.load(Ordering::Relaxed) {
+            state.lock().store_manually();
+        }
         self.0.partitions.insert(state.name.clone(), state);
     }
 

@@ -21,7 +21,7 @@ use crate::facade::{Close, Ports, Started};
 use crate::metadata::{AskPartitions, PartitionsUnknown};
 use crate::metrics::application::clock;
 use crate::metrics::{Metrics, Sources};
-use crate::reader::{Batches, Reader};
+use crate::reader::{Batches, ErrorBackoff, Reader};
 use crate::records::Records;
 use crate::status::Mode;
 
@@ -57,6 +57,7 @@ const STREAM_WAIT: Duration = Duration::from_secs(60);
 pub struct Consumer {
     handle: ConsumerHandle,
     reader: Reader,
+    backoff: ErrorBackoff,
 }
 
 impl Consumer {
@@ -68,6 +69,10 @@ impl Consumer {
     pub(crate) fn new(started: Started, config: ConsumerConfig, end: watch::Receiver<()>) -> Self {
         let Started { ports, group } = started;
         let mut reader = ports.reader(&config);
+        if config.enable_auto_commit() && config.enable_auto_offset_store() {
+            reader.watch_held_records();
+        }
+        let backoff = ErrorBackoff::new(ports.facade.clone().recipient());
         let handle = ConsumerHandle {
             ports,
             config: Arc::new(config),
@@ -76,7 +81,11 @@ impl Consumer {
         if let Some(group) = group {
             reader.join(group.rebalances(handle.clone()));
         }
-        Self { handle, reader }
+        Self {
+            handle,
+            reader,
+            backoff,
+        }
     }
 
     /// A handle for other tasks.
@@ -96,12 +105,16 @@ impl Consumer {
     /// member that does not poll for `max.poll.interval.ms` is out of its group until it does.
     ///
     /// # Errors
-    /// [`Error::NothingAssigned`]; [`Error::Group`] for what ends the membership, until the application subscribes anew; [`Error::Unreachable`] once no broker was reachable for `default.api.timeout.ms`;
+    /// [`Error::NothingAssigned`], [`Error::Failed`] and a fatal [`Error::Group`] (a fenced static member, an invalid pattern, a broken
+    /// assignor, a broker that is too old) last until the application acts; polls repeat them with a backoff of up to 1 s.
+    ///
+    /// Other errors leave the consumer retrying: [`Error::Group`] if the coordinator rejects the member, or if requests to it have failed
+    /// for `default.api.timeout.ms`; [`Error::Unreachable`] once no broker was reachable for `default.api.timeout.ms`;
     /// [`Error::BrokerUnusable`] for one that is there and of no use;
     /// [`Error::Partition`] and [`Error::CorruptBatch`] for what one partition meets, while the others go on; [`Error::MemoryHeld`] if
     /// the application keeps all of `buffer.memory` in records that it was given. The consumer remains usable after each of them.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Records> {
-        self.check_pollable().await?;
+        self.check_pollable(timeout).await?;
         self.reader.poll(timeout).await
     }
 
@@ -112,7 +125,7 @@ impl Consumer {
     /// # Errors
     /// As [`poll`](Self::poll).
     pub async fn poll_batches(&mut self, timeout: Duration) -> Result<Batches> {
-        self.check_pollable().await?;
+        self.check_pollable(timeout).await?;
         self.reader.poll_batches(timeout).await
     }
 
@@ -150,11 +163,19 @@ impl Consumer {
         .fuse()
     }
 
-    async fn check_pollable(&mut self) -> Result<()> {
+    async fn check_pollable(&mut self, timeout: Duration) -> Result<()> {
+        let status = &self.handle.ports.status;
+        let is_stuck =
+            status.has_failed() || status.mode() == Mode::Idle || self.reader.has_group_failed();
+        if is_stuck {
+            self.backoff.wait(timeout).await;
+        } else {
+            self.backoff.reset();
+        }
         if self.ports.status.is_closed() {
             return Err(Error::Closed);
         }
-        if self.ports.status.mode() != Mode::Idle {
+        if !is_stuck || self.ports.status.mode() != Mode::Idle {
             return Ok(());
         }
         self.reader.drop_lease().await;
@@ -194,7 +215,8 @@ impl Deref for Consumer {
 }
 
 impl Drop for Consumer {
-    /// Does what [`close`](Self::close) does as far as it can without waiting.
+    /// Starts to [`close`](Self::close) without waiting, and without counting the last poll's records as processed. If the process exits
+    /// first, the member stays in its group until its session expires: call `close` before `main` returns.
     fn drop(&mut self) {
         self.handle.begin_close(DROP_LIMIT, LeaveOption::Default);
     }

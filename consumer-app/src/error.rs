@@ -75,6 +75,20 @@ pub enum Error {
         /// What was asked for.
         offset: i64,
     },
+    /// An offset was stored while `enable.auto.offset.store` is on, so that commits would ignore it.
+    #[error("store_offset requires enable.auto.offset.store=false")]
+    AutoOffsetStore,
+    /// The offset to store or commit is beyond the position, for example because a seek has moved the position back.
+    #[error(
+        "{partition}: cannot store or commit offset {offset}, which is beyond the position; after a seek, discard the records of earlier polls"
+    )]
+    #[non_exhaustive]
+    OffsetBeyondPosition {
+        /// Which partition.
+        partition: TopicPartition,
+        /// The rejected offset: the next one to read.
+        offset: i64,
+    },
     /// A negative timestamp.
     #[error("{partition}: there is no record of time {timestamp}; times begin at 0, which is 1970")]
     NegativeTimestamp {
@@ -119,7 +133,7 @@ pub enum Error {
     /// The consumer was closed.
     #[error("the consumer is closed")]
     Closed,
-    /// An actor of the consumer panicked, by a fault of this crate: the log says which, and how it stood.
+    /// An actor of the consumer panicked; the log has its name and state. The consumer leaves its group as if it were closed.
     #[error("an actor of the consumer has panicked (see the log); close it and make a new one")]
     Failed,
     /// The thread of the actors could not be started.
@@ -191,13 +205,15 @@ impl Error {
             Self::UnknownTopic { error, .. } | Self::OffsetsUnknown { error, .. } => {
                 error.is_retriable()
             }
+            Self::BrokerUnusable { source } => source.is_retriable(),
             Self::Group(error) => error.is_retriable(),
             Self::NoPosition(error) => matches!(error, NoPosition::TimedOut(_)),
             Self::Config(_)
-            | Self::BrokerUnusable { .. }
             | Self::CorruptBatch { .. }
             | Self::NegativeOffset { .. }
             | Self::NegativeTimestamp { .. }
+            | Self::AutoOffsetStore
+            | Self::OffsetBeyondPosition { .. }
             | Self::BlankTopic
             | Self::Assignors(_)
             | Self::MixedUse
@@ -213,6 +229,7 @@ impl Error {
         match self {
             Self::Partition(error) => Some(error.partition()),
             Self::CorruptBatch { partition, .. }
+            | Self::OffsetBeyondPosition { partition, .. }
             | Self::NegativeOffset { partition, .. }
             | Self::NegativeTimestamp { partition, .. } => Some(partition),
             Self::MemoryHeld { partition, .. } => partition.as_ref(),

@@ -2,7 +2,7 @@
 //! them in order. It is not on the data path.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, ActorState, Addr, AsyncContext, Context, Handler, Message};
 use buffer_actor::messages::WakeReader;
@@ -35,6 +35,9 @@ use crate::status::Status;
 
 /// How long the lanes may take to close if the caller gives more.
 const LONGEST_CLOSE: Duration = Duration::from_secs(30);
+
+/// How long a failed consumer may take to commit and call its listener before it leaves the group.
+const FAILED_CLOSE: Duration = Duration::from_secs(5);
 
 /// The actor; see the [module](self).
 pub(crate) struct FacadeActor {
@@ -130,6 +133,9 @@ pub(crate) fn start(
     ended: oneshot::Sender<()>,
 ) -> Result<Started, AssignError> {
     let shared = SharedState::default();
+    if !config.enable_auto_offset_store() {
+        shared.store_offsets_manually();
+    }
     let status = Status::default();
     let memory = Memory::new(config.buffer_memory());
     let stats = Arc::new(FetchStats::default());
@@ -174,6 +180,7 @@ pub(crate) fn start(
             member_id(),
             fastrand::u64(..),
         )?;
+        let coordinator = coordinator.with_max_idle(config.connections_max_idle());
         context.run(coordinator.watched(vital("coordinator")));
         group_port = Some(GroupPort {
             events: rebalances,
@@ -419,9 +426,21 @@ impl Handler<ActorFailed> for FacadeActor {
         let ActorFailed { actor, state } = failed;
         error!(
             actor,
-            state, "an actor panicked: the consumer is of no use any more"
+            state, "an actor panicked; the consumer has failed and must be recreated"
         );
         self.status.fail();
+        if let Some(coordinator) = self
+            .coordinator
+            .as_ref()
+            .filter(|_| !self.status.is_closed())
+        {
+            // Heartbeats would keep partitions that nobody reads.
+            coordinator.do_send(messages::Close {
+                option: LeaveOption::Default,
+                timeout: FAILED_CLOSE,
+                done: oneshot::channel().0,
+            });
+        }
         self.buffer.do_send(WakeReader);
     }
 }
@@ -490,6 +509,24 @@ impl Handler<Close> for FacadeActor {
                 ctx.stop();
             },
         ));
+    }
+}
+
+/// Consumer -> Facade: drop `wake` at this time.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "()")]
+pub(crate) struct WakeAt {
+    pub(crate) at: Instant,
+    pub(crate) wake: oneshot::Sender<()>,
+}
+
+impl Handler<WakeAt> for FacadeActor {
+    type Result = ();
+
+    fn handle(&mut self, WakeAt { at, mut wake }: WakeAt, ctx: &mut Context<Self>) {
+        ctx.spawn(actix::fut::wrap_future(async move {
+            let _ = tokio::time::timeout_at(at.into(), wake.closed()).await;
+        }));
     }
 }
 

@@ -4,6 +4,7 @@ mod config;
 mod handle;
 mod listener;
 mod rebalances;
+mod store;
 
 pub(crate) use self::config::{Membership, group_config};
 pub(crate) use self::listener::Callbacks;

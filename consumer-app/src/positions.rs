@@ -15,7 +15,7 @@ impl ConsumerHandle {
     /// The next offset that the application will be given of a partition; `None` if it is not assigned or its position is still
     /// being looked up. No message, no waiting.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        self.ports.shared.get(partition)?.offsets().given
+        self.ports.shared.owned(partition)?.offsets().given
     }
 
     /// Where a partition ended when a broker last answered a fetch of it: its high watermark or, with

@@ -3,7 +3,9 @@
 
 mod batches;
 mod eof;
+mod held;
 mod kept;
+mod lasting;
 mod part;
 #[cfg(test)]
 mod tests;
@@ -26,7 +28,10 @@ use tokio::sync::oneshot;
 use self::batches::Failures;
 pub use self::batches::{Batches, DecodeFailed, PartitionBatches};
 pub(crate) use self::eof::Polled;
+pub(crate) use self::held::HeldToken;
+use self::held::HeldWatch;
 use self::kept::KeptWatch;
+pub(crate) use self::lasting::ErrorBackoff;
 use self::part::{Allowance, Part, Step};
 use crate::error::{Error, Result};
 use crate::group::Rebalances;
@@ -76,6 +81,7 @@ pub(crate) struct Reader {
     failures: Failures,
     /// What the application keeps.
     kept: KeptWatch,
+    held: HeldWatch,
     /// Partitions whose records the last poll gave.
     given: Vec<Arc<PartitionState>>,
     /// What happens in the group, if there is one.
@@ -142,6 +148,7 @@ impl Reader {
             seen: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),
+            held: HeldWatch::default(),
             given: Vec::new(),
             rebalances: None,
             ends: None,
@@ -151,6 +158,19 @@ impl Reader {
     /// Sees from now on what happens in the group.
     pub(crate) fn join(&mut self, rebalances: Rebalances) {
         self.rebalances = Some(rebalances);
+    }
+
+    /// Delivered records are committed without a call of the application.
+    pub(crate) fn watch_held_records(&mut self) {
+        self.held = HeldWatch::active();
+    }
+
+    /// Whether a fatal error has ended the membership.
+    pub(crate) fn has_group_failed(&self) -> bool {
+        self.rebalances
+            .as_ref()
+            .and_then(Rebalances::failure)
+            .is_some()
     }
 
     /// See [`Consumer::poll`](crate::Consumer::poll). May be dropped at any await.
@@ -193,6 +213,8 @@ impl Reader {
                 return Err(Error::Closed);
             }
             if self.status.has_failed() {
+                // the member is leaving its group, which waits for the listener
+                self.drop_lease().await;
                 return Err(Error::Failed);
             }
             self.receive_ready();
@@ -216,15 +238,19 @@ impl Reader {
             {
                 return Err(error.into());
             }
+            // before any record, or a steady flow of records would hide the failure
+            if let Some(error) = self.status.take_failure() {
+                return Err(error);
+            }
+            if let Some(error) = self.rebalances.as_ref().and_then(Rebalances::take_retried) {
+                return Err(error.into());
+            }
             self.kept.look(now, &self.memory, &self.shared);
             let mut gathered = gather(self, now);
             self.add_eofs(&mut gathered);
             if let Some(result) = gathered {
                 self.kept.fed();
                 return result.map(Some);
-            }
-            if let Some(error) = self.status.take_failure() {
-                return Err(error);
             }
             if let Some(error) = self.kept.complaint(now, &self.memory, &self.shared) {
                 return Err(error);
@@ -243,6 +269,7 @@ impl Reader {
 
     /// What was given counts as processed.
     pub(crate) fn process(&mut self) {
+        self.held.check(&self.given);
         for state in self.given.drain(..) {
             state.process();
         }
@@ -489,6 +516,9 @@ impl Reader {
                 }
             }
         }
+        if !records.is_empty() {
+            records.held = self.held.token();
+        }
         (!records.is_empty() || records.has_moved()).then_some(Ok(records))
     }
 
@@ -519,6 +549,7 @@ impl Reader {
                         self.options.decode,
                         self.memory.clone(),
                         self.failures.clone(),
+                        self.held.token(),
                         self.shared.clone(),
                     ));
                 }

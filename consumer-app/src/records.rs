@@ -10,12 +10,12 @@ use record_batch::{
     DecodedBatch, Headers, OwnedRecord, RecordCursor, TimestampType, TopicPartition,
 };
 
-use crate::reader::Polled;
+use crate::reader::{HeldToken, Polled};
 
 /// A record, as a view into the batch that it came in. `Copy`: it allocates nothing and owns nothing.
 #[derive(Clone, Copy)]
 pub struct Record<'a> {
-    partition: &'a TopicPartition,
+    state: &'a PartitionState,
     batch: &'a DecodedBatch,
     inner: record_batch::Record<'a>,
 }
@@ -23,17 +23,22 @@ pub struct Record<'a> {
 impl<'a> Record<'a> {
     /// Its topic.
     pub fn topic(&self) -> &'a str {
-        self.partition.topic()
+        self.state.name().topic()
     }
 
     /// Its partition's index.
     pub fn partition(&self) -> i32 {
-        self.partition.partition()
+        self.state.name().partition()
     }
 
     /// Topic and partition.
     pub const fn topic_partition(&self) -> &'a TopicPartition {
-        self.partition
+        self.state.name()
+    }
+
+    /// Whether it was delivered under this assignment of its partition.
+    pub(crate) fn is_from(&self, state: &PartitionState) -> bool {
+        std::ptr::eq(self.state, state)
     }
 
     /// Its offset in the partition.
@@ -86,7 +91,7 @@ impl<'a> Record<'a> {
 impl std::fmt::Debug for Record<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Record")
-            .field("partition", &format_args!("{}", self.partition))
+            .field("partition", &format_args!("{}", self.state.name()))
             .field("offset", &self.offset())
             .field("key", &self.key().map(|key| key.len()))
             .field("value", &self.value().map(|value| value.len()))
@@ -133,6 +138,7 @@ pub struct Records {
     bytes: usize,
     next_offsets: Vec<(Arc<PartitionState>, OffsetAndMetadata)>,
     eofs: Vec<PartitionEof>,
+    pub(crate) held: Option<HeldToken>,
 }
 
 impl Records {
@@ -250,6 +256,7 @@ impl Records {
                 _ => partitions.push(PartitionRecords {
                     partition: chunk.state.name().clone(),
                     chunks: vec![chunk],
+                    _held: self.held.clone(),
                 }),
             }
         }
@@ -278,6 +285,7 @@ impl Records {
         PartitionRecords {
             partition,
             chunks: self.chunks,
+            _held: self.held,
         }
     }
 }
@@ -291,7 +299,7 @@ pub struct RecordsIter<'a> {
 
 #[derive(Debug, Clone)]
 struct Current<'a> {
-    partition: &'a TopicPartition,
+    state: &'a PartitionState,
     batch: &'a DecodedBatch,
     records: record_batch::Records<'a>,
 }
@@ -309,7 +317,7 @@ impl<'a> RecordsIter<'a> {
     fn advance(&mut self) -> Option<()> {
         let chunk = self.chunks.next()?;
         self.current = Some(Current {
-            partition: chunk.state.name(),
+            state: &chunk.state,
             batch: &chunk.batch,
             records: chunk.batch.records_between(chunk.from, chunk.to),
         });
@@ -328,7 +336,7 @@ impl<'a> Iterator for RecordsIter<'a> {
                 && let Some(inner) = current.records.next()
             {
                 return Some(Record {
-                    partition: current.partition,
+                    state: current.state,
                     batch: current.batch,
                     inner,
                 });
@@ -343,6 +351,7 @@ impl<'a> Iterator for RecordsIter<'a> {
 pub struct PartitionRecords {
     partition: TopicPartition,
     chunks: Vec<Chunk>,
+    _held: Option<HeldToken>,
 }
 
 impl PartitionRecords {

@@ -24,13 +24,13 @@ pub use self::link::LinkOptions;
 use crate::assign::AssignError;
 use crate::codec;
 use crate::config::GroupConfig;
-use crate::error::GroupError;
+use crate::error::{GroupError, list};
 use crate::holdings::Holdings;
 use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
     Close, Commit, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts,
-    GetGroupMetadata, GroupFailed, Rebalance, Subscribe, Unsubscribe,
+    GetGroupMetadata, GroupFailed, Rebalance, Subscribe, ToCommit, Unsubscribe,
 };
 use crate::model::{Answer, AskId, CallId, Effect, LeaveOption, Note, Request};
 use crate::poll_clock::PollClock;
@@ -77,6 +77,8 @@ pub struct CoordinatorActor {
     closing: Option<oneshot::Sender<()>>,
     alarm: Alarm,
     vital: Vital,
+    /// To a task that outlives a panic of this actor, and leaves the group for it.
+    last_request: Option<oneshot::Sender<(Peer, Request)>>,
 }
 
 impl CoordinatorActor {
@@ -109,6 +111,7 @@ impl CoordinatorActor {
             closing: None,
             alarm: Alarm::default(),
             vital: Vital::default(),
+            last_request: None,
         })
     }
 
@@ -116,6 +119,14 @@ impl CoordinatorActor {
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
+        self
+    }
+
+    /// Closes the connection to the coordinator after it has been idle for this long (`connections.max.idle.ms`). `None`, the
+    /// default, keeps it open.
+    #[must_use]
+    pub fn with_max_idle(mut self, max_idle: Option<Duration>) -> Self {
+        self.machine.set_max_idle(max_idle);
         self
     }
 
@@ -134,9 +145,6 @@ impl CoordinatorActor {
                 self.perform(effect, now, &mut effects, ctx);
             }
         }
-        if !self.machine.is_handing_over() {
-            self.holdings.let_go();
-        }
         let next = self.machine.poll_timeout(now);
         self.alarm.set(next, ctx, Self::ring);
         result
@@ -144,6 +152,9 @@ impl CoordinatorActor {
 
     fn ring(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
+        // A manual assignment changes without a message to this actor.
+        self.machine
+            .assigned(|name| self.shared.get(name).is_some());
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
     }
 
@@ -188,7 +199,24 @@ impl CoordinatorActor {
                 self.machine
                     .collected(now, partitions.as_deref(), offsets, more);
             }
+            Effect::Inspect(partitions) => {
+                let has_uncommitted = self.holdings.has_uncommitted(&partitions);
+                self.machine
+                    .inspected(now, &partitions, has_uncommitted, more);
+            }
+            Effect::Acknowledged(offsets) => self.holdings.acknowledge(&offsets),
+            Effect::Release(partitions) => self
+                .holdings
+                .release(&partitions, self.machine.is_subscribed()),
             Effect::Committed(call, result) => {
+                let (result, uncovered) = self.holdings.end_commit(call, result);
+                if !uncovered.is_empty() {
+                    warn!(
+                        group = &*self.config.group_id,
+                        partitions = list(&uncovered),
+                        "partitions were revoked before their records were committed; the records will be redelivered"
+                    );
+                }
                 if let Some(reply) = self.commits.remove(&call) {
                     // whoever stopped waiting does not mind
                     let _ = reply.send(result);
@@ -205,11 +233,17 @@ impl CoordinatorActor {
                 partition,
             }),
             Effect::Complain(error) => {
-                warn!(%error, "the group is of no use for now");
+                warn!(%error, "consumer group error; retrying with backoff");
                 self.neighbours.failed.do_send(GroupFailed(error));
             }
+            Effect::Report(error) => {
+                warn!(%error, "consumer group error; retrying with backoff");
+                self.neighbours.lasting.set_retried(Some(error));
+                self.neighbours.wake_reader.do_send(WakeReader);
+            }
+            Effect::Withdraw => self.neighbours.lasting.set_retried(None),
             Effect::Fail(error) => {
-                warn!(%error, "the group is of no use");
+                warn!(%error, "fatal consumer group error");
                 self.neighbours.lasting.set(Some(error));
                 self.neighbours.wake_reader.do_send(WakeReader);
             }
@@ -270,10 +304,7 @@ impl CoordinatorActor {
                 link
             }
         };
-        let asking = async move {
-            let client = link.client(limit).await?;
-            codec::ask(&client, request, &config, limit).await
-        };
+        let asking = call(link, request, limit, config);
         let handle = ctx.spawn(wrap_future::<_, Self>(asking).map(
             move |answer: Result<Answer, WireError>, actor, ctx| {
                 actor.in_flight.remove(&id);
@@ -304,6 +335,16 @@ impl CoordinatorActor {
     }
 }
 
+async fn call(
+    link: Link,
+    request: Request,
+    limit: Duration,
+    config: Arc<GroupConfig>,
+) -> Result<Answer, WireError> {
+    let client = link.client().await?;
+    codec::ask(&client, request, &config, limit).await
+}
+
 fn now() -> Instant {
     tokio::time::Instant::now().into_std()
 }
@@ -323,11 +364,30 @@ fn no_position(partition: &TopicPartition, error: ErrorCode) -> PartitionError {
 
 impl Actor for CoordinatorActor {
     type Context = Context<Self>;
+
+    fn started(&mut self, _: &mut Context<Self>) {
+        let (sender, last_request) = oneshot::channel();
+        self.last_request = Some(sender);
+        let (options, config) = (self.link_options.clone(), Arc::clone(&self.config));
+        actix::spawn(async move {
+            let Ok((peer, request)) = last_request.await else {
+                return;
+            };
+            let link = Link::new(peer, options);
+            if let Err(error) = call(link, request, config.request_timeout, config).await {
+                warn!(%error, "the failed consumer could not leave its group; its session will expire");
+            }
+        });
+    }
 }
 
 impl Drop for CoordinatorActor {
     fn drop(&mut self) {
         self.vital.dropped(&self.machine);
+        if let Some((sender, leave)) = self.last_request.take().zip(self.machine.last_request()) {
+            // The task is gone if the whole runtime is being dropped.
+            let _ = sender.send(leave);
+        }
     }
 }
 
@@ -411,6 +471,7 @@ impl Handler<Commit> for CoordinatorActor {
 
     fn handle(&mut self, message: Commit, ctx: &mut Context<Self>) {
         let is_subscribed = self.machine.is_subscribed();
+        let is_of_all = !matches!(message.offsets, ToCommit::Chosen(_));
         let offsets = match self.holdings.to_commit(message.offsets, is_subscribed) {
             Ok(offsets) => offsets,
             Err(error) => {
@@ -421,6 +482,9 @@ impl Handler<Commit> for CoordinatorActor {
         };
         let call = self.next_call();
         self.commits.insert(call, message.reply);
+        if is_of_all {
+            self.holdings.begin_commit(call);
+        }
         self.run(ctx, |machine, now, effects| {
             machine.commit(now, call, offsets, effects);
         });
@@ -481,6 +545,7 @@ impl Handler<Stop> for CoordinatorActor {
 
     fn handle(&mut self, _: Stop, ctx: &mut Context<Self>) {
         self.vital.stopped();
+        self.last_request = None;
         ctx.stop();
     }
 }

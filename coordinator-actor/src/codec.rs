@@ -15,11 +15,11 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, FindCoordinatorResponse, GroupId,
-    HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, OffsetCommitRequest,
-    OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, TopicName,
+    ApiKey, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, FindCoordinatorResponse,
+    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
+    OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, TopicName,
 };
-use kafka_protocol::protocol::StrBytes;
+use kafka_protocol::protocol::{Message, StrBytes};
 use record_batch::TopicPartition;
 use session_actor::wire::control::ControlClient;
 use session_actor::wire::{Address, ErrorCode, Peer, WireError};
@@ -34,6 +34,10 @@ use crate::model::{
 const PROTOCOL_TYPE: &str = "consumer";
 /// FindCoordinator asks for several groups from here on (KIP-699).
 const BATCHED_FIND: i16 = 4;
+/// The first version of JoinGroup that responds to a new dynamic member at once, with its id (KIP-394).
+const TWO_STEP_JOIN: i16 = 4;
+/// The first version of JoinGroup that carries `group.instance.id` (KIP-345).
+const STATIC_JOIN: i16 = 5;
 /// LeaveGroup names members from here on (KIP-345).
 const MEMBERS_LEAVE: i16 = 3;
 /// OffsetFetch asks for several groups from here on (KIP-709).
@@ -116,7 +120,18 @@ async fn join_group(
     config: &GroupConfig,
     limit: Duration,
 ) -> Result<Answer, WireError> {
-    let version = client.version::<JoinGroupRequest>()?;
+    let mut versions = JoinGroupRequest::VERSIONS;
+    if config.instance_id.is_some() {
+        versions.min = STATIC_JOIN;
+    }
+    let version = client.versions().choose(ApiKey::JoinGroup, versions)?;
+    let is_immediate =
+        version >= TWO_STEP_JOIN && join.member_id.is_empty() && config.instance_id.is_none();
+    let limit = if is_immediate {
+        config.request_timeout
+    } else {
+        limit
+    };
     let protocols = join.protocols.into_iter().map(|(name, metadata)| {
         JoinGroupRequestProtocol::default()
             .with_name(text(&name))
@@ -128,10 +143,8 @@ async fn join_group(
         .with_rebalance_timeout_ms(millis(join.rebalance_timeout))
         .with_member_id(text(&join.member_id))
         .with_protocol_type(StrBytes::from_static_str(PROTOCOL_TYPE))
-        .with_protocols(protocols.collect());
-    if version >= 5 {
-        request.group_instance_id = instance_id(config);
-    }
+        .with_protocols(protocols.collect())
+        .with_group_instance_id(instance_id(config));
     if version >= 8 {
         request.reason = Some(text(&join.reason));
     }

@@ -38,6 +38,41 @@ pub enum GroupError {
         /// Which API is lacking where.
         source: WireError,
     },
+    /// `group.instance.id` is set, but the coordinator does not support static membership (KIP-345).
+    #[error(
+        "group {group}: group.instance.id requires Kafka 2.3 or later, remove the setting for older brokers: {source}"
+    )]
+    #[non_exhaustive]
+    StaticMembershipUnsupported {
+        /// `group.id`.
+        group: Arc<str>,
+        /// The JoinGroup versions that the coordinator supports.
+        source: WireError,
+    },
+    /// The connection to the coordinator fails for a reason that needs an operator, such as rejected credentials or an untrusted
+    /// certificate. The consumer keeps retrying, and reports the error again every `default.api.timeout.ms`.
+    #[error("group {group}: the coordinator is unavailable: {source}")]
+    #[non_exhaustive]
+    CoordinatorUnusable {
+        /// `group.id`.
+        group: Arc<str>,
+        /// The last failure.
+        source: WireError,
+    },
+    /// A commit could not cover delivered records, because their partitions had been revoked. The next owner receives those records
+    /// again. Only one commit returns this error: a later one succeeds, without covering them either.
+    #[error(
+        "group {group}: delivered records of {} were not committed and will be redelivered, because the partitions were revoked; \
+         commit before each poll or in RebalanceListener::revoked, and poll within max.poll.interval.ms",
+        list(partitions)
+    )]
+    #[non_exhaustive]
+    PartitionsRevoked {
+        /// `group.id`.
+        group: Arc<str>,
+        /// The partitions that the commit did not cover, sorted.
+        partitions: Vec<TopicPartition>,
+    },
     /// Not allowed to read these topics.
     #[error(
         "group {group} subscribes to {subscription}, and may not read all of it{}; grant Read and Describe on each topic",
@@ -114,8 +149,9 @@ pub enum GroupError {
         /// What the broker says.
         error: ErrorCode,
     },
-    /// No answer within the time that was given.
-    #[error("the coordinator of group {group} did not do it within the time given{}", because(last.as_ref()))]
+    /// A call reached its deadline or, when `poll` returns it, requests to the coordinator have failed for `default.api.timeout.ms`
+    /// and are still being retried.
+    #[error("group {group}: coordinator request timed out{}", because(last.as_ref()))]
     TimedOut {
         /// `group.id`.
         group: Arc<str>,
@@ -150,12 +186,26 @@ impl GroupError {
     /// Whether the same call may succeed later.
     pub const fn is_retriable(&self) -> bool {
         match self {
-            Self::RebalanceInProgress { .. } | Self::TimedOut { .. } => true,
+            Self::RebalanceInProgress { .. }
+            | Self::TimedOut { .. }
+            | Self::PartitionsRevoked { .. } => true,
+            Self::Refused { error, .. } => matches!(*error, ErrorCode::GROUP_MAX_SIZE_REACHED),
             Self::OffsetRefused { error, .. } | Self::OffsetsUnreadable { error, .. } => {
                 error.is_retriable()
             }
             _ => false,
         }
+    }
+}
+
+/// The names of the first partitions, and how many more there are.
+pub(crate) fn list(partitions: &[TopicPartition]) -> String {
+    const SHOWN: usize = 20;
+    let shown = partitions.iter().take(SHOWN).map(ToString::to_string);
+    let shown = shown.collect::<Vec<_>>().join(", ");
+    match partitions.len().saturating_sub(SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
     }
 }
 

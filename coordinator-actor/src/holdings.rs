@@ -1,15 +1,15 @@
 //! Which partitions are this member's, and what may be committed of them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use buffer_actor::{PartitionState, SharedState};
+use buffer_actor::{CommittedOffset, PartitionState, SharedState};
 use record_batch::TopicPartition;
 use session_actor::wire::ErrorCode;
 
 use crate::error::GroupError;
 use crate::messages::ToCommit;
-use crate::model::{OffsetAndMetadata, Offsets, RebalanceEvent};
+use crate::model::{CallId, OffsetAndMetadata, Offsets, RebalanceEvent};
 
 /// What the length of a string is written in. A broker may close the connection for one that it cannot read.
 const LONGEST_METADATA: usize = i16::MAX as usize;
@@ -21,31 +21,119 @@ pub(crate) struct Holdings {
     assigned: BTreeSet<TopicPartition>,
     /// Partitions that were taken away and that the application has not let go.
     leaving: BTreeMap<TopicPartition, Arc<PartitionState>>,
+    /// Partitions that were released with uncommitted records, which no commit has reported yet.
+    released: BTreeMap<TopicPartition, Arc<PartitionState>>,
+    /// The released partitions that each commit in progress has to account for.
+    accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
 }
 
 impl Holdings {
-    pub(crate) const fn new(group: Arc<str>, shared: SharedState) -> Self {
+    pub(crate) fn new(group: Arc<str>, shared: SharedState) -> Self {
         Self {
             group,
             shared,
             assigned: BTreeSet::new(),
             leaving: BTreeMap::new(),
+            released: BTreeMap::new(),
+            accounts: HashMap::new(),
         }
     }
 
     /// The group assigns these from now on, and no others.
     pub(crate) fn assign(&mut self, assigned: BTreeSet<TopicPartition>) {
         for gone in self.assigned.difference(&assigned) {
-            if let Some(state) = self.shared.get(gone) {
+            if let Some(state) = self.shared.revoke(gone) {
+                if state.has_delivered() {
+                    self.released.remove(gone);
+                }
                 self.leaving.insert(gone.clone(), state);
             }
         }
         self.assigned = assigned;
     }
 
-    /// The application has let go of all that was taken away.
-    pub(crate) fn let_go(&mut self) {
-        self.leaving.clear();
+    /// The application may start no more commits for these partitions. What it gave up by unsubscribing is not reported.
+    pub(crate) fn release(&mut self, partitions: &[TopicPartition], is_subscribed: bool) {
+        for name in partitions {
+            self.shared.release(name);
+            if let Some(state) = self.leaving.remove(name)
+                && state.has_uncommitted()
+            {
+                self.released.insert(name.clone(), state);
+            }
+        }
+        if !is_subscribed {
+            self.released.clear();
+        }
+    }
+
+    /// Whether one of these revoked partitions has delivered, uncommitted records.
+    pub(crate) fn has_uncommitted(&self, partitions: &[TopicPartition]) -> bool {
+        let mut states = partitions.iter().filter_map(|name| self.leaving.get(name));
+        states.any(|state| state.has_uncommitted())
+    }
+
+    /// The coordinator has stored these offsets.
+    pub(crate) fn acknowledge(&self, offsets: &[(TopicPartition, i64)]) {
+        for (name, offset) in offsets {
+            let assigned = self.shared.get(name);
+            let states = [
+                assigned.as_ref(),
+                self.leaving.get(name),
+                self.released.get(name),
+            ];
+            for state in states.into_iter().flatten() {
+                state.acknowledge(*offset);
+            }
+        }
+    }
+
+    /// A commit of all delivered records begins.
+    pub(crate) fn begin_commit(&mut self, call: CallId) {
+        // A partition that came back delivers its records again, and the commit covers those.
+        let is_redelivered = |name: &_, released: &Arc<_>| {
+            let state = self.shared.get(name);
+            state.is_some_and(|state| !Arc::ptr_eq(&state, released) && state.has_delivered())
+        };
+        self.released
+            .retain(|name, state| !is_redelivered(name, state));
+        self.accounts
+            .insert(call, self.released.values().cloned().collect());
+    }
+
+    /// The result of a commit for its caller, and the revoked partitions that it did not cover. This is decided at the end, because
+    /// an earlier commit that was still in flight may have covered them.
+    pub(crate) fn end_commit(
+        &mut self,
+        call: CallId,
+        result: Result<(), GroupError>,
+    ) -> (Result<(), GroupError>, Vec<TopicPartition>) {
+        let states = match (self.accounts.remove(&call), &result) {
+            (Some(states), Ok(())) => states,
+            (
+                Some(_),
+                Err(GroupError::CommitFailed { .. } | GroupError::RebalanceInProgress { .. }),
+            ) => self
+                .leaving
+                .values()
+                .chain(self.released.values())
+                .cloned()
+                .collect(),
+            _ => return (result, Vec::new()),
+        };
+        let uncovered = states.iter().filter(|state| state.abandon_uncommitted());
+        let uncovered: BTreeSet<_> = uncovered.map(|state| state.name().clone()).collect();
+        let uncovered = Vec::from_iter(uncovered);
+        self.released.retain(|_, state| state.has_uncommitted());
+        // Applications match on CommitFailed to learn that the member was removed from the group.
+        if uncovered.is_empty() || matches!(result, Err(GroupError::CommitFailed { .. })) {
+            return (result, uncovered);
+        }
+        let error = GroupError::PartitionsRevoked {
+            group: Arc::clone(&self.group),
+            partitions: uncovered.clone(),
+        };
+        (Err(error), uncovered)
     }
 
     /// What an event takes from the application.
@@ -62,7 +150,12 @@ impl Holdings {
     /// Offsets that were processed of these, or of all.
     pub(crate) fn processed(&self, partitions: Option<&[TopicPartition]>) -> Offsets {
         let states = match partitions {
-            None => self.shared.all(),
+            None => {
+                // The buffer may not have removed revoked partitions yet.
+                let mut states = self.shared.all();
+                states.retain(|state| !state.is_revoked());
+                states
+            }
             Some(partitions) => {
                 let states = partitions.iter();
                 let states = states.filter_map(|name| {
@@ -72,14 +165,9 @@ impl Holdings {
                 states.collect()
             }
         };
-        let offsets = states.iter().filter_map(|state| {
-            let offsets = state.offsets();
-            let offset = offsets.processed?;
-            // the epoch is that of the last record that was given
-            let is_latest = offsets.given == Some(offset);
-            let leader_epoch = offsets.leader_epoch.filter(|_| is_latest);
-            Some((state.name().clone(), committable(offset, leader_epoch)))
-        });
+        let offsets = states
+            .iter()
+            .filter_map(|state| Some(entry(state, state.auto_commit_offset()?)));
         offsets.collect()
     }
 
@@ -134,18 +222,16 @@ impl Holdings {
 /// Offsets that were given of these. Who commits them says that they are processed; else the next automatic commit would take that
 /// back.
 pub fn given<'a>(states: impl IntoIterator<Item = &'a Arc<PartitionState>>) -> Offsets {
-    let offsets = states.into_iter().filter_map(|state| {
-        let offsets = state.process();
-        let offset = committable(offsets.given?, offsets.leader_epoch);
-        Some((state.name().clone(), offset))
-    });
-    offsets.collect()
+    let states = states.into_iter();
+    states
+        .filter_map(|state| Some(entry(state, state.begin_commit()?)))
+        .collect()
 }
 
-const fn committable(offset: i64, leader_epoch: Option<i32>) -> OffsetAndMetadata {
-    OffsetAndMetadata {
-        offset,
-        leader_epoch,
-        metadata: String::new(),
-    }
+fn entry(state: &PartitionState, next: CommittedOffset) -> (TopicPartition, OffsetAndMetadata) {
+    let offset = OffsetAndMetadata {
+        leader_epoch: next.leader_epoch,
+        ..next.offset.into()
+    };
+    (state.name().clone(), offset)
 }

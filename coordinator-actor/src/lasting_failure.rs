@@ -7,19 +7,34 @@ use crate::error::GroupError;
 /// Shared by the reader and the coordinator, which alone sets it: when a subscription is answered, what the one before failed with
 /// is gone. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct LastingFailure(Arc<Mutex<Option<GroupError>>>);
+pub struct LastingFailure(Arc<Mutex<Failures>>);
+
+#[derive(Debug, Default)]
+struct Failures {
+    fatal: Option<GroupError>,
+    retried: Option<GroupError>,
+}
 
 impl LastingFailure {
-    /// Every poll fails with this; `None` while the group is of use.
+    /// The error that ended the membership. Every poll fails with it until the application subscribes again.
     pub fn get(&self) -> Option<GroupError> {
-        self.lock().clone()
+        self.lock().fatal.clone()
+    }
+
+    /// Takes the report of a failure that the coordinator actor is still retrying.
+    pub fn take_retried(&self) -> Option<GroupError> {
+        self.lock().retried.take()
     }
 
     pub(crate) fn set(&self, failure: Option<GroupError>) {
-        *self.lock() = failure;
+        self.lock().fatal = failure;
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<GroupError>> {
+    pub(crate) fn set_retried(&self, failure: Option<GroupError>) {
+        self.lock().retried = failure;
+    }
+
+    fn lock(&self) -> std::sync::MutexGuard<'_, Failures> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,17 +6,19 @@ mod commits;
 mod consumer;
 mod context;
 mod finder;
+mod health;
 mod known_identity;
 mod membership;
 mod offsets;
 mod parts;
+mod requests;
 mod seat;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use buffer_actor::{FetchEpoch, Jitter, PartitionId};
 use record_batch::TopicPartition;
@@ -29,15 +31,17 @@ use self::commits::{Commits, Who};
 use self::consumer::Consumer;
 use self::context::{Context, Verdict};
 use self::finder::Finder;
+use self::health::Health;
 use self::known_identity::KnownIdentity;
-use self::membership::Membership;
+use self::membership::{FAILED, Membership};
 use self::offsets::CommittedOffsets;
 use self::parts::Parts;
+use self::requests::Requests;
 use crate::assign::AssignError;
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{
-    Answer, AskId, CallId, Effect, EventId, GroupMetadata, LastPoll, LeaveOption, Offsets,
+    Answer, AskId, CallId, Effect, EventId, GroupMetadata, LastPoll, LeaveOption, Offsets, Request,
     Subscription,
 };
 use crate::stats::{GroupCounts, GroupStats};
@@ -66,7 +70,8 @@ pub(crate) struct CoordinatorMachine {
     has_failed: bool,
     closing: Option<Closing>,
     jitter: Jitter,
-    asks: u64,
+    requests: Requests,
+    health: Health,
     stats: GroupStats,
 }
 
@@ -134,10 +139,22 @@ impl CoordinatorMachine {
             has_failed: false,
             closing: None,
             jitter: Jitter::new(seed),
-            asks: 0,
+            requests: Requests::default(),
+            health: Health::default(),
             stats: GroupStats::default(),
             config,
         })
+    }
+
+    /// Sets `connections.max.idle.ms`.
+    pub(crate) const fn set_max_idle(&mut self, max_idle: Option<Duration>) {
+        self.requests.max_idle = max_idle;
+    }
+
+    /// The request that takes the member out of the group if the actor panics, and where to send it.
+    pub(crate) fn last_request(&self) -> Option<(Peer, Request)> {
+        let leave = self.member.leave_request(FAILED, &self.config)?;
+        Some((self.finder.last_known()?.clone(), leave))
     }
 
     /// Handles one event and does what follows from it.
@@ -159,7 +176,7 @@ impl CoordinatorMachine {
             closes_at: self.closing.map(|closing| closing.until),
             verdict: &mut verdict,
             jitter: &mut self.jitter,
-            asks: &mut self.asks,
+            requests: &mut self.requests,
             stats: &mut self.stats,
             effects,
         };
@@ -168,6 +185,7 @@ impl CoordinatorMachine {
             member: self.member.as_mut(),
             commits: &mut self.commits,
             committed: &mut self.committed,
+            health: &mut self.health,
             has_failed: &mut self.has_failed,
             auto_commit: &mut self.auto_commit,
             ended: &mut ended,
@@ -225,6 +243,7 @@ impl CoordinatorMachine {
     }
 
     /// Partitions were taken away that the application still has to let go.
+    #[cfg(test)]
     pub(crate) fn is_handing_over(&self) -> bool {
         self.member.seat().is_handing_over()
     }
@@ -249,8 +268,9 @@ impl CoordinatorMachine {
         // the servers that were given are asked when no broker that is known answers: all of them may have been replaced
         let bootstrap = self.config.bootstrap.iter().cloned().map(bootstrap_peer);
         self.finder.set_seeds(peers.chain(bootstrap).collect());
-        self.cluster = cluster;
+        let before = std::mem::replace(&mut self.cluster, cluster);
         self.handle(now, effects, |parts, context| {
+            parts.commits.drop_deleted(&before, parts.ended, context);
             parts.member.cluster_changed(context);
         });
         self.tell_refused(effects);
@@ -342,6 +362,7 @@ impl CoordinatorMachine {
     ) {
         let deadline = now + self.config.api_timeout;
         self.commits.insert(Who::Call(call), offsets, deadline);
+        self.commits.also_await(self.member.seat().draining());
         self.handle(now, effects, |_, _| ());
     }
 
@@ -369,6 +390,22 @@ impl CoordinatorMachine {
             }
         }
         self.handle(now, effects, |_, _| ());
+    }
+
+    /// The result of an [`Effect::Inspect`].
+    pub(crate) fn inspected(
+        &mut self,
+        now: Instant,
+        partitions: &[TopicPartition],
+        has_uncommitted: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.handle(now, effects, |parts, context| {
+            parts
+                .member
+                .seat_mut()
+                .inspected(partitions, has_uncommitted, context);
+        });
     }
 
     /// A partition starts where the group committed.
@@ -447,6 +484,9 @@ impl CoordinatorMachine {
 
     /// Time has passed.
     pub(crate) fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        if self.requests.expire_idle(now) {
+            effects.push(Effect::Disconnect);
+        }
         if let Some(auto_commit) = &mut self.auto_commit
             && self.closing.is_none()
             && auto_commit.is_due(now, self.commits.has(Who::Interval))
@@ -476,7 +516,7 @@ impl CoordinatorMachine {
             closes_at: self.closing.map(|closing| closing.until),
             verdict: &mut verdict,
             jitter: &mut self.jitter,
-            asks: &mut self.asks,
+            requests: &mut self.requests,
             stats: &mut self.stats,
             effects: &mut Vec::new(),
         };
@@ -485,6 +525,8 @@ impl CoordinatorMachine {
         } else {
             self.member.due(&context)
         };
+        let report = self.health.due(&context);
+        let idle = self.requests.idle_deadline();
         let closing = self.closing.filter(|closing| !closing.is_over);
         let closing = closing.map(|closing| closing.until);
         let auto_commit = self.auto_commit.as_ref().map(AutoCommit::due);
@@ -495,10 +537,19 @@ impl CoordinatorMachine {
         let finder = self.finder.due(now).filter(|_| wants_coordinator);
         let commits = self.commits.due(now);
         let committed = self.committed.due(now);
-        [closing, auto_commit, member, finder, commits, committed]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            closing,
+            auto_commit,
+            member,
+            finder,
+            commits,
+            committed,
+            report,
+            idle,
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use buffer_actor::{CommittedOffset, FetchEpoch, PartitionId};
 use bytes::Bytes;
+use kafka_protocol::messages::ApiKey;
 use record_batch::TopicPartition;
 use regex::Regex;
 use session_actor::WatchTopics;
@@ -170,6 +171,21 @@ pub(crate) enum Request {
     },
 }
 
+impl Request {
+    pub(crate) const fn api(&self) -> ApiKey {
+        match self {
+            Self::FindCoordinator => ApiKey::FindCoordinator,
+            Self::JoinGroup(_) => ApiKey::JoinGroup,
+            Self::SyncGroup(_) => ApiKey::SyncGroup,
+            Self::Heartbeat(_) => ApiKey::Heartbeat,
+            Self::LeaveGroup { .. } => ApiKey::LeaveGroup,
+            Self::ConsumerHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
+            Self::OffsetCommit { .. } => ApiKey::OffsetCommit,
+            Self::OffsetFetch { .. } => ApiKey::OffsetFetch,
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct JoinGroup {
     pub(crate) member_id: Arc<str>,
@@ -216,6 +232,28 @@ pub(crate) enum Answer {
     OffsetFetch(Result<Fetched, ErrorCode>),
 }
 
+impl Answer {
+    /// The first error in the response.
+    pub(crate) fn error(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Coordinator(Err(code))
+            | Self::JoinGroup(Err((code, _)))
+            | Self::SyncGroup(Err(code))
+            | Self::ConsumerHeartbeat(Err((code, _)))
+            | Self::OffsetFetch(Err(code))
+            | Self::Done(code) => Some(*code).filter(|code| !code.is_ok()),
+            Self::OffsetCommit(codes) => codes.values().copied().find(|code| !code.is_ok()),
+            Self::OffsetFetch(Ok(fetched)) => fetched
+                .values()
+                .find_map(|offset| offset.as_ref().err().copied()),
+            Self::Coordinator(Ok(_))
+            | Self::JoinGroup(Ok(_))
+            | Self::SyncGroup(Ok(_))
+            | Self::ConsumerHeartbeat(Ok(_)) => None,
+        }
+    }
+}
+
 /// Offsets by partition, or why there is none to be told.
 pub(crate) type Fetched = BTreeMap<TopicPartition, Result<Option<OffsetAndMetadata>, ErrorCode>>;
 
@@ -260,6 +298,12 @@ pub(crate) enum Effect {
     Watch(WatchTopics),
     /// Tell what was processed of these (`None`: of all that is assigned), to be committed: the machine's `collected`.
     Collect(Option<Vec<TopicPartition>>),
+    /// Find out whether these revoked partitions have delivered, uncommitted records, and call the machine's `inspected`.
+    Inspect(Vec<TopicPartition>),
+    /// The coordinator has stored these offsets.
+    Acknowledged(Vec<(TopicPartition, i64)>),
+    /// The application may start no more commits for these partitions.
+    Release(Vec<TopicPartition>),
     /// To who called.
     Committed(CallId, Result<(), GroupError>),
     /// To who called.
@@ -273,6 +317,10 @@ pub(crate) enum Effect {
     NoPosition(TopicPartition, ErrorCode),
     /// `poll` fails with this once.
     Complain(GroupError),
+    /// A failure that is being retried: `poll` fails with it once, unless it is withdrawn first.
+    Report(GroupError),
+    /// The reported failure has healed, or no longer matters.
+    Withdraw,
     /// `poll` fails with this until the application subscribes anew.
     Fail(GroupError),
     /// It has, or wants no group any more.

@@ -8,6 +8,7 @@
 mod groups {
     pub(crate) mod child;
     pub(crate) mod churn;
+    pub(crate) mod commit_loop;
     pub(crate) mod coordinator;
     pub(crate) mod group;
     pub(crate) mod leave;

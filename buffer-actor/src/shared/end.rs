@@ -54,7 +54,7 @@ impl EndState {
 impl PartitionState {
     /// Whether the position has reached `limit`; `None` until a Fetch response follows the last assignment, seek or reset.
     pub fn is_at_end(&self, limit: ReadLimit) -> Option<bool> {
-        let offsets = self.lock();
+        let offsets = &self.lock().offsets;
         Some(offsets.given? >= self.current_end(&self.end_state(), limit)?)
     }
 
@@ -72,7 +72,7 @@ impl PartitionState {
 
     /// The position if it is an end to report now, and the locked state from which that follows.
     fn unreported_end(&self, limit: ReadLimit) -> (Option<i64>, MutexGuard<'_, EndState>) {
-        let offsets = self.lock();
+        let offsets = &self.lock().offsets;
         let state = self.end_state();
         let end = self.current_end(&state, limit);
         let position = offsets.given.filter(|&position| {

@@ -45,6 +45,10 @@ section! {
     /// Whether what has been processed is committed from time to time. Off without a group.
     "enable.auto.commit" => pub(super) auto_commit_asked: bool = Flag, true;
 
+    /// Whether delivered records count as processed without a call of `store_offset`. If `false`, automatic commits, `commit` and
+    /// `close` commit only stored offsets, as in librdkafka.
+    "enable.auto.offset.store" => pub enable_auto_offset_store: bool = Flag, true;
+
     /// The time between automatic commits.
     "auto.commit.interval.ms" => pub auto_commit_interval: Duration = Span::int_ms(0), Duration::from_secs(5);
 

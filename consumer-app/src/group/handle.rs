@@ -74,6 +74,9 @@ impl ConsumerHandle {
         subscription: Subscription,
     ) -> Result<impl Future<Output = Result<()>> + Send + 'static + use<>> {
         let coordinator = self.coordinator()?;
+        if self.ports.status.has_failed() {
+            return Err(Error::Failed);
+        }
         // before anything is as if it were read
         if self.config.group_protocol() == GroupProtocol::Classic {
             subscription.check()?;
@@ -106,15 +109,17 @@ impl ConsumerHandle {
         self.ports.status.subscription()
     }
 
-    /// Commits what the application was given so far of all that is assigned: the [position](Self::position) of each partition, as what was called
-    /// before leaves it, whatever a later poll gives or a later seek says. Of a partition that the group took away meanwhile there is nothing to
-    /// commit, and its records in work come again elsewhere: a [`RebalanceListener`](crate::RebalanceListener), be it an empty one, keeps it until the
-    /// next poll.
-    /// Calls take effect in their order; those that wait for the same answer are sent as one, the newest offset of each partition.
+    /// Commits all records delivered before this call: the [position](Self::position) of each partition or, with
+    /// `enable.auto.offset.store=false`, its [stored offset](Self::store_offset). Later polls and seeks do not affect it. Commits take
+    /// effect in the order of the calls; those that wait are sent as one request, with the newest offset of each partition.
+    ///
+    /// In a rebalance the member keeps partitions with uncommitted records until they are committed or the next poll begins, and the
+    /// commit is retried. So a loop that commits before each poll processes no record twice.
     ///
     /// # Errors
-    /// [`Error::Group`]: without `group.id`, if this member is not in the group any more, or if it was not done within
-    /// `default.api.timeout.ms`.
+    /// [`Error::Group`] with [`GroupError::PartitionsRevoked`] if partitions were released before their records were committed;
+    /// [`GroupError::CommitFailed`] if the member has been removed from the group; [`GroupError::TimedOut`] after
+    /// `default.api.timeout.ms`; [`GroupError::NoGroup`].
     pub fn commit(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
         self.send_commit(None)
     }

@@ -71,6 +71,11 @@ impl Rebalances {
         self.failure.get()
     }
 
+    /// A failure that is being retried and that no poll has returned yet.
+    pub(crate) fn take_retried(&self) -> Option<GroupError> {
+        self.failure.take_retried()
+    }
+
     /// Looks what happened. Returns whether there is something to deal with, a call of the listener that has not ended included.
     ///
     /// The coordinator tells the buffer first. So whoever hears from the buffer after this knows that nothing more is given of

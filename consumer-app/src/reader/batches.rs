@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use buffer_actor::{Memory, PartitionEof, SharedState};
 use record_batch::{DecodeOptions, Decoder, TopicPartition};
 
-use super::Polled;
-use super::part::{Allowance, Part};
+use super::part::{Allowance, Part, Undecoded};
+use super::{HeldToken, Polled};
 use crate::error::Error;
 use crate::metrics::application::clock;
 use crate::records::{PartitionRecords, Records};
@@ -59,6 +59,9 @@ pub struct PartitionBatches {
     options: DecodeOptions,
     memory: Memory,
     failures: Failures,
+    held: Option<HeldToken>,
+    /// Dropped after a failure to decode has moved the position back.
+    _undecoded: Undecoded,
     shared: SharedState,
 }
 
@@ -73,10 +76,12 @@ impl PartitionBatches {
         options: DecodeOptions,
         memory: Memory,
         failures: Failures,
+        held: Option<HeldToken>,
         shared: SharedState,
     ) -> Self {
-        part.hand_over();
         Self {
+            _undecoded: part.hand_over(),
+            held,
             part,
             options,
             memory,
@@ -126,13 +131,14 @@ impl PartitionBatches {
                 .read(&mut records, &mut all, decoder, &self.memory);
         });
         self.part.count(clock(), &records, mark, at);
+        records.held = self.held;
         let decoded = records.into_partition(name);
         let Some(source) = self.part.error() else {
             return Ok(decoded);
         };
-        // after a seek, or once it is somebody else's, there is no position to go back
+        // also in a revoked partition, whose offset may still be committed
+        self.part.take_position_back();
         if self.part.is_valid() {
-            self.part.take_position_back();
             self.failures.push(*self.part);
             self.shared.notify();
         }

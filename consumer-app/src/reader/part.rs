@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use buffer_actor::messages::Block;
 use buffer_actor::{
-    Backoff, BatchBuffers, Claim, FetchedRecords, Memory, PartitionId, PartitionState, Portion,
-    lend,
+    Backoff, BatchBuffers, Claim, FetchEpoch, FetchedRecords, Memory, PartitionId, PartitionState,
+    Portion, lend,
 };
 use bytes::Bytes;
 use record_batch::{
@@ -33,6 +33,8 @@ pub(super) struct Part {
     at: usize,
     /// The next offset to give.
     position: i64,
+    /// The offset after the last record that was read, until that is delivered.
+    records_end: Option<i64>,
     /// The batch that is being given out.
     batch: Option<Opened>,
     given: bool,
@@ -53,6 +55,19 @@ struct Unreadable {
     /// The application is told again from then on.
     next_telling: Option<Instant>,
     tellings: u32,
+}
+
+/// Keeps automatic commits from passing batches that may still prove corrupt.
+pub(super) struct Undecoded {
+    state: Arc<PartitionState>,
+    epoch: FetchEpoch,
+    from: i64,
+}
+
+impl Drop for Undecoded {
+    fn drop(&mut self) {
+        self.state.end_decode(self.epoch, self.from);
+    }
 }
 
 /// What may still be read.
@@ -110,6 +125,7 @@ impl Part {
             filter,
             at: 0,
             position: completed.from,
+            records_end: None,
             completed,
             batch: None,
             given: false,
@@ -192,9 +208,12 @@ impl Part {
         let step = self.read(records, allowance, decoder, memory);
         if self.position > before {
             let leader_epoch = records.leader_epoch_since(mark);
-            self.given = self
-                .state
-                .give(self.completed.epoch, self.position, leader_epoch);
+            self.given = self.state.deliver(
+                self.completed.epoch,
+                self.position,
+                leader_epoch,
+                self.records_end.take(),
+            );
             if !self.given {
                 records.truncate(mark);
                 *allowance = allowed;
@@ -245,6 +264,7 @@ impl Part {
                     if let Some(chunk) = self.take(allowance.records) {
                         allowance.records -= chunk.len();
                         records.push(chunk);
+                        self.records_end = Some(self.position);
                     }
                 }
                 Ok(Found::NoMemory) => return Step::More,
@@ -274,10 +294,17 @@ impl Part {
     }
 
     /// The application has all of it from now on, undecoded.
-    pub(super) fn hand_over(&mut self) {
+    pub(super) fn hand_over(&mut self) -> Undecoded {
         self.completed.data.claim = None;
         if let Some(opened) = &mut self.batch {
             opened.claim = None;
+        }
+        let (epoch, from) = (self.completed.epoch, self.position);
+        self.state.begin_decode(epoch, from);
+        Undecoded {
+            state: Arc::clone(&self.state),
+            epoch,
+            from,
         }
     }
 

@@ -173,6 +173,29 @@ fn f050_what_could_not_be_decoded_elsewhere_is_not_committed_automatically() {
     }
 }
 
+#[test]
+fn a_close_that_races_a_failure_to_decode_does_not_commit_past_it() {
+    // The failure comes before, between and after the steps of the close.
+    for steps in 0..10 {
+        each(|protocol| async move {
+            let broker = broker(1);
+            produce_one_corrupt(&broker);
+            let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
+            consumer.subscribe(["t"]).await.unwrap();
+            let batches = poll_batches(&mut consumer).await.into_partitions().next();
+            consumer.poll_batches(Duration::ZERO).await.unwrap();
+            let closed = consumer.handle().close(Duration::from_secs(5));
+            for _ in 0..steps {
+                tokio::task::yield_now().await;
+            }
+            batches.unwrap().decode().unwrap_err();
+            closed.await.unwrap();
+            let committed = committed(&broker, 0);
+            assert!(matches!(committed, Some(0 | 5)), "{committed:?}");
+        });
+    }
+}
+
 /// Nobody else would tell whoever decodes it that records are missing.
 #[test]
 fn f050_a_batch_that_cannot_be_decoded_is_an_error_though_its_partition_is_gone() {

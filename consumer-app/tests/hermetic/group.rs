@@ -3,12 +3,15 @@
 mod churn;
 mod commits;
 mod coordinator;
+mod failures;
 mod full_buffer;
+mod handover;
 mod large;
 mod listener;
 mod membership;
 mod metrics;
 mod pace;
 mod sessions;
+mod store;
 mod subscription;
 pub(crate) mod support;

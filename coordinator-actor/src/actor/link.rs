@@ -42,14 +42,14 @@ impl Link {
     }
 
     /// The connection, which the first who needs it makes while others wait for it.
-    pub(super) async fn client(&self, limit: Duration) -> Result<ControlClient, WireError> {
+    pub(super) async fn client(&self) -> Result<ControlClient, WireError> {
         let connect = || async {
             ControlClient::connect(
                 self.options.connector.as_ref(),
                 self.peer.clone(),
                 &self.options.client_id,
                 MAX_RESPONSE_BYTES,
-                limit.min(self.options.setup_timeout),
+                self.options.setup_timeout,
             )
             .await
         };

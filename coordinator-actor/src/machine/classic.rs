@@ -3,12 +3,14 @@
 mod heartbeat;
 mod joining;
 mod leader;
+mod leaving;
 mod topics;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::ApiKey;
 use record_batch::TopicPartition;
 use session_actor::WatchTopics;
 use session_actor::wire::{ErrorCode, WireError};
@@ -17,10 +19,11 @@ use self::heartbeat::{Beat, Heartbeat};
 use self::leader::Leader;
 use self::topics::Topics;
 use super::context::{Context, Retry};
-use super::finder::refused;
+use super::finder::{is_transient, refused};
 use super::membership::{Membership, poll_deadline};
 use super::seat::Seat;
 use crate::assign::{AssignError, Assignor, RebalanceProtocol, common_protocol};
+use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{
     Answer, AskId, Identity, Joined, LeaveOption, Note, Request, Subscription as Wanted,
@@ -140,12 +143,9 @@ impl Classic {
         }
         if self.poll_due(context).is_some_and(|due| due <= context.now) {
             context.log(Note::PollTooLate);
-            // a static member keeps its place until its session times out
-            if context.config.instance_id.is_none() {
-                let _ = context.ask(Request::LeaveGroup {
-                    member_id: Arc::clone(&self.member_id),
-                    reason: "max.poll.interval.ms passed without a poll",
-                });
+            let reason = "max.poll.interval.ms passed without a poll";
+            if let Some(leave) = self.leave_request(reason, context.config) {
+                context.ask(leave);
                 self.member_id = "".into();
             }
             self.is_late = true;
@@ -184,73 +184,6 @@ impl Classic {
                 }
             }
         }
-    }
-
-    fn leave(&mut self, context: &mut Context<'_>) {
-        let Some(Leaving::Wanted {
-            option,
-            until,
-            joins_until,
-        }) = self.leaving
-        else {
-            return;
-        };
-        let is_busy = self.seat.is_handing_over() || !context.may_leave;
-        if self.is_joining() {
-            if is_busy && context.now < joins_until {
-                self.assign(context);
-                self.beat(context);
-                return;
-            }
-            self.give_up_joining(context);
-        }
-        if is_busy {
-            self.beat(context);
-            return;
-        }
-        let is_static = context.config.instance_id.is_some();
-        let stays = match option {
-            LeaveOption::Default => is_static,
-            LeaveOption::LeaveGroup => false,
-            LeaveOption::RemainInGroup => true,
-        };
-        // by then it misses this member's heartbeats
-        let is_forgotten = context.coordinator.is_none() && until <= context.now;
-        if stays || self.member_id.is_empty() || is_forgotten {
-            self.gone(context);
-            return;
-        }
-        if let Some(id) = context.ask(Request::LeaveGroup {
-            member_id: Arc::clone(&self.member_id),
-            reason: "the consumer unsubscribed or was closed",
-        }) {
-            self.leaving = Some(Leaving::Asked(id));
-            self.heartbeat.end();
-        } else {
-            self.beat(context);
-        }
-    }
-
-    /// A generation is on its way.
-    const fn is_joining(&self) -> bool {
-        match self.state {
-            State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
-            State::Unjoined | State::Stable => false,
-        }
-    }
-
-    /// The connection is taken until all members have joined, or the leader has assigned.
-    fn give_up_joining(&mut self, context: &mut Context<'_>) {
-        context.lose_coordinator("a join is given up to leave the group", None);
-        self.state = State::Unjoined;
-    }
-
-    fn gone(&mut self, context: &mut Context<'_>) {
-        self.leaving = None;
-        self.rejoin = None;
-        self.member_id = "".into();
-        self.assigned = Assigned::default();
-        self.forget_generation(context);
     }
 
     fn unanswered(&mut self, id: AskId, context: &mut Context<'_>) {
@@ -314,7 +247,11 @@ impl Membership for Classic {
             // it is too late to stay
             Some(Leaving::Asked(_)) => self.gone(context),
             // with what it owned then
-            Some(Leaving::Wanted { .. }) if self.is_joining() => self.give_up_joining(context),
+            Some(Leaving::Wanted { .. })
+                if self.is_joining() && !self.awaits_member_id(context) =>
+            {
+                self.give_up_joining(context);
+            }
             _ => {}
         }
         self.leaving = None;
@@ -335,7 +272,11 @@ impl Membership for Classic {
             // Where members keep partitions while they join (KIP-429) there may be something to commit yet, and once all have
             // joined only the new generation may: this member is part of it, and what it owned is nobody else's before it has
             // left. They hear of the rebalance by their heartbeats; those that do not poll are not waited for.
-            let patience = 2 * self.heartbeat.interval();
+            let patience = if self.awaits_member_id(context) {
+                context.config.request_timeout
+            } else {
+                2 * self.heartbeat.interval()
+            };
             let at_most = context
                 .closes_at
                 .map(|at| at.duration_since(context.now) / 2);
@@ -395,8 +336,21 @@ impl Membership for Classic {
             // nobody, as soon as that is answered
             Some(Leaving::Asked(_)) => true,
             Some(Leaving::Wanted { .. }) => self.is_joining(),
-            None => false,
+            // A cooperative member keeps its partitions while it rejoins, and commits in the new generation.
+            None => {
+                self.is_member()
+                    && match self.state {
+                        State::Stable => false,
+                        // The generation may be stale, but the next JoinGroup request waits for the handover.
+                        State::Unjoined => !self.seat.is_handing_over(),
+                        State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
+                    }
+            }
         }
+    }
+
+    fn is_rejoining(&self) -> bool {
+        !matches!(self.state, State::Stable)
     }
 
     fn shown(&self) -> (Arc<str>, i32) {
@@ -427,6 +381,14 @@ impl Membership for Classic {
         } else {
             self.forget_generation(context);
         }
+    }
+
+    fn leave_request(&self, reason: &'static str, config: &GroupConfig) -> Option<Request> {
+        let leaves = !self.member_id.is_empty() && config.instance_id.is_none();
+        leaves.then(|| Request::LeaveGroup {
+            member_id: Arc::clone(&self.member_id),
+            reason,
+        })
     }
 
     /// Does what is due.
@@ -504,10 +466,15 @@ impl Membership for Classic {
             Ok(answer) => answer,
             Err(error) => {
                 self.unanswered(id, context);
-                if let WireError::UnsupportedVersion { .. } = error {
-                    context.fail(GroupError::Unsupported {
-                        group: context.group(),
-                        source: error,
+                if let WireError::UnsupportedVersion {
+                    api: ApiKey::JoinGroup,
+                    ..
+                } = error
+                {
+                    let (group, source) = (context.group(), error);
+                    context.fail(match context.config.instance_id {
+                        Some(_) => GroupError::StaticMembershipUnsupported { group, source },
+                        None => GroupError::Unsupported { group, source },
                     });
                 } else {
                     context.lose_coordinator("a request was not answered", Some(error));
@@ -554,6 +521,9 @@ impl Membership for Classic {
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
                 context.lose_coordinator("it is not the coordinator", None);
+                if !matches!(self.state, State::Stable) {
+                    self.retry.ended(context);
+                }
             }
             ErrorCode::FENCED_INSTANCE_ID => {
                 context.fail(GroupError::Fenced {
@@ -561,8 +531,11 @@ impl Membership for Classic {
                     instance_id: context.config.instance_id.clone(),
                 });
             }
-            error if error.is_retriable() => self.retry.failed(context),
-            error => context.fail(refused(context, error)),
+            error if is_transient(error) => self.retry.failed(context),
+            error => {
+                self.retry.rejected(context);
+                context.reject(refused(context, error));
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use record_batch::TopicPartition;
+use session_actor::ClusterSnapshot;
 use session_actor::wire::{ErrorCode, WireError};
 
 use super::context::{Context, Retry};
@@ -55,8 +56,7 @@ pub(super) enum Who {
 }
 
 impl Who {
-    /// Whether it waits for a topic that is not there, which may have been deleted.
-    const fn outlasts_missing_topics(self) -> bool {
+    const fn is_call(self) -> bool {
         matches!(self, Self::Call(_))
     }
 
@@ -88,6 +88,18 @@ impl Commits {
         waiters.any(|waiter| waiter.who == who)
     }
 
+    /// Whether a commit of the application is waiting for one of these partitions.
+    pub(super) fn concerns(&self, partitions: &[TopicPartition]) -> bool {
+        let partitions: BTreeSet<_> = partitions.iter().collect();
+        let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
+        let calls = in_flight
+            .chain(&self.queued.waiters)
+            .filter(|waiter| waiter.who.is_call());
+        calls
+            .flat_map(|waiter| &waiter.partitions)
+            .any(|name| partitions.contains(name))
+    }
+
     /// Wants offsets committed until `deadline`.
     pub(super) fn insert(&mut self, who: Who, offsets: Offsets, deadline: Instant) {
         self.queued.waiters.push(Waiter {
@@ -96,6 +108,20 @@ impl Commits {
             deadline,
         });
         self.queued.offsets.extend(offsets);
+    }
+
+    /// The newest commit also waits for earlier commits of these partitions, which it can no longer carry itself.
+    pub(super) fn also_await<'a>(&mut self, partitions: impl Iterator<Item = &'a TopicPartition>) {
+        let Batch { offsets, waiters } = &mut self.queued;
+        let sent = self.in_flight.as_ref().map(|sent| &sent.batch.offsets);
+        let is_pending = |name: &&_| {
+            offsets.contains_key(*name) || sent.is_some_and(|sent| sent.contains_key(*name))
+        };
+        if let Some(newest) = waiters.last_mut() {
+            newest
+                .partitions
+                .extend(partitions.filter(is_pending).cloned());
+        }
     }
 
     /// Sends what waits, as who the member is: `Err` if it is nobody who may commit now, `None` if that is known later.
@@ -158,20 +184,57 @@ impl Commits {
         ended: &mut Vec<Ended>,
         context: &Context<'_>,
     ) {
-        if let Some(sent) = &mut self.in_flight {
-            sent.let_go.extend(partitions.iter().cloned());
+        if !partitions.is_empty() {
+            let error = |_: &_| GroupError::RebalanceInProgress {
+                group: context.group(),
+            };
+            self.cancel(|name| partitions.contains(name), error, ended);
         }
-        let concerns = |waiter: &mut Waiter| {
-            let mut names = waiter.partitions.iter();
-            names.any(|name| partitions.contains(name))
+    }
+
+    /// Fails the commits for topics deleted since `before`. A retry could reach a new topic of the same name and skip its records.
+    pub(super) fn drop_deleted(
+        &mut self,
+        before: &ClusterSnapshot,
+        ended: &mut Vec<Ended>,
+        context: &Context<'_>,
+    ) {
+        const DELETED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+        let is_deleted = |name: &TopicPartition| {
+            let id = |cluster: &ClusterSnapshot| Some(cluster.topics.get(name.topic())?.topic.id);
+            match (id(before), id(context.cluster)) {
+                (Some(old), Some(new)) => old != new && !old.is_nil() && !new.is_nil(),
+                (Some(_), None) => context.cluster.missing.get(name.topic()) == Some(&DELETED),
+                (None, _) => false,
+            }
         };
-        for waiter in self.queued.waiters.extract_if(.., concerns) {
-            let group = context.group();
-            ended.push(Ended {
-                who: waiter.who,
-                result: Err(GroupError::RebalanceInProgress { group }),
-            });
+        self.cancel(
+            is_deleted,
+            |name| commit_error(name, DELETED, context),
+            ended,
+        );
+    }
+
+    /// Fails the queued commits of some partitions, and does not retry the one in flight.
+    fn cancel(
+        &mut self,
+        is_cancelled: impl Fn(&TopicPartition) -> bool,
+        error: impl Fn(&TopicPartition) -> GroupError,
+        ended: &mut Vec<Ended>,
+    ) {
+        if let Some(sent) = &mut self.in_flight {
+            let names = sent.batch.offsets.keys();
+            sent.let_go
+                .extend(names.filter(|name| is_cancelled(name)).cloned());
         }
+        self.queued.waiters.retain(|waiter| {
+            let cancelled = waiter.partitions.iter().find(|name| is_cancelled(name));
+            ended.extend(cancelled.map(|name| Ended {
+                who: waiter.who,
+                result: Err(error(name)),
+            }));
+            cancelled.is_none()
+        });
         self.forget_the_unwanted();
     }
 
@@ -239,6 +302,7 @@ impl Commits {
                 .collect(),
         };
         let epoch_moved = identity != sent.identity.as_ref();
+        let mut acknowledged = Vec::new();
         let mut again = Offsets::new();
         let mut refused = BTreeMap::new();
         for (name, offset) in sent.batch.offsets {
@@ -246,17 +310,25 @@ impl Commits {
             let code = codes.get(&name).copied();
             let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
             if code.is_ok() {
+                acknowledged.push((name, offset.offset));
                 continue;
             }
             if severity(code) > severity(worst) {
                 worst = code;
             }
-            let stale = code == ErrorCode::STALE_MEMBER_EPOCH && epoch_moved;
-            if (stale || is_retried(code)) && !sent.let_go.contains(&name) {
+            let meets_rebalance = match code {
+                ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::STALE_MEMBER_EPOCH => {
+                    sent.identity.is_some()
+                }
+                ErrorCode::ILLEGAL_GENERATION => epoch_moved && identity.is_some(),
+                _ => false,
+            };
+            if (meets_rebalance || is_retried(code)) && !sent.let_go.contains(&name) {
                 again.insert(name.clone(), offset);
             }
             refused.insert(name, code);
         }
+        context.push(Effect::Acknowledged(acknowledged));
         if refused.is_empty() {
             self.retry.succeeded();
         } else {
@@ -266,10 +338,17 @@ impl Commits {
             waiter.partitions.retain(|name| refused.contains_key(name));
             let fails = |name: &&TopicPartition| {
                 let code = refused.get(*name).copied().unwrap_or_default();
-                let missing = code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+                // An automatic commit must not hold up a rebalance for an error that may last.
+                let may_last = match code {
+                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::REBALANCE_IN_PROGRESS => {
+                        true
+                    }
+                    ErrorCode::STALE_MEMBER_EPOCH => !epoch_moved,
+                    _ => false,
+                };
                 !again.contains_key(*name)
                     || !waiter.who.is_retried()
-                    || (missing && !waiter.who.outlasts_missing_topics())
+                    || (may_last && !waiter.who.is_call())
             };
             let failed = waiter.partitions.iter().find(fails);
             if let Some(name) = failed {

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kafka_protocol::messages::ApiKey;
 use session_actor::WatchTopics;
 use session_actor::wire::{ErrorCode, WireError};
 use uuid::Uuid;
@@ -14,9 +15,10 @@ use uuid::Uuid;
 use self::names::TopicNames;
 use self::said::Said;
 use super::context::{Context, Retry};
-use super::finder::refused;
+use super::finder::{is_transient, refused};
 use super::membership::{Membership, poll_deadline};
 use super::seat::Seat;
+use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{
     Answer, AskId, ConsumerHeartbeatAnswer, Identity, LeaveOption, Note, Request, Subscription,
@@ -119,7 +121,7 @@ impl Consumer {
         }
         if self.poll_due(context).is_some_and(|due| due <= context.now) {
             context.log(Note::PollTooLate);
-            let epoch = leave_epoch(LeaveOption::Default, context).unwrap_or(LEAVE);
+            let epoch = leave_epoch(LeaveOption::Default, context.config).unwrap_or(LEAVE);
             let _ = context.ask(Request::ConsumerHeartbeat(Said::nothing(
                 &self.member_id,
                 epoch,
@@ -160,12 +162,19 @@ impl Consumer {
         let Some(target) = &self.target else {
             return;
         };
+        // The coordinator evaluates patterns without regard to `exclude.internal.topics`.
+        let (config, cluster) = (context.config, context.cluster);
+        let is_excluded = |name: &str| {
+            config.exclude_internal_topics
+                && cluster.topics.get(name).is_some_and(|topic| topic.internal)
+                && !matches!(&self.subscription, Some(Subscription::Topics(named)) if named.contains(name))
+        };
         if self.reconciliation == Reconciliation::None {
             // a heartbeat that is under way may say that less is owned than is wanted here: its answer may want less too
             if self.heartbeat.is_some() || !std::mem::take(&mut self.is_unsettled) {
                 return;
             }
-            let wanted = self.names.resolve(target, context.cluster);
+            let wanted = self.names.resolve(target, context.cluster, is_excluded);
             if wanted == *self.seat.owned() && self.was_assigned {
                 if std::mem::take(&mut self.is_unacknowledged) {
                     self.said.repeat_owned();
@@ -178,9 +187,12 @@ impl Consumer {
             self.reconciliation = Reconciliation::Revoking;
             context.stats.rebalance_begins(context.now);
         }
-        if self.reconciliation == Reconciliation::Revoking && !self.seat.is_handing_over() {
+        if self.reconciliation == Reconciliation::Revoking
+            && !self.seat.is_handing_over()
+            && self.heartbeat.is_none()
+        {
             // by now it may want something else: what it does not want any more is not taken
-            let wanted = self.names.resolve(target, context.cluster);
+            let wanted = self.names.resolve(target, context.cluster, is_excluded);
             let new = wanted.difference(self.seat.owned()).cloned().collect();
             self.seat.give(new, context);
             self.was_assigned = true;
@@ -244,7 +256,7 @@ impl Consumer {
             return;
         }
         let is_forgotten = context.coordinator.is_none() && until <= context.now;
-        let epoch = leave_epoch(option, context);
+        let epoch = leave_epoch(option, context.config);
         let epoch = epoch.filter(|_| self.may_be_known && !is_forgotten);
         let Some(epoch) = epoch else {
             self.gone(context);
@@ -405,6 +417,14 @@ impl Membership for Consumer {
         self.fenced(context);
     }
 
+    fn leave_request(&self, _: &'static str, config: &GroupConfig) -> Option<Request> {
+        let epoch = leave_epoch(LeaveOption::Default, config).filter(|_| self.epoch > JOIN)?;
+        Some(Request::ConsumerHeartbeat(Said::nothing(
+            &self.member_id,
+            epoch,
+        )))
+    }
+
     /// Does what is due.
     fn act(&mut self, context: &mut Context<'_>) {
         self.seat.act(context);
@@ -474,7 +494,12 @@ impl Membership for Consumer {
                 self.said.forget();
                 self.next_heartbeat = None;
                 // a pattern cannot be written for a broker that evaluates none
-                if let WireError::UnsupportedVersion { .. } | WireError::Encode { .. } = error {
+                if let WireError::UnsupportedVersion {
+                    api: ApiKey::ConsumerGroupHeartbeat,
+                    ..
+                }
+                | WireError::Encode { .. } = error
+                {
                     context.fail(GroupError::Unsupported {
                         group: context.group(),
                         source: error,
@@ -491,7 +516,9 @@ impl Membership for Consumer {
     fn in_trouble(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>) {
         match error {
             // that the epoch of a commit is stale says nothing new: the heartbeat brings the new one
-            ErrorCode::NONE | ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS => {}
+            ErrorCode::NONE | ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS => {
+                self.retry.failed(context);
+            }
             ErrorCode::FENCED_MEMBER_EPOCH
             | ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::ILLEGAL_GENERATION => {
@@ -521,7 +548,11 @@ impl Membership for Consumer {
                     instance_id: context.config.instance_id.clone(),
                 });
             }
-            error if error.is_retriable() => self.retry.failed(context),
+            ErrorCode::GROUP_ID_NOT_FOUND if self.epoch > JOIN => {
+                // The group was deleted, or this is another cluster: joining creates it.
+                self.in_trouble(ErrorCode::UNKNOWN_MEMBER_ID, message, context);
+            }
+            error if is_transient(error) => self.retry.failed(context),
             error => match (error, &self.subscription) {
                 (ErrorCode::INVALID_REGULAR_EXPRESSION, Some(Subscription::Pattern(pattern))) => {
                     context.fail(GroupError::InvalidPattern {
@@ -529,15 +560,18 @@ impl Membership for Consumer {
                         reason: message,
                     });
                 }
-                _ => context.fail(refused(context, error)),
+                _ => {
+                    self.retry.rejected(context);
+                    context.reject(refused(context, error));
+                }
             },
         }
     }
 }
 
 /// KIP-1092: with which epoch a member says goodbye, if it does.
-fn leave_epoch(option: LeaveOption, context: &Context<'_>) -> Option<i32> {
-    let is_static = context.config.instance_id.is_some();
+fn leave_epoch(option: LeaveOption, config: &GroupConfig) -> Option<i32> {
+    let is_static = config.instance_id.is_some();
     match option {
         LeaveOption::LeaveGroup => Some(LEAVE),
         LeaveOption::Default if !is_static => Some(LEAVE),

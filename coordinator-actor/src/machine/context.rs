@@ -7,10 +7,17 @@ use buffer_actor::{Backoff, Jitter};
 use session_actor::ClusterSnapshot;
 use session_actor::wire::{Peer, WireError};
 
+use super::requests::{Requests, Sent};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{AskId, Effect, LastPoll, Note, Request};
 use crate::stats::GroupStats;
+
+/// The least backoff after a rejection. Each attempt may fail a poll, so the configuration cannot shorten it.
+const REJECTED: Backoff = Backoff {
+    base: Duration::from_millis(100),
+    max: Duration::from_secs(1),
+};
 
 /// The surroundings of one event.
 pub(super) struct Context<'a> {
@@ -26,7 +33,7 @@ pub(super) struct Context<'a> {
     pub(super) closes_at: Option<Instant>,
     pub(super) verdict: &'a mut Verdict,
     pub(super) jitter: &'a mut Jitter,
-    pub(super) asks: &'a mut u64,
+    pub(super) requests: &'a mut Requests,
     pub(super) stats: &'a mut GroupStats,
     pub(super) effects: &'a mut Vec<Effect>,
 }
@@ -43,8 +50,11 @@ impl Context<'_> {
     }
 
     pub(super) fn ask_peer(&mut self, peer: Peer, request: Request, limit: Duration) -> AskId {
-        *self.asks += 1;
-        let id = AskId(*self.asks);
+        let id = self.requests.begin(Sent {
+            api: request.api(),
+            peer: peer.clone(),
+            at: self.now,
+        });
         self.stats.asked(self.now, id, &request);
         self.effects.push(Effect::Ask {
             id,
@@ -70,6 +80,11 @@ impl Context<'_> {
         self.verdict.fatal = Some(error);
     }
 
+    /// The member was rejected: the application must see this, and the request is retried.
+    pub(super) fn reject(&mut self, error: GroupError) {
+        self.verdict.rejected = Some(error);
+    }
+
     /// The application must see this; all goes on.
     pub(super) fn complain(&mut self, error: GroupError) {
         self.effects.push(Effect::Complain(error));
@@ -89,6 +104,7 @@ impl Context<'_> {
 pub(super) struct Verdict {
     pub(super) lost: Option<(&'static str, Option<WireError>)>,
     pub(super) fatal: Option<GroupError>,
+    pub(super) rejected: Option<GroupError>,
 }
 
 /// Attempts in a row that failed, and when the next one may be made.
@@ -104,10 +120,24 @@ impl Retry {
         self.failed_with(context.config.retry, context);
     }
 
+    /// Another attempt failed with an error that Kafka does not mark as retriable.
+    pub(super) fn rejected(&mut self, context: &mut Context<'_>) {
+        let Backoff { base, max } = context.config.retry;
+        let backoff = Backoff {
+            base: base.max(REJECTED.base),
+            max: max.max(REJECTED.max),
+        };
+        self.failed_with(backoff, context);
+    }
+
     pub(super) fn failed_with(&mut self, backoff: Backoff, context: &mut Context<'_>) {
         let delay = backoff.delay(self.failures, context.jitter.next());
         self.failures = self.failures.saturating_add(1);
         self.not_before = Some(context.now + delay);
+    }
+
+    pub(super) const fn failures(&self) -> usize {
+        self.failures as usize
     }
 
     pub(super) fn succeeded(&mut self) {

@@ -5,6 +5,7 @@ use std::time::Instant;
 use session_actor::wire::{ErrorCode, Peer, WireError};
 
 use super::context::{Context, Retry};
+use crate::config::GroupProtocol;
 use crate::error::GroupError;
 use crate::model::{Answer, AskId, Effect, Note, Request};
 
@@ -17,6 +18,7 @@ pub(super) struct Finder {
     retry: Retry,
     /// What went wrong last, for who waits in vain.
     last_error: Option<WireError>,
+    last_known: Option<Peer>,
 }
 
 #[derive(Debug, Default)]
@@ -36,8 +38,18 @@ impl Finder {
         }
     }
 
+    /// The coordinator, also while it is being looked up again.
+    pub(super) const fn last_known(&self) -> Option<&Peer> {
+        self.last_known.as_ref()
+    }
+
     pub(super) fn last_error(&self) -> Option<&WireError> {
         self.last_error.as_ref()
+    }
+
+    /// Whether there have been as many failures in a row as there are brokers to try.
+    pub(super) const fn has_tried_all(&self) -> bool {
+        self.retry.failures() >= self.seeds.len()
     }
 
     /// The brokers that there are.
@@ -69,7 +81,7 @@ impl Finder {
         matches!(self.state, State::Asked(asked) if asked.0 == id.0)
     }
 
-    /// Returns what the application must know: there will be no coordinator.
+    /// Returns a rejection that the application must see.
     pub(super) fn answered(
         &mut self,
         answer: Result<Answer, WireError>,
@@ -79,10 +91,12 @@ impl Finder {
         match answer {
             Ok(Answer::Coordinator(Ok(peer))) => {
                 context.log(Note::CoordinatorFound(peer.clone()));
+                self.last_known = Some(peer.clone());
                 self.state = State::Known(peer);
             }
-            Ok(Answer::Coordinator(Err(error))) if !error.is_retriable() => {
-                self.retry.failed(context);
+            Ok(Answer::Coordinator(Err(error))) if !is_transient(error) => {
+                self.next = self.next.wrapping_add(1);
+                self.retry.rejected(context);
                 return Err(refused(context, error));
             }
             Ok(_) => {
@@ -136,6 +150,11 @@ impl Finder {
     }
 }
 
+/// Whether the request is retried without a report. UNKNOWN_SERVER_ERROR gives the application nothing to act on unless it lasts.
+pub(super) fn is_transient(error: ErrorCode) -> bool {
+    error.is_retriable() || error == ErrorCode::UNKNOWN_SERVER_ERROR
+}
+
 pub(super) fn refused(context: &Context<'_>, error: ErrorCode) -> GroupError {
     GroupError::Refused {
         group: context.group(),
@@ -160,6 +179,14 @@ pub(super) fn refused(context: &Context<'_>, error: ErrorCode) -> GroupError {
                 "group.remote.assignor must be one of the brokers' group.consumer.assignors"
             }
             ErrorCode::INVALID_REGULAR_EXPRESSION => "the pattern must be in RE2 syntax",
+            ErrorCode::UNSUPPORTED_VERSION => match context.config.protocol {
+                GroupProtocol::Consumer { .. } => {
+                    "the brokers have not enabled the consumer group protocol (KIP-848); set group.protocol=classic"
+                }
+                GroupProtocol::Classic { .. } => {
+                    "check the brokers' inter.broker.protocol.version; group.instance.id requires 2.3 or later"
+                }
+            },
             _ => "see the broker's log",
         },
     }

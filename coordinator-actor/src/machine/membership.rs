@@ -10,8 +10,12 @@ use session_actor::wire::{ErrorCode, WireError};
 
 use super::context::Context;
 use super::seat::Seat;
+use crate::config::GroupConfig;
 use crate::error::GroupError;
-use crate::model::{Answer, AskId, Identity, LastPoll, LeaveOption, Subscription};
+use crate::model::{Answer, AskId, Identity, LastPoll, LeaveOption, Request, Subscription};
+
+/// The reason that a failed member gives for leaving (KIP-800).
+pub(super) const FAILED: &str = "the consumer failed";
 
 pub(super) trait Membership: fmt::Debug {
     fn seat(&self) -> &Seat;
@@ -50,6 +54,11 @@ pub(super) trait Membership: fmt::Debug {
         false
     }
 
+    /// Whether the member waits for the assignment of a new generation. Its heartbeats then show no progress.
+    fn is_rejoining(&self) -> bool {
+        false
+    }
+
     /// Its id and generation or epoch, for the application to see.
     fn shown(&self) -> (Arc<str>, i32);
 
@@ -58,6 +67,9 @@ pub(super) trait Membership: fmt::Debug {
 
     /// Nothing goes on before the application subscribes anew: what was owned is lost.
     fn give_up(&mut self, context: &mut Context<'_>);
+
+    /// The request with which the member leaves at once. `None` if it is not in the group, or keeps its place as a static member.
+    fn leave_request(&self, reason: &'static str, config: &GroupConfig) -> Option<Request>;
 
     /// Does what is due.
     fn act(&mut self, context: &mut Context<'_>);

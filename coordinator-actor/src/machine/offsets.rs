@@ -53,6 +53,10 @@ impl CommittedOffsets {
         !self.positions.is_empty() || !self.calls.is_empty()
     }
 
+    pub(super) const fn has_positions(&self) -> bool {
+        !self.positions.is_empty()
+    }
+
     /// A partition starts where the group committed. A later lookup of the same one replaces it.
     pub(super) fn look_up(
         &mut self,
@@ -183,7 +187,7 @@ impl CommittedOffsets {
                 if !passes {
                     self.fail_all(&unreadable(error, context), context);
                 }
-                let is_of_another = sent.identity.as_ref() != identity;
+                let is_of_another = sent.identity.is_none() || sent.identity.as_ref() != identity;
                 if is_of_another && error == ErrorCode::UNKNOWN_MEMBER_ID {
                     ErrorCode::NONE
                 } else {

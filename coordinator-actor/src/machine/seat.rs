@@ -2,7 +2,8 @@
 //!
 //! Partitions that are taken away leave the buffer at once: no later poll gives records of them. If offsets are committed
 //! automatically, the next poll makes what was given count as processed, that is committed, and only then the listener is called
-//! and the partitions are somebody else's. Without a listener and without automatic commits nobody needs to be waited for.
+//! and the partitions are somebody else's. Without a listener and without automatic commits, the member keeps partitions with
+//! delivered, uncommitted records until those are committed or the next poll begins.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -60,6 +61,30 @@ enum Stage {
     Commit,
     /// The listener is called.
     Callback(EventId),
+    /// Waits to learn whether there are delivered, uncommitted records.
+    Inspect,
+    /// There are: waits until they are committed, or until the next poll confirms this event.
+    Uncommitted(EventId),
+    /// Waits for the commits that the application has already started.
+    Drain,
+}
+
+impl Handover {
+    const fn is_held(&self) -> bool {
+        matches!(self.stage, Stage::Inspect | Stage::Uncommitted(_))
+    }
+
+    fn drain(&mut self, context: &mut Context<'_>) {
+        if self.stage != Stage::Drain {
+            self.stage = Stage::Drain;
+            context.push(Effect::Release(self.partitions.clone()));
+        }
+    }
+}
+
+/// With a listener or automatic commits a handover waits for the next poll in any case.
+const fn holds_for_commits(context: &Context<'_>) -> bool {
+    !context.config.has_listener && context.config.auto_commit.is_none()
 }
 
 impl Seat {
@@ -131,6 +156,10 @@ impl Seat {
         // nor is there anything to be given any more
         self.handovers
             .retain(|handover| handover.kind != Kind::Given);
+        if lost {
+            // nothing can be committed any more
+            self.stop_holding(context);
+        }
         self.take_away(self.owned.iter().cloned().collect(), lost, context);
     }
 
@@ -138,6 +167,7 @@ impl Seat {
     /// a poll, which may not come.
     pub(super) fn resign(&mut self, context: &mut Context<'_>) {
         self.take_all(false, context);
+        self.stop_holding(context);
         for handover in &mut self.handovers {
             handover.waits_for_poll = false;
             match handover.stage {
@@ -146,7 +176,11 @@ impl Seat {
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                 }
                 Stage::Callback(_) => handover.absent_until = Some(context.now + FAREWELL),
-                Stage::Begin | Stage::Commit => {}
+                Stage::Begin
+                | Stage::Commit
+                | Stage::Inspect
+                | Stage::Uncommitted(_)
+                | Stage::Drain => {}
             }
         }
     }
@@ -202,13 +236,74 @@ impl Seat {
                     handover.stage = Stage::Commit;
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                 }
-                Stage::Callback(id) if id <= event => {
-                    self.end_first();
-                    self.advance(context);
+                Stage::Callback(id) | Stage::Uncommitted(id) if id <= event => {
+                    handover.drain(context)
                 }
-                Stage::Begin | Stage::Commit | Stage::Checkpoint(_) | Stage::Callback(_) => {}
+                _ => {}
             }
         }
+    }
+
+    /// Asks whether the first handover still has to wait for a commit.
+    pub(super) fn inspect(&self, context: &mut Context<'_>) {
+        if let Some(handover) = self.handovers.front().filter(|first| first.is_held()) {
+            context.push(Effect::Inspect(handover.partitions.clone()));
+        }
+    }
+
+    /// The result of [`inspect`](Self::inspect).
+    pub(super) fn inspected(
+        &mut self,
+        partitions: &[TopicPartition],
+        has_uncommitted: bool,
+        context: &mut Context<'_>,
+    ) {
+        let is_meant = |first: &mut Handover| first.is_held() && first.partitions == partitions;
+        let Some(mut handover) = self.handovers.pop_front_if(is_meant) else {
+            return;
+        };
+        if !has_uncommitted {
+            handover.drain(context);
+        } else if handover.stage == Stage::Inspect {
+            handover.stage = Stage::Uncommitted(self.tell(RebalanceEvent::Checkpoint, context));
+        }
+        self.handovers.push_front(handover);
+    }
+
+    /// Revoked partitions that only wait for commits in progress.
+    pub(super) fn draining(&self) -> impl Iterator<Item = &TopicPartition> {
+        let draining = self
+            .handovers
+            .iter()
+            .filter(|handover| handover.stage == Stage::Drain);
+        draining.flat_map(|handover| &handover.partitions)
+    }
+
+    /// Stops waiting for manual commits that have not been started.
+    fn stop_holding(&mut self, context: &mut Context<'_>) {
+        if holds_for_commits(context) {
+            for handover in &mut self.handovers {
+                handover.drain(context);
+            }
+        }
+    }
+
+    /// Ends the handovers whose last commits have ended. Returns whether there was one.
+    pub(super) fn release(
+        &mut self,
+        is_committing: impl Fn(&[TopicPartition]) -> bool,
+        context: &mut Context<'_>,
+    ) -> bool {
+        let mut has_released = false;
+        while let Some(first) = self.handovers.front()
+            && first.stage == Stage::Drain
+            && (first.kind == Kind::Lost || !is_committing(&first.partitions))
+        {
+            self.end_first(context);
+            self.advance(context);
+            has_released = true;
+        }
+        has_released
     }
 
     /// The commit that a handover waits for has ended, one way or the other.
@@ -245,22 +340,24 @@ impl Seat {
     pub(super) fn act(&mut self, context: &mut Context<'_>) {
         while self.due(context).is_some_and(|due| due <= context.now) {
             if let Some(late) = self.handovers.front()
-                && !matches!(late.stage, Stage::Callback(_))
+                && !matches!(late.stage, Stage::Callback(_) | Stage::Drain)
                 && context.config.has_listener
             {
                 let event = RebalanceEvent::Lost(late.partitions.clone());
                 self.tell(event, context);
             }
-            self.end_first();
+            self.end_first(context);
             self.advance(context);
         }
     }
 
     /// The first handover is over.
-    fn end_first(&mut self) {
-        if let Some(ended) = self.handovers.pop_front()
-            && ended.kind == Kind::Revoked
-        {
+    fn end_first(&mut self, context: &mut Context<'_>) {
+        let Some(mut ended) = self.handovers.pop_front() else {
+            return;
+        };
+        ended.drain(context);
+        if ended.kind == Kind::Revoked {
             self.let_go.extend(ended.partitions);
         }
     }
@@ -289,6 +386,12 @@ impl Seat {
                         handover.stage = Stage::Checkpoint(id);
                     }
                 }
+                Kind::Revoked if holds_for_commits(context) => {
+                    if let Some(handover) = self.handovers.front_mut() {
+                        handover.stage = Stage::Inspect;
+                    }
+                    self.inspect(context);
+                }
                 Kind::Revoked | Kind::Lost => self.call_listener(context),
                 Kind::Given => {
                     let Some(given) = self.handovers.pop_front() else {
@@ -296,7 +399,9 @@ impl Seat {
                     };
                     // first, so that the application hears of them before it gets their records
                     let event = RebalanceEvent::Assigned(given.partitions.clone());
-                    self.announced = Some(self.tell(event, context));
+                    let id = self.tell(event, context);
+                    // a listener that has used up the rebalance timeout is not waited for again
+                    self.announced = (context.now < given.deadline).then_some(id);
                     self.own(given.partitions, context);
                 }
             }
@@ -305,11 +410,11 @@ impl Seat {
 
     /// The last step of the first handover; without a listener it is done.
     fn call_listener(&mut self, context: &mut Context<'_>) {
-        let Some(handover) = self.handovers.front() else {
+        let Some(handover) = self.handovers.front_mut() else {
             return;
         };
         if !context.config.has_listener {
-            self.end_first();
+            handover.drain(context);
             return;
         }
         let partitions = handover.partitions.clone();

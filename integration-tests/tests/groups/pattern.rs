@@ -11,6 +11,7 @@ use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec};
 use tokio::task::{self, JoinHandle};
 
 use super::member::{LIMIT, PROTOCOLS, builder, poll_until};
+use super::shared::KAFKA;
 
 async fn owns(consumer: &mut Consumer, count: usize) -> Result<()> {
     poll_until(
@@ -48,6 +49,40 @@ async fn b153_a_pattern_finds_topics_that_come_later() -> Result<()> {
         let prefix = topic("orders-1");
         ensure!(consumer.assignment().iter().all(|p| *p.topic() == *prefix));
         consumer.close(Duration::from_secs(5)).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_pattern_matches_internal_topics_only_if_they_are_not_excluded() -> Result<()> {
+    KAFKA.create_topic("own_offsets", 1, 1, &[])?;
+    for protocol in PROTOCOLS {
+        for excludes in [false, true] {
+            let settings = [
+                ("group.protocol", protocol),
+                ("exclude.internal.topics", &excludes.to_string()),
+                ("metadata.max.age.ms", "1000"),
+            ];
+            let group = format!("internal-{protocol}-{excludes}");
+            let mut consumer = builder(&KAFKA, &group, &settings).build().await?;
+            consumer.subscribe_pattern(".*_offsets").await?;
+            let reads = |consumer: &Consumer, topic| {
+                consumer
+                    .assignment()
+                    .iter()
+                    .any(|name| name.topic() == topic)
+            };
+            let is_assigned = |consumer: &Consumer| {
+                reads(consumer, "own_offsets")
+                    && (excludes || reads(consumer, "__consumer_offsets"))
+            };
+            poll_until(&mut consumer, |_, _| (), is_assigned).await?;
+            ensure!(
+                reads(&consumer, "__consumer_offsets") != excludes,
+                "{group}"
+            );
+            consumer.close(Duration::from_secs(5)).await?;
+        }
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use crate::config::{ConfigKey, client, fetch, group, refused, sasl, tls, tokens}
 const HEAD: &str = "\
 # Configuration
 
-Every key of the Java consumer (4.4) is known by its own name, as are librdkafka's `enable.partition.eof`
+Every key of the Java consumer (4.4) is known by its own name, as are librdkafka's `enable.partition.eof` and `enable.auto.offset.store`,
 and three of our own: `buffer.memory`, `max.decompressed.batch.bytes` and
 `io.threads`. Keys come from code, a `.properties` file, a TOML or JSON table (flat dotted keys or nested tables), or from the environment
 (`KAFKA_FETCH_MIN_BYTES` for `fetch.min.bytes`). An unknown key, and a value that is not valid, is an error; all errors are told at once.

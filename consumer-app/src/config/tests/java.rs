@@ -60,6 +60,7 @@ fn every_key_of_the_java_consumer_is_known_and_the_others_are_ours() {
         added,
         [
             "buffer.memory",
+            "enable.auto.offset.store",
             "enable.partition.eof",
             "io.threads",
             "max.decompressed.batch.bytes"

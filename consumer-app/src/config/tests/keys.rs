@@ -48,6 +48,7 @@ session.timeout.ms | 45000 | 1 ~ 2147483647 | 0 ~ -1
 heartbeat.interval.ms | 3000 | 1 ~ 2147483647 | 0 ~ -1
 max.poll.interval.ms | 300000 | 1 ~ 2147483647 | 0 ~ 2147483648
 enable.auto.commit | true | false ~ true | on
+enable.auto.offset.store | true | true ~ false | 1 ~ yes
 auto.commit.interval.ms | 5000 | 0 ~ 2147483647 | -1
 exclude.internal.topics | true | false | 0
 ssl.protocol | TLSv1.3 | TLSv1.2 | SSLv3 ~ tlsv1.3

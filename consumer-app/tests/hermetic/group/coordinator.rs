@@ -141,7 +141,7 @@ fn b142_b154_what_passes_while_joining() {
 }
 
 #[test]
-fn what_does_not_pass_is_told_and_a_new_subscription_tries_again() {
+fn each_rejection_is_reported_and_the_member_retries_with_backoff() {
     for (error, protocols) in [
         (ResponseError::GroupAuthorizationFailed, &Protocol::ALL[..]),
         (ResponseError::GroupMaxSizeReached, &Protocol::ALL),
@@ -162,15 +162,14 @@ fn what_does_not_pass_is_told_and_a_new_subscription_tries_again() {
                     told.push(error);
                 }
             }
-            assert!(told.len() > 5, "{error:?}: {told:?}");
+            // after 0, 100, 300, 700 and 1,500 ms
+            assert!((4..=5).contains(&told.len()), "{error:?}: {told:?}");
+            assert_eq!(joins(&broker), told.len());
             for told in told {
                 assert!(matches!(told, Error::Group(_)), "{error:?}: {told}");
                 assert!(told.to_string().contains('g'));
             }
-            let joins = joins(&broker);
-            assert!(joins <= 2, "{error:?}: {joins}");
             broker.remove_fault(fault);
-            consumer.subscribe(["t"]).await.unwrap();
             works(&mut consumer, &broker).await;
         });
     }
@@ -330,7 +329,8 @@ fn a_failure_ends_with_the_next_subscription_even_if_nobody_waits_for_it() {
         let mut newer = builder().spawn_local().unwrap();
         newer.subscribe(["t"]).await.unwrap();
         while newer.poll(STEP).await.is_ok() {}
-        assert!(newer.poll(STEP).await.is_err(), "once is not enough");
+        // the retries leave another error for the next poll
+        tokio::time::sleep(10 * STEP).await;
         older.close(Duration::from_secs(5)).await.unwrap();
         drop(newer.subscribe(["t"]));
         // a poll begins when that is done

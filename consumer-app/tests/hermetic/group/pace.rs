@@ -106,6 +106,7 @@ fn who_a_member_is_to_its_producer_changes_with_a_poll() {
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "20000");
         let mut one = joined(builder, 2).await;
         read(&mut one, 1).await;
+        one.commit().await.unwrap();
         let mut two = manual(&broker, protocol).spawn_local().unwrap();
         two.subscribe(["t"]).await.unwrap();
         owns(&mut two, 1).await;
@@ -173,6 +174,7 @@ fn a_long_lease_hides_neither_a_rebalance_nor_a_seek() {
             polls += 1;
             assert!(polls < 500, "the rebalance is not seen");
         }
+        one.commit().await.unwrap();
         let two = others.await.unwrap();
         let kept = one.assignment()[0].clone();
         assert!(!two.assignment().contains(&kept));

@@ -108,7 +108,7 @@ pub(crate) async fn joined(builder: ConsumerBuilder, count: usize) -> Consumer {
 
 /// Polls, without waiting for records, until so many partitions are assigned.
 pub(crate) async fn owns(consumer: &mut Consumer, count: usize) {
-    for _ in 0..200 {
+    for _ in 0..300 {
         if consumer.assignment().len() == count {
             return;
         }

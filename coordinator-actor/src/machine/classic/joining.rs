@@ -28,7 +28,8 @@ impl Classic {
             RebalanceProtocol::Cooperative => self.unsubscribed(),
         };
         self.seat.take_away(given_up, false, context);
-        if self.seat.is_handing_over() || !self.retry.is_due(context.now) {
+        let is_busy = self.seat.is_handing_over() || self.seat.is_announcing();
+        if is_busy || !self.retry.is_due(context.now) {
             return;
         }
         let protocols = match self.protocols(context) {
@@ -126,8 +127,11 @@ impl Classic {
             return;
         }
         if !known {
-            self.state = State::Unjoined;
-            context.fail(refused(context, ErrorCode::INCONSISTENT_GROUP_PROTOCOL));
+            self.member_id = joined.member_id;
+            self.start_over(
+                refused(context, ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
+                context,
+            );
             return;
         }
         self.member_id = Arc::clone(&joined.member_id);
@@ -140,6 +144,14 @@ impl Classic {
         let patience = self.session_timeout.min(context.config.max_poll_interval) / 2;
         self.state = State::Assigning(joined, context.now + patience);
         self.assign(context);
+    }
+
+    /// The coordinator or the leader sent something unusable. The next generation may have another leader.
+    fn start_over(&mut self, error: GroupError, context: &mut Context<'_>) {
+        self.forget_generation(context);
+        self.want_rejoin("the result of the rebalance was invalid");
+        self.retry.rejected(context);
+        context.reject(error);
     }
 
     /// Sends the assignment, or asks for it, once everything is known that it takes.
@@ -197,8 +209,7 @@ impl Classic {
                 partitions.filter(|name| name.partition() >= 0).collect()
             }
             Err(error) => {
-                self.state = State::Unjoined;
-                context.fail(unwritable(context, &error));
+                self.start_over(unwritable(context, &error), context);
                 return;
             }
         };

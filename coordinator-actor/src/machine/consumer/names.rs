@@ -21,6 +21,7 @@ impl TopicNames {
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],
         cluster: &ClusterSnapshot,
+        is_excluded: impl Fn(&str) -> bool,
     ) -> BTreeSet<TopicPartition> {
         let lacking: BTreeSet<Uuid> = assignment
             .iter()
@@ -35,7 +36,7 @@ impl TopicNames {
         }
         let mut partitions = BTreeSet::new();
         for (id, indexes) in assignment {
-            if let Some(name) = self.names.get(id) {
+            if let Some(name) = self.names.get(id).filter(|name| !is_excluded(name)) {
                 self.ids.insert(Arc::clone(name), *id);
                 let named = indexes.iter().filter(|index| **index >= 0);
                 partitions.extend(named.map(|index| TopicPartition::new(Arc::clone(name), *index)));

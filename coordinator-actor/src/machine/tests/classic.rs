@@ -484,11 +484,10 @@ fn an_assignment_that_cannot_be_read_is_told() {
     let garbage = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
     world.reply("SyncGroup", Answer::SyncGroup(Ok(garbage)));
     assert!(matches!(
-        world.failures[..],
+        world.complaints[..],
         [GroupError::ConsumerProtocol { .. }]
     ));
-    // the same subscription again is a new attempt
-    world.subscribe(&["t"]);
+    world.pass(Duration::from_secs(1));
     assert!(world.is_in_flight("JoinGroup"));
 }
 

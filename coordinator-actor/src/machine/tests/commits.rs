@@ -60,6 +60,7 @@ fn b127_b128_what_each_error_does_to_a_commit() {
         E::COORDINATOR_NOT_AVAILABLE,
         E::NOT_COORDINATOR,
         E::REQUEST_TIMED_OUT,
+        E::REBALANCE_IN_PROGRESS,
     ];
     for code in retried {
         let mut world = World::member(eager(), &["t-0"]);
@@ -75,7 +76,7 @@ fn b127_b128_what_each_error_does_to_a_commit() {
         assert!(world.committed[&call].is_ok(), "{code}");
     }
     type Check = fn(&GroupError) -> bool;
-    let fatal: [(E, Check); 9] = [
+    let fatal: [(E, Check); 8] = [
         (E::GROUP_AUTHORIZATION_FAILED, |e| {
             matches!(e, GroupError::Refused { .. })
         }),
@@ -93,9 +94,6 @@ fn b127_b128_what_each_error_does_to_a_commit() {
         }),
         (E::FENCED_INSTANCE_ID, |e| {
             matches!(e, GroupError::Fenced { .. })
-        }),
-        (E::REBALANCE_IN_PROGRESS, |e| {
-            matches!(e, GroupError::RebalanceInProgress { .. })
         }),
         (E::UNKNOWN_MEMBER_ID, |e| {
             matches!(e, GroupError::CommitFailed { .. })
@@ -161,8 +159,8 @@ fn f018_what_was_let_go_is_not_committed_again() {
     let mut world = World::member(cooperative(), &["t-0", "t-1"]);
     let call = world.commit(&[("t-0", 100)]);
     let (commit, _) = world.take("OffsetCommit");
-    world.rebalance();
-    world.join(2, &["t-1"]);
+    world.pass(HEARTBEAT);
+    world.refuse("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
     world.confirm();
     world.join(3, &["t-0", "t-1"]);
     // meanwhile another owner committed 200
@@ -174,16 +172,16 @@ fn f018_what_was_let_go_is_not_committed_again() {
 }
 
 #[test]
-fn nothing_to_commit_is_committed_also_while_the_group_is_rebalanced() {
+fn during_a_rebalance_a_commit_waits_for_the_new_generation_unless_it_is_empty() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     let call = world.commit(&[]);
     assert!(world.committed[&call].is_ok());
     let call = world.commit(&[("t-0", 1)]);
-    assert!(matches!(
-        world.committed[&call],
-        Err(GroupError::RebalanceInProgress { .. })
-    ));
+    assert_eq!(world.count("OffsetCommit"), 0);
+    world.join(2, &["t-0"]);
+    world.commit_ok();
+    assert!(world.committed[&call].is_ok());
 }
 
 #[test]
@@ -208,4 +206,23 @@ fn an_older_commit_is_not_made_again_after_a_newer_one() {
     world.pass(Duration::from_millis(120));
     assert_eq!(world.commit_ok(), offsets(&[("t-0", 2), ("t-1", 1)]));
     assert!(world.committed.values().all(Result::is_ok));
+}
+
+#[test]
+fn a_commit_is_not_retried_on_a_recreated_topic() {
+    let mut world = World::member(eager(), &["t-0"]);
+    let call = world.commit(&[("t-0", 10)]);
+    world.refuse("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    let mut recreated = ClusterSnapshot::clone(&cluster(&["t", "u"]));
+    recreated.topics.get_mut("t").unwrap().topic = Arc::new(Topic {
+        name: "t".into(),
+        id: id("new"),
+    });
+    world.see(Arc::new(recreated));
+    world.pass(Duration::from_secs(2));
+    assert_eq!(world.count("OffsetCommit"), 1);
+    assert!(matches!(
+        world.committed[&call],
+        Err(GroupError::OffsetRefused { .. })
+    ));
 }

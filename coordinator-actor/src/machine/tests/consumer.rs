@@ -243,16 +243,16 @@ fn b164_an_acknowledgement_that_was_lost_is_repeated() {
 
 #[test]
 fn b165_b166_every_error_in_five_positions() {
-    let fatal = [
+    let fatal = [ErrorCode::FENCED_INSTANCE_ID];
+    let reported = [
         ErrorCode::GROUP_AUTHORIZATION_FAILED,
         ErrorCode::INVALID_REQUEST,
         ErrorCode::GROUP_MAX_SIZE_REACHED,
         ErrorCode::UNSUPPORTED_ASSIGNOR,
         ErrorCode::UNSUPPORTED_VERSION,
         ErrorCode::UNRELEASED_INSTANCE_ID,
-        ErrorCode::FENCED_INSTANCE_ID,
         ErrorCode::INVALID_REGULAR_EXPRESSION,
-        ErrorCode::UNKNOWN_SERVER_ERROR,
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED,
         ErrorCode(999),
     ];
     let passing = [
@@ -260,14 +260,14 @@ fn b165_b166_every_error_in_five_positions() {
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
         ErrorCode::NOT_COORDINATOR,
         ErrorCode::REQUEST_TIMED_OUT,
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        ErrorCode::UNKNOWN_SERVER_ERROR,
         ErrorCode::FENCED_MEMBER_EPOCH,
         ErrorCode::UNKNOWN_MEMBER_ID,
         ErrorCode::STALE_MEMBER_EPOCH,
         ErrorCode::REBALANCE_IN_PROGRESS,
     ];
     for position in ["first", "steady", "acknowledging", "revoking", "leaving"] {
-        for code in fatal.into_iter().chain(passing) {
+        for code in fatal.into_iter().chain(reported).chain(passing) {
             let mut world = World::new(consumer());
             world.cluster(&["t"]);
             world.subscribe(&["t"]);
@@ -293,6 +293,8 @@ fn b165_b166_every_error_in_five_positions() {
             world.assert_alive(&what);
             let is_fatal = fatal.contains(&code) && position != "leaving";
             assert_eq!(world.failures.len(), usize::from(is_fatal), "{what}");
+            let is_reported = reported.contains(&code) && position != "leaving";
+            assert_eq!(world.complaints.len(), usize::from(is_reported), "{what}");
             world.confirm();
             let asked = world.count("ConsumerHeartbeat");
             for _ in 0..5 {
@@ -400,6 +402,7 @@ fn b170_who_subscribes_again_at_once_gets_its_partitions_back() {
     world.unsubscribe();
     world.subscribe(&["t", "u"]);
     world.confirm();
+    world.reply("ConsumerHeartbeat", beaten(1, None));
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
     // and once it has said goodbye it joins anew
     world.unsubscribe();

@@ -36,7 +36,7 @@ fn the_servers_that_were_given_are_asked_when_no_known_broker_answers() {
 }
 
 #[test]
-fn a_refusal_ends_all_calls_and_is_told_once() {
+fn a_rejection_fails_all_calls_and_is_retried_after_a_backoff() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     let fetch = world.fetch(&["t-0"]);
@@ -45,10 +45,8 @@ fn a_refusal_ends_all_calls_and_is_told_once() {
         world.fetched[&fetch],
         Err(GroupError::Refused { .. })
     ));
-    assert_eq!(world.failures.len(), 1);
-    world.pass(Duration::from_secs(60));
+    assert_eq!(world.complaints.len(), 1);
     assert_eq!(world.count("FindCoordinator"), 1);
-    world.subscribe(&["t"]);
     world.pass(Duration::from_secs(1));
     assert!(world.is_in_flight("FindCoordinator"));
 }

@@ -43,7 +43,7 @@ fn f019_a_commit_that_fails_blocks_nothing() {
 }
 
 #[test]
-fn without_listener_and_automatic_commits_nobody_is_waited_for() {
+fn partitions_without_uncommitted_records_are_released_at_once() {
     let mut world = World::member(silent(eager()), &["t-0"]);
     world.rebalance();
     assert!(world.is_in_flight("JoinGroup"));

@@ -138,6 +138,7 @@ impl Walk {
     fn next_offset(&mut self) -> i64 {
         self.offset += 1;
         for name in parts(&["t-0", "t-1", "t-2", "u-0", "u-1", "u-2"]) {
+            self.world.uncommitted.insert(name.clone());
             self.world.processed.insert(name, self.offset.into());
         }
         self.offset
@@ -311,6 +312,7 @@ fn walk(config: &GroupConfig) {
 #[test]
 fn eager_members_survive_whatever_happens() {
     walk(&eager());
+    walk(&silent(eager()));
     walk(&silent(auto_commit(eager())));
 }
 
@@ -324,6 +326,7 @@ fn cooperative_members_survive_whatever_happens() {
 #[test]
 fn members_of_kip_848_survive_whatever_happens() {
     walk(&consumer());
+    walk(&silent(consumer()));
     walk(&auto_commit(consumer()));
     walk(&silent(auto_commit(consumer())));
 }

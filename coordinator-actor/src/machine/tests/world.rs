@@ -19,6 +19,8 @@ pub(super) struct World {
     pub(super) unconfirmed: Vec<EventId>,
     /// What the application has processed.
     pub(super) processed: Offsets,
+    /// Partitions with delivered, uncommitted records.
+    pub(super) uncommitted: BTreeSet<TopicPartition>,
     pub(super) committed: BTreeMap<CallId, Result<(), GroupError>>,
     pub(super) fetched: BTreeMap<CallId, Result<Offsets, GroupError>>,
     pub(super) positions: Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>,
@@ -74,6 +76,7 @@ impl World {
             events: Vec::new(),
             unconfirmed: Vec::new(),
             processed: Offsets::new(),
+            uncommitted: BTreeSet::new(),
             committed: BTreeMap::new(),
             fetched: BTreeMap::new(),
             positions: Vec::new(),
@@ -167,6 +170,15 @@ impl World {
                 self.machine
                     .collected(self.now, names.as_deref(), offsets, more);
             }
+            Effect::Inspect(names) => {
+                let is_held = names.iter().any(|name| self.uncommitted.contains(name));
+                self.machine.inspected(self.now, &names, is_held, more);
+            }
+            Effect::Acknowledged(offsets) => {
+                for (name, _) in offsets {
+                    self.uncommitted.remove(&name);
+                }
+            }
             Effect::Committed(call, result) => {
                 let before = self.committed.insert(call, result);
                 assert!(before.is_none(), "{call:?} was answered twice");
@@ -181,14 +193,14 @@ impl World {
             }
             Effect::Positions(found) => self.positions.extend(found),
             Effect::NoPosition(name, error) => self.no_positions.push((name, error)),
-            Effect::Complain(error) => self.complaints.push(error),
+            Effect::Complain(error) | Effect::Report(error) => self.complaints.push(error),
             Effect::Fail(error) => self.failures.push(error),
             Effect::Recovered => {
                 assert!(!self.failures.is_empty(), "nothing had failed");
                 self.failures.clear();
             }
             Effect::Closed => self.closed += 1,
-            Effect::Log(_) => {}
+            Effect::Release(_) | Effect::Withdraw | Effect::Log(_) => {}
         }
     }
 

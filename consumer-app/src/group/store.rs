@@ -1,0 +1,122 @@
+//! Marks single records as processed.
+
+use std::sync::Arc;
+
+use buffer_actor::{CommittedOffset, PartitionState};
+use coordinator_actor::{GroupError, OffsetAndMetadata};
+use record_batch::TopicPartition;
+
+use crate::consumer::ConsumerHandle;
+use crate::error::{Error, Result};
+use crate::records::Record;
+
+impl ConsumerHandle {
+    /// Marks `record` and all earlier records of its partition as processed, like rdkafka's `store_offset_from_message`. The next
+    /// commit, automatic or manual, carries the offset after it. Requires `enable.auto.offset.store=false`. Sends no request and does
+    /// not allocate. The last call for a partition wins, so store its records in order.
+    ///
+    /// ```no_run
+    /// # async fn example(mut consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for record in &consumer.poll(std::time::Duration::from_secs(1)).await? {
+    ///     println!("{:?}", record.value());
+    ///     consumer.store_offset(&record)?;
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`GroupError::NotAssigned`] if the member has released the partition since the record was delivered;
+    /// [`Error::OffsetBeyondPosition`]; [`Error::AutoOffsetStore`]; [`GroupError::NoGroup`]; [`Error::Closed`].
+    pub fn store_offset(&self, record: &Record<'_>) -> Result<()> {
+        self.check_manual_store()?;
+        self.store_record(record).map(drop)
+    }
+
+    /// As [`store_offset`](Self::store_offset), where the record is no longer at hand. `next_offset` is the next offset to read: the
+    /// offset of the last processed record plus one.
+    ///
+    /// # Errors
+    /// As [`store_offset`](Self::store_offset), and [`Error::NegativeOffset`].
+    pub fn store_next_offset(&self, partition: &TopicPartition, next_offset: i64) -> Result<()> {
+        self.check_manual_store()?;
+        if next_offset < 0 {
+            return Err(Error::NegativeOffset {
+                partition: partition.clone(),
+                offset: next_offset,
+            });
+        }
+        let next = CommittedOffset {
+            offset: next_offset,
+            leader_epoch: None,
+        };
+        self.store(partition, self.ports.shared.owned(partition), next)
+    }
+
+    /// Commits `record` and all earlier records of its partition, like rdkafka's `commit_message`.
+    ///
+    /// # Errors
+    /// As [`commit_offsets`](Self::commit_offsets), and [`Error::OffsetBeyondPosition`].
+    pub fn commit_record(
+        &self,
+        record: &Record<'_>,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        let sent = self.store_record(record).map(|next| {
+            let next = OffsetAndMetadata {
+                leader_epoch: next.leader_epoch,
+                ..next.offset.into()
+            };
+            self.commit_offsets([(record.topic_partition().clone(), next)])
+        });
+        async move { sent?.await }
+    }
+
+    fn check_manual_store(&self) -> Result<()> {
+        if self.config.enable_auto_offset_store() {
+            return Err(Error::AutoOffsetStore);
+        }
+        Ok(())
+    }
+
+    fn store_record(&self, record: &Record<'_>) -> Result<CommittedOffset> {
+        let partition = record.topic_partition();
+        // A record of an earlier assignment could undo what another member has committed since.
+        let state = self
+            .ports
+            .shared
+            .owned(partition)
+            .filter(|state| record.is_from(state));
+        let next = CommittedOffset {
+            offset: record.offset().saturating_add(1),
+            leader_epoch: record.leader_epoch(),
+        };
+        self.store(partition, state, next).map(|()| next)
+    }
+
+    fn store(
+        &self,
+        partition: &TopicPartition,
+        state: Option<Arc<PartitionState>>,
+        next: CommittedOffset,
+    ) -> Result<()> {
+        let group = self.config.group_id().ok_or(GroupError::NoGroup)?;
+        match state {
+            // A listener may still store and commit the partitions that a close revokes.
+            _ if self.ports.status.is_closed()
+                && !state.as_ref().is_some_and(|state| state.is_revoked()) =>
+            {
+                Err(Error::Closed)
+            }
+            Some(state) if state.store(next) => Ok(()),
+            Some(_) => Err(Error::OffsetBeyondPosition {
+                partition: partition.clone(),
+                offset: next.offset,
+            }),
+            None => Err(GroupError::NotAssigned {
+                group: group.into(),
+                partition: partition.clone(),
+            }
+            .into()),
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! Warns when automatic commits pass records that the application still holds.
+
+use std::sync::Arc;
+
+use buffer_actor::PartitionState;
+use tracing::warn;
+
+/// Lives as long as the records of a poll, or any part of them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct HeldToken(Arc<()>);
+
+/// Inactive by default, and after its one warning.
+#[derive(Debug, Default)]
+pub(super) struct HeldWatch(Option<HeldToken>);
+
+impl HeldWatch {
+    pub(super) fn active() -> Self {
+        Self(Some(HeldToken::default()))
+    }
+
+    pub(super) fn token(&self) -> Option<HeldToken> {
+        self.0.clone()
+    }
+
+    /// What the last poll delivered from these partitions is about to count as processed.
+    pub(super) fn check(&mut self, delivered: &[Arc<PartitionState>]) {
+        if self
+            .0
+            .take_if(|token| Arc::strong_count(&token.0) > 1)
+            .is_none()
+        {
+            return;
+        }
+        let mut offsets = delivered.iter().map(|state| state.offsets());
+        if offsets.all(|offsets| offsets.processed == offsets.given) {
+            // The application has committed them itself, and may keep them.
+            *self = Self::active();
+            return;
+        }
+        warn!(
+            "enable.auto.commit commits records that the application still holds; those that it has not processed are lost if it \
+             stops. Drop the records before the next poll or close, set enable.auto.commit=false and commit after processing, or \
+             set enable.auto.offset.store=false and call store_offset"
+        );
+    }
+}

@@ -1,0 +1,146 @@
+//! Stored offsets, commits of single records, and the warning about held records.
+
+use std::time::Duration;
+
+use consumer_app::{Consumer, ConsumerBuilder, Error, GroupError, Records};
+use test_broker::TestBroker;
+use tokio::time::sleep;
+
+use super::support::{Protocol, automatic, commits_of, committed, each, group_error, manual};
+use crate::support::log::logged;
+use crate::support::{broker, poll, produce, run, tp};
+
+/// Longer than `auto.commit.interval.ms` and than a rebalance.
+const WHILE: Duration = Duration::from_secs(20);
+
+fn storing(builder: ConsumerBuilder) -> ConsumerBuilder {
+    builder.set("enable.auto.offset.store", "false")
+}
+
+async fn with_500_records(broker: &TestBroker, builder: ConsumerBuilder) -> (Consumer, Records) {
+    produce(broker, 0, 500);
+    let mut consumer = builder.spawn_local().unwrap();
+    consumer.subscribe(["t"]).await.unwrap();
+    let records = poll(&mut consumer).await;
+    assert_eq!(records.len(), 500);
+    (consumer, records)
+}
+
+#[test]
+fn every_kind_of_commit_carries_only_stored_offsets() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let (mut consumer, records) =
+            with_500_records(&broker, storing(automatic(&broker, protocol))).await;
+        let mut records = records.iter();
+        let mut store_ten =
+            |consumer: &Consumer| consumer.store_offset(&records.nth(9).unwrap()).unwrap();
+        consumer.poll(WHILE).await.unwrap();
+        consumer.commit().await.unwrap();
+        store_ten(&consumer);
+        sleep(WHILE).await;
+        store_ten(&consumer);
+        consumer.commit().await.unwrap();
+        store_ten(&consumer);
+        consumer.close(WHILE).await.unwrap();
+        let mut commits = commits_of(&broker, 0);
+        commits.dedup();
+        assert_eq!(commits, [10, 20, 30]);
+        assert!(matches!(
+            consumer.store_next_offset(&tp(0), 40),
+            Err(Error::Closed)
+        ));
+    });
+}
+
+#[test]
+fn an_offset_can_be_stored_until_its_partition_is_released() {
+    run(async {
+        let broker = broker(1);
+        let (mut consumer, records) =
+            with_500_records(&broker, storing(automatic(&broker, Protocol::Eager))).await;
+        consumer.enforce_rebalance("test").unwrap();
+        sleep(WHILE).await;
+        let record = records.iter().nth(9).unwrap();
+        consumer.store_offset(&record).unwrap();
+        assert_eq!(poll(&mut consumer).await.len(), 490);
+        for stale in [
+            consumer.store_offset(&record),
+            consumer.commit_record(&record).await,
+        ] {
+            assert!(matches!(group_error(stale), GroupError::NotAssigned { .. }));
+        }
+    });
+}
+
+#[test]
+fn a_stored_offset_never_passes_the_position() {
+    run(async {
+        let broker = broker(1);
+        let (consumer, _) =
+            with_500_records(&broker, storing(manual(&broker, Protocol::Eager))).await;
+        consumer.store_next_offset(&tp(0), 100).unwrap();
+        consumer.seek(&tp(0), 40).await.unwrap();
+        let store = |offset| consumer.store_next_offset(&tp(0), offset);
+        assert!(matches!(store(41), Err(Error::OffsetBeyondPosition { .. })));
+        assert!(matches!(store(-1), Err(Error::NegativeOffset { .. })));
+        consumer.commit().await.unwrap();
+        assert_eq!(committed(&broker, 0), Some(40));
+    });
+}
+
+#[test]
+fn an_automatic_commit_does_not_undo_the_commit_of_a_record() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let (consumer, records) = with_500_records(&broker, automatic(&broker, protocol)).await;
+        let record = records.iter().nth(9).unwrap();
+        assert!(matches!(
+            consumer.store_offset(&record),
+            Err(Error::AutoOffsetStore)
+        ));
+        consumer.commit_record(&record).await.unwrap();
+        assert_eq!(committed(&broker, 0), Some(10));
+        sleep(WHILE).await;
+        assert_eq!(committed(&broker, 0), Some(10));
+    });
+}
+
+#[test]
+fn one_warning_is_logged_when_automatic_commits_pass_held_records() {
+    // auto commit, auto store, holds its records, commits them itself, further polls
+    for (case, warnings) in [
+        ((true, true, true, false, 3), 1),
+        ((true, true, true, false, 0), 1),
+        ((true, true, true, true, 3), 0),
+        ((true, true, false, false, 3), 0),
+        ((true, false, true, false, 3), 0),
+        ((false, true, true, false, 3), 0),
+    ] {
+        let (auto_commit, auto_store, holds, commits, polls) = case;
+        let service = async {
+            let broker = broker(1);
+            let mut consumer = automatic(&broker, Protocol::Eager)
+                .set("enable.auto.commit", &auto_commit.to_string())
+                .set("enable.auto.offset.store", &auto_store.to_string())
+                .spawn_local()
+                .unwrap();
+            consumer.subscribe(["t"]).await.unwrap();
+            let mut held = Vec::new();
+            for _ in 0..=polls {
+                produce(&broker, 0, 5);
+                held.extend(poll(&mut consumer).await.by_partition().filter(|_| holds));
+                if commits {
+                    consumer.commit().await.unwrap();
+                }
+            }
+            consumer.close(WHILE).await.unwrap();
+        };
+        let (log, ()) = logged(|| run(service));
+        assert_eq!(
+            log.matches("still holds").count(),
+            warnings,
+            "{case:?}: {log}"
+        );
+    }
+}

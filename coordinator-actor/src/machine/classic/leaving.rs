@@ -1,0 +1,82 @@
+//! From `unsubscribe` or `close` to LeaveGroup.
+
+use std::sync::Arc;
+
+use super::super::context::Context;
+use super::{Assigned, Classic, Leaving, State};
+use crate::model::{LeaveOption, Request};
+
+impl Classic {
+    pub(super) fn leave(&mut self, context: &mut Context<'_>) {
+        let Some(Leaving::Wanted {
+            option,
+            until,
+            joins_until,
+        }) = self.leaving
+        else {
+            return;
+        };
+        let is_busy = self.seat.is_handing_over() || !context.may_leave;
+        if self.is_joining() {
+            if (is_busy || self.awaits_member_id(context)) && context.now < joins_until {
+                self.assign(context);
+                self.beat(context);
+                return;
+            }
+            self.give_up_joining(context);
+        }
+        if is_busy {
+            self.beat(context);
+            return;
+        }
+        let is_static = context.config.instance_id.is_some();
+        let stays = match option {
+            LeaveOption::Default => is_static,
+            LeaveOption::LeaveGroup => false,
+            LeaveOption::RemainInGroup => true,
+        };
+        // by then it misses this member's heartbeats
+        let is_forgotten = context.coordinator.is_none() && until <= context.now;
+        if stays || self.member_id.is_empty() || is_forgotten {
+            self.gone(context);
+            return;
+        }
+        if let Some(id) = context.ask(Request::LeaveGroup {
+            member_id: Arc::clone(&self.member_id),
+            reason: "the consumer unsubscribed or was closed",
+        }) {
+            self.leaving = Some(Leaving::Asked(id));
+            self.heartbeat.end();
+        } else {
+            self.beat(context);
+        }
+    }
+
+    /// The response in flight brings the member id (KIP-394). The group's next rebalance waits for that id to join or leave, so the
+    /// response must not be abandoned.
+    pub(super) fn awaits_member_id(&self, context: &Context<'_>) -> bool {
+        self.member_id.is_empty() && context.config.instance_id.is_none()
+    }
+
+    /// A generation is on its way.
+    pub(super) const fn is_joining(&self) -> bool {
+        match self.state {
+            State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
+            State::Unjoined | State::Stable => false,
+        }
+    }
+
+    /// The connection is taken until all members have joined, or the leader has assigned.
+    pub(super) fn give_up_joining(&mut self, context: &mut Context<'_>) {
+        context.lose_coordinator("a join is given up to leave the group", None);
+        self.state = State::Unjoined;
+    }
+
+    pub(super) fn gone(&mut self, context: &mut Context<'_>) {
+        self.leaving = None;
+        self.rejoin = None;
+        self.member_id = "".into();
+        self.assigned = Assigned::default();
+        self.forget_generation(context);
+    }
+}

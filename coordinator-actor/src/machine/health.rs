@@ -1,0 +1,220 @@
+//! Decides when a failure that is being retried reaches the application.
+//!
+//! No call waits for a heartbeat, a position lookup or an automatic commit, so `poll` reports their failures: at once if they need
+//! an operator, otherwise after `default.api.timeout.ms` without a success.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::ApiKey;
+use session_actor::wire::{ErrorCode, WireError};
+
+use super::context::Context;
+use super::requests::Sent;
+use crate::error::GroupError;
+use crate::model::{Answer, Effect};
+
+/// The shortest time between two reports of one failure, whatever `default.api.timeout.ms` is.
+const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
+
+/// Work that succeeds or fails independently: successful heartbeats must not hide failing commits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Activity {
+    Membership,
+    Lookup,
+    Commit,
+}
+
+impl Activity {
+    pub(super) const ALL: [Self; 3] = [Self::Membership, Self::Lookup, Self::Commit];
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    failing: BTreeMap<Activity, Failing>,
+    /// The subject of the last report.
+    reported: Option<Activity>,
+}
+
+#[derive(Debug)]
+struct Failing {
+    cause: WireError,
+    failed_at: Instant,
+    report_at: Instant,
+    /// Joining is what fails, so a JoinGroup request in flight does not delay the report.
+    includes_join: bool,
+    /// Nothing in the background has depended on the activity since its last failure.
+    is_dormant: bool,
+    /// A cause that needs an operator has been reported.
+    is_escalated: bool,
+}
+
+impl Health {
+    /// Records the outcome of a request that `activity` depends on.
+    pub(super) fn observe(
+        &mut self,
+        activity: Activity,
+        sent: &Sent,
+        answer: &Result<Answer, WireError>,
+        context: &mut Context<'_>,
+    ) {
+        let cause = match (sent.api, answer.as_ref().map(Answer::error)) {
+            // Neither a success nor a cause: a request is shut down because another one failed.
+            (ApiKey::FindCoordinator, Ok(None)) | (_, Err(WireError::ShutDown { .. })) => return,
+            (ApiKey::JoinGroup, Ok(None)) => {
+                // Time spent waiting for other members does not count.
+                for failing in self
+                    .failing
+                    .values_mut()
+                    .filter(|failing| !failing.includes_join)
+                {
+                    failing.report_at += context.now - sent.at;
+                }
+                return;
+            }
+            // A step of every new join, which must not hide why the member has to join.
+            (_, Ok(Some(ErrorCode::MEMBER_ID_REQUIRED)))
+                if self.failing.contains_key(&activity) =>
+            {
+                return;
+            }
+            (_, Ok(None)) | (ApiKey::Heartbeat, Ok(Some(ErrorCode::REBALANCE_IN_PROGRESS))) => {
+                return self.clear(activity, context);
+            }
+            (api, Ok(Some(code))) => WireError::Rejected {
+                peer: sent.peer.clone(),
+                api,
+                code,
+            },
+            (_, Err(error)) => error.clone(),
+        };
+        let joins = sent.api == ApiKey::JoinGroup;
+        let join_timed_out = joins && matches!(cause, WireError::Timeout { .. });
+        let since = if joins && !join_timed_out {
+            context.now
+        } else {
+            sent.at
+        };
+        let earlier = self
+            .failing
+            .get(&activity)
+            .filter(|earlier| !earlier.is_dormant || sent.at < earlier.failed_at + period(context));
+        let removed_before =
+            earlier.filter(|earlier| is_removal(&earlier.cause) && is_removal(&cause));
+        let latest = removed_before.map_or(since, |earlier| earlier.failed_at) + period(context);
+        let report_at = match earlier {
+            Some(earlier) if removed_before.is_some() && !earlier.includes_join => {
+                earlier.report_at.min(latest)
+            }
+            Some(earlier) => earlier.report_at,
+            None => latest,
+        };
+        let failing = Failing {
+            cause,
+            failed_at: context.now,
+            report_at,
+            includes_join: join_timed_out || removed_before.is_some(),
+            is_dormant: false,
+            is_escalated: earlier.is_some_and(|earlier| earlier.is_escalated),
+        };
+        self.failing.insert(activity, failing);
+    }
+
+    /// Makes the report due now, the first time that the cause is one that needs an operator.
+    pub(super) fn escalate(&mut self, activity: Activity, now: Instant) {
+        if let Some(failing) = self.failing.get_mut(&activity)
+            && needs_operator(&failing.cause)
+            && !std::mem::replace(&mut failing.is_escalated, true)
+        {
+            failing.report_at = now;
+        }
+    }
+
+    /// The activity has succeeded, or is no longer needed.
+    pub(super) fn clear(&mut self, activity: Activity, context: &mut Context<'_>) {
+        self.failing.remove(&activity);
+        if self.reported.take_if(|last| *last == activity).is_some() {
+            context.push(Effect::Withdraw);
+        }
+    }
+
+    /// The last failure of the activity since its last success.
+    pub(super) fn cause(&self, activity: Activity) -> Option<&WireError> {
+        self.failing.get(&activity).map(|failing| &failing.cause)
+    }
+
+    pub(super) fn report(
+        &mut self,
+        activity: Activity,
+        error: GroupError,
+        context: &mut Context<'_>,
+    ) {
+        if let Some(failing) = self.failing.get_mut(&activity) {
+            failing.report_at = context.now + period(context);
+        }
+        self.reported = Some(activity);
+        context.push(Effect::Report(error));
+    }
+
+    /// Reports the failures that are due, except where a call waits and gets the cause itself.
+    pub(super) fn act(
+        &mut self,
+        is_background: impl Fn(Activity) -> bool,
+        context: &mut Context<'_>,
+    ) {
+        for (activity, failing) in &mut self.failing {
+            failing.is_dormant |= !is_background(*activity);
+        }
+        while let Some((at, activity)) = self.next(context)
+            && at <= context.now
+        {
+            let group = context.group();
+            let error = match self.cause(activity).cloned() {
+                Some(source) if needs_operator(&source) => {
+                    GroupError::CoordinatorUnusable { group, source }
+                }
+                last => GroupError::TimedOut { group, last },
+            };
+            self.report(activity, error, context);
+        }
+    }
+
+    pub(super) fn due(&self, context: &Context<'_>) -> Option<Instant> {
+        self.next(context).map(|(at, _)| at)
+    }
+
+    fn next(&self, context: &Context<'_>) -> Option<(Instant, Activity)> {
+        // JoinGroup blocks the connection until every member has joined, and may still succeed.
+        let is_joining = context.requests.is_in_flight(ApiKey::JoinGroup);
+        self.failing
+            .iter()
+            .filter(|(_, failing)| !failing.is_dormant && (!is_joining || failing.includes_join))
+            .map(|(activity, failing)| (failing.report_at, *activity))
+            .min()
+    }
+}
+
+fn period(context: &Context<'_>) -> Duration {
+    context.config.api_timeout.max(SHORTEST_PERIOD)
+}
+
+const fn is_removal(cause: &WireError) -> bool {
+    matches!(
+        cause,
+        WireError::Rejected {
+            code: ErrorCode::UNKNOWN_MEMBER_ID,
+            ..
+        }
+    )
+}
+
+fn needs_operator(cause: &WireError) -> bool {
+    match cause {
+        // The sender of a request judges its error codes, and one damaged response proves nothing.
+        WireError::Rejected { .. }
+        | WireError::Malformed { .. }
+        | WireError::Decode { .. }
+        | WireError::FrameLength { .. } => false,
+        _ => !cause.is_retriable(),
+    }
+}

@@ -1,0 +1,81 @@
+//! The README's loop (poll, process, commit; no listener) while a second member joins and leaves.
+
+use std::cell::{Cell, RefCell};
+use std::collections::HashSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use integration_tests::kafka::{Partitioning, ProduceSpec};
+use tokio::time::{sleep, timeout};
+
+use super::member::{LIMIT, builder};
+use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, rng};
+
+const TOPIC: &str = "commit-loop";
+/// More than the members process until the last one has left.
+const RECORDS: usize = 400_000;
+const JOINS: u32 = 20;
+/// For each poll of 500 records.
+const WORK: Duration = Duration::from_secs(1);
+
+#[tokio::test]
+async fn no_record_is_lost_or_repeated_and_no_commit_fails() -> Result<()> {
+    KAFKA.create_topic(TOPIC, 4, 1, &[])?;
+    KAFKA.produce(ProduceSpec {
+        topic: TOPIC.into(),
+        records: RECORDS as u64,
+        partitioning: Partitioning::RoundRobin,
+        ..ProduceSpec::default()
+    })?;
+    tokio::try_join!(
+        join_and_leave("commit-loop-range", classic(RANGE)),
+        join_and_leave("commit-loop-cooperative", classic(COOPERATIVE)),
+        join_and_leave("commit-loop-consumer", consumer()),
+    )?;
+    Ok(())
+}
+
+async fn join_and_leave(group: &str, settings: Settings<'_>) -> Result<()> {
+    let processed = RefCell::new(HashSet::new());
+    let work = Cell::new(WORK);
+    // Runs until it has processed `share` records, or the group has processed all.
+    let member = async |share: usize| {
+        let builder = builder(&KAFKA, group, &settings).set("max.poll.records", "500");
+        let mut consumer = builder.build().await?;
+        consumer.subscribe([TOPIC]).await?;
+        let mut count = 0;
+        while count < share && processed.borrow().len() < RECORDS {
+            let records = consumer.poll(Duration::from_millis(500)).await?;
+            for record in &records {
+                let is_new = processed
+                    .borrow_mut()
+                    .insert((record.partition(), record.offset()));
+                ensure!(is_new, "{group}: {record:?} was delivered twice");
+            }
+            count += records.len();
+            if !records.is_empty() {
+                sleep(work.get()).await;
+            }
+            consumer.commit().await?;
+        }
+        consumer.close(LIMIT).await?;
+        ensure!(count > 0, "{group}: the records ran out before the joins");
+        Ok(())
+    };
+    let visitors = async {
+        let mut rng = rng(group)?;
+        for _ in 0..JOINS {
+            sleep(WORK.mul_f64(1.5 * rng.f64())).await;
+            member(1).await?;
+        }
+        work.set(Duration::ZERO);
+        Ok(())
+    };
+    let both = async { tokio::try_join!(member(RECORDS), visitors) };
+    let ended = timeout(6 * LIMIT, both).await;
+    let count = processed.borrow().len();
+    ended
+        .with_context(|| format!("{group}: only {count} of {RECORDS} records were delivered"))??;
+    println!("{group}: {JOINS} joins and leaves, {count} records, each once");
+    Ok(())
+}
