@@ -14,6 +14,8 @@ use crate::{chart, table};
 
 /// The folder of the peers.
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+/// The page that shows the summary, relative to [`PEERS`].
+const PAGE: &str = "../../docs/benchmarks.md";
 /// Between these lines of a document stands the summary.
 const BEGIN: &str = "<!-- written by integration-tests/peers -->";
 const END: &str = "<!-- end of what is written by integration-tests/peers -->";
@@ -56,23 +58,16 @@ impl Measured {
         Ok(reached && self.failures.is_empty())
     }
 
-    /// Puts the summary into the documents that show it.
+    /// Writes the summary into the benchmarks page.
     pub(crate) fn publish(&self) -> Result<()> {
         let summary = table::summary(&self.setup, &Results::of(&self.runs));
-        for (document, folder) in [
-            ("README.md", "results"),
-            ("../../README.md", "integration-tests/peers/results"),
-        ] {
-            let path = Path::new(PEERS).join(document);
-            let text = fs::read_to_string(&path)?;
-            let shown = format!(
-                "{summary}\n![CPU time per record, by topic and client]({folder}/cpu.svg)\n\nAll figures, and what is reached: [results]({folder}/results.md).\n"
-            );
-            fs::write(
-                &path,
-                between(&text, &shown).with_context(|| path.display().to_string())?,
-            )?;
-        }
+        let folder = "../integration-tests/peers/results";
+        let shown = format!(
+            "{summary}\n![CPU time per record, by topic and client]({folder}/cpu.svg)\n\nRanges, memory, client versions and all targets: [full results]({folder}/results.md).\n"
+        );
+        let path = Path::new(PEERS).join(PAGE);
+        let text = fs::read_to_string(&path).context(PAGE)?;
+        fs::write(&path, between(&text, &shown).context(PAGE)?)?;
         Ok(())
     }
 }
@@ -108,10 +103,12 @@ mod tests {
     }
 
     #[test]
-    fn the_documents_have_their_marks() -> Result<()> {
-        for document in ["README.md", "../../README.md"] {
-            between(&fs::read_to_string(Path::new(PEERS).join(document))?, "")?;
-        }
+    fn the_benchmarks_page_shows_the_recorded_runs() -> Result<()> {
+        let page = fs::read_to_string(Path::new(PEERS).join(PAGE))?;
+        between(&page, "")?;
+        let measured = Measured::load(&published())?;
+        let summary = table::summary(&measured.setup, &Results::of(&measured.runs));
+        assert!(page.contains(&summary), "run with --render");
         Ok(())
     }
 }

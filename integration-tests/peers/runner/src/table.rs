@@ -15,7 +15,10 @@ pub(crate) fn all(
     verdicts: &[Verdict],
     failures: &[String],
 ) -> String {
-    let mut text = format!("# Results\n\n{}\n\n", heading(setup, results));
+    let mut text = format!(
+        "# Results\n\nParentheses hold the range over the rounds. {}\n\n",
+        heading(setup, results)
+    );
     text += "| peer | client | how it reads |\n|---|---|---|\n";
     for peer in &PEERS {
         if let Some(client) = results.client(peer.name) {
@@ -29,7 +32,7 @@ pub(crate) fn all(
             Batches::Single => single(results, topic.name),
         };
     }
-    text += "\n## What ours must reach\n\n";
+    text += "\n## Targets\n\n";
     for Verdict { reached, what } in verdicts {
         let _ = writeln!(
             text,
@@ -46,7 +49,7 @@ pub(crate) fn all(
 fn heading(setup: &Setup, results: &Results<'_>) -> String {
     let (load, most) = results.other_load();
     format!(
-        "{}, {}, broker and client on this machine. Rounds: {}{}. Medians (least-most). Cores taken by anything else meanwhile: {load:.2}, at most {most:.2}.",
+        "{}, {}, broker and client on this machine. Rounds: {}{}. Medians. Other load, in cores: {load:.2}, at most {most:.2}.",
         setup.date,
         setup.machine,
         results.rounds(),
