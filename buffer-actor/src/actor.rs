@@ -221,7 +221,10 @@ impl BufferActor {
                     let ticket = Ticket::new(grant.ticket, abandoned);
                     self.neighbours.granted.do_send(Granted { grant, ticket });
                 }
-                Effect::Assignment { added, removed } => self.reassign(added, removed),
+                Effect::Assignment { added, removed } => {
+                    self.reassign(added, removed);
+                    self.shared.reassigned(now);
+                }
                 Effect::Answer(id, lease) => self.answer(now, id, lease.items),
                 Effect::Lookup(lookup) => lookups.push(lookup),
                 Effect::LookupCommitted(lookup) => committed.push(lookup),

@@ -1,11 +1,15 @@
 //! What the application was given, counted once per poll and partition.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use crate::samples::{Sampled, Samples};
 
-/// What was given of one topic, since the consumer was made.
+/// How long the counters of an unassigned topic are kept. By then its samples no longer count in any rate.
+const RETENTION: Duration = Duration::from_secs(60);
+
+/// What was delivered of one topic.
 #[derive(Debug, Default)]
 pub struct Consumed(Mutex<Counts>);
 
@@ -67,5 +71,61 @@ impl Consumed {
 
     fn lock(&self) -> MutexGuard<'_, Counts> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The counters of the topics that are assigned, or were within [`RETENTION`].
+#[derive(Debug, Default)]
+pub(crate) struct ConsumedByTopic {
+    topics: BTreeMap<Arc<str>, Topic>,
+    /// The sum over all expired topics, so that the consumer's totals never decrease.
+    expired: Portion,
+}
+
+#[derive(Debug, Default)]
+struct Topic {
+    consumed: Arc<Consumed>,
+    unassigned_since: Option<Instant>,
+}
+
+impl ConsumedByTopic {
+    /// The counters of a topic that is being assigned.
+    pub(crate) fn assign(&mut self, name: &str) -> Arc<Consumed> {
+        let topic = self.topics.entry(name.into()).or_default();
+        topic.unassigned_since = None;
+        Arc::clone(&topic.consumed)
+    }
+
+    /// Starts the retention of every topic that is not in `assigned`.
+    pub(crate) fn reassigned(&mut self, now: Instant, assigned: &BTreeSet<&str>) {
+        for (name, topic) in &mut self.topics {
+            if !assigned.contains(&**name) {
+                topic.unassigned_since.get_or_insert(now);
+            }
+        }
+        self.expire(now);
+    }
+
+    /// Removes the topics whose retention has ended. Returns the sum over all that were ever removed.
+    pub(crate) fn expire(&mut self, now: Instant) -> Portion {
+        let expired = self.topics.extract_if(.., |_, topic| {
+            topic
+                .unassigned_since
+                .is_some_and(|since| since + RETENTION <= now)
+        });
+        for (_, topic) in expired {
+            let counts = topic.consumed.lock();
+            self.expired.records += counts.records;
+            self.expired.bytes += counts.bytes;
+            self.expired.fetched_bytes += counts.fetched_bytes;
+        }
+        self.expired
+    }
+
+    pub(crate) fn list(&self) -> Vec<(Arc<str>, Arc<Consumed>)> {
+        let topics = self.topics.iter();
+        topics
+            .map(|(name, topic)| (Arc::clone(name), Arc::clone(&topic.consumed)))
+            .collect()
     }
 }

@@ -137,6 +137,18 @@ pub enum PartitionError {
         /// The request, and that code with its Kafka name.
         cause: String,
     },
+    /// The topic was recreated, or the bootstrap address now leads to another cluster (KIP-516). Returned once, before any record of
+    /// the new topic, under the reset policies that can skip its records: `latest` continues at the same position if that is in
+    /// range, and `by_duration` resets. Seek to continue elsewhere.
+    #[error(
+        "{partition}: the topic id changed (the topic was recreated, or this is another cluster), so records may be skipped; seek to choose the offset, or poll again to continue"
+    )]
+    TopicIdChanged {
+        /// Which partition.
+        partition: TopicPartition,
+        /// The position when the change was detected, if there was one.
+        position: Option<i64>,
+    },
 }
 
 impl PartitionError {
@@ -154,6 +166,7 @@ impl PartitionError {
             | Self::InvalidTopic { partition }
             | Self::LeaderUnavailable { partition, .. }
             | Self::LookupFailed { partition, .. }
+            | Self::TopicIdChanged { partition, .. }
             | Self::LookupRefused { partition, .. }
             | Self::UnexpectedError { partition, .. } => partition,
         }

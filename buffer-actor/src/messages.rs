@@ -54,6 +54,34 @@ pub struct LeadersChanged(pub Vec<PartitionId>);
 #[rtype(result = "()")]
 pub struct TopicsRecreated(pub Vec<PartitionId>);
 
+/// Metadata -> Buffer: like [`TopicsRecreated`], for a change that may predate the assignment.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct TopicIdChanged {
+    /// The assigned partitions of the topic.
+    pub partitions: Vec<PartitionId>,
+    /// When the id changed.
+    pub change: IdChange,
+}
+
+impl TopicIdChanged {
+    /// Creates the message.
+    pub const fn new(partitions: Vec<PartitionId>, change: IdChange) -> Self {
+        Self { partitions, change }
+    }
+}
+
+/// When a topic id changed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IdChange {
+    /// After the assignment: the positions belong to the old topic.
+    WhileAssigned,
+    /// Before or just after the assignment: the positions belong to the old topic only if a fetch from it succeeded.
+    AroundAssignment,
+}
+
 /// Buffer -> Fetch: a request was granted. Dropped unread, it is given back.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]

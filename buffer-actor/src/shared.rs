@@ -4,6 +4,8 @@
 mod end;
 mod progress;
 
+mod notices;
+
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -15,7 +17,7 @@ use self::end::EndState;
 pub use self::end::{EndWatch, PartitionEof, ReadLimit};
 use self::progress::Progress;
 use crate::command::Commands;
-use crate::consumed::{Consumed, Portion};
+use crate::consumed::{Consumed, ConsumedByTopic, Portion};
 use crate::ids::{FetchEpoch, NodeId};
 use crate::samples::{Sampled, Samples};
 use crate::take_slot::TakeSlot;
@@ -229,9 +231,9 @@ struct Inner {
     /// Revoked partitions whose offsets the member may still commit.
     revoked: DashMap<TopicPartition, Arc<PartitionState>>,
     stores_manually: AtomicBool,
-    /// By topic, also of topics that are not assigned any more: what was given does not become less.
-    consumed: DashMap<Arc<str>, Arc<Consumed>>,
+    consumed: Mutex<ConsumedByTopic>,
     changes: AtomicU64,
+    notices: notices::Notices,
     takes: TakeSlot,
     commands: Commands,
 }
@@ -298,12 +300,31 @@ impl SharedState {
             .collect()
     }
 
-    /// What was given of each topic that is or was assigned, in no order.
+    /// What was delivered of each topic that is or recently was assigned.
     pub fn consumed(&self) -> Vec<(Arc<str>, Arc<Consumed>)> {
-        let topics = self.0.consumed.iter();
-        topics
-            .map(|entry| (Arc::clone(entry.key()), Arc::clone(entry.value())))
-            .collect()
+        self.by_topic().list()
+    }
+
+    /// Like [`consumed`](Self::consumed), without the topics that have been unassigned for a minute at `now`. Their sum is the second
+    /// value.
+    pub fn consumed_at(&self, now: Instant) -> (Vec<(Arc<str>, Arc<Consumed>)>, Portion) {
+        let mut topics = self.by_topic();
+        let expired = topics.expire(now);
+        (topics.list(), expired)
+    }
+
+    /// The assignment changed: the counters of topics that left it will expire.
+    pub(crate) fn reassigned(&self, now: Instant) {
+        let states = self.all();
+        let assigned = states.iter().map(|state| state.name.topic()).collect();
+        self.by_topic().reassigned(now, &assigned);
+    }
+
+    fn by_topic(&self) -> MutexGuard<'_, ConsumedByTopic> {
+        self.0
+            .consumed
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The change word: if it is not what it was, the reader must look before it gives out another record.
@@ -318,12 +339,7 @@ impl SharedState {
 
     /// A partition that is to be assigned.
     pub(crate) fn partition(&self, name: TopicPartition) -> PartitionState {
-        let topics = &self.0.consumed;
-        let known = topics.get(name.topic()).map(|known| Arc::clone(&known));
-        let consumed = known.unwrap_or_else(|| {
-            let entry = topics.entry(name.topic().into());
-            Arc::clone(&entry.or_default())
-        });
+        let consumed = self.by_topic().assign(name.topic());
         PartitionState::new(name, consumed)
     }
 

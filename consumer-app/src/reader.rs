@@ -245,6 +245,9 @@ impl Reader {
             if let Some(error) = self.rebalances.as_ref().and_then(Rebalances::take_retried) {
                 return Err(error.into());
             }
+            if let Some(error) = self.shared.take_notice() {
+                return Err(error.into());
+            }
             self.kept.look(now, &self.memory, &self.shared);
             let mut gathered = gather(self, now);
             self.add_eofs(&mut gathered);

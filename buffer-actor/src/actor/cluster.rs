@@ -3,9 +3,10 @@
 use actix::{Context, Handler};
 
 use super::BufferActor;
+use crate::error::PartitionError;
 use crate::messages::{
-    CommittedFound, EpochsEnd, LeadersChanged, PositionsFound, ReportError, TopicsRecreated,
-    WakeReader,
+    CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionsFound, ReportError,
+    TopicIdChanged, TopicsRecreated, WakeReader,
 };
 
 impl Handler<LeadersChanged> for BufferActor {
@@ -22,8 +23,29 @@ impl Handler<TopicsRecreated> for BufferActor {
     type Result = ();
 
     fn handle(&mut self, message: TopicsRecreated, ctx: &mut Context<Self>) {
+        let message = TopicIdChanged::new(message.0, IdChange::WhileAssigned);
+        Handler::handle(self, message, ctx);
+    }
+}
+
+impl Handler<TopicIdChanged> for BufferActor {
+    type Result = ();
+
+    fn handle(&mut self, message: TopicIdChanged, ctx: &mut Context<Self>) {
+        let TopicIdChanged { partitions, change } = message;
+        let states = partitions.iter().filter_map(|id| self.state(*id));
+        let errors: Vec<_> = states
+            .map(|state| PartitionError::TopicIdChanged {
+                partition: state.name().clone(),
+                position: state.offsets().given,
+            })
+            .collect();
+        let shared = self.shared.clone();
         Self::handle(self, ctx, |machine, now, effects| {
-            machine.topics_recreated(now, message.0, effects);
+            if machine.topic_id_changed(now, partitions, change, effects) {
+                shared.add_notices(errors);
+                machine.wake_reader(effects);
+            }
         });
     }
 }

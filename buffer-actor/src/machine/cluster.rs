@@ -8,7 +8,8 @@ use super::partition::{Position, Validity};
 use super::{BufferMachine, Effects};
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, PartitionId};
-use crate::model::{CommittedOffset, Effect, Lookup, Sought};
+use crate::messages::IdChange;
+use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetPolicy, Sought};
 
 impl<D> BufferMachine<D> {
     /// A lookup succeeded. It counts only if the partition still waits for it.
@@ -145,6 +146,52 @@ impl<D> BufferMachine<D> {
             self.set_home(id, None);
         }
         self.settle(effects);
+    }
+
+    /// The id of these partitions' topic changed. Returns whether records of the new topic may be skipped, which the application
+    /// must learn.
+    pub(crate) fn topic_id_changed(
+        &mut self,
+        now: Instant,
+        partitions: Vec<PartitionId>,
+        change: IdChange,
+        effects: &mut Effects<D>,
+    ) -> bool {
+        let mut assigned = partitions.iter().filter_map(|id| self.partitions.get(*id));
+        let was_fetched = assigned.any(|partition| partition.high_watermark >= 0);
+        if change == IdChange::AroundAssignment && !was_fetched {
+            return false;
+        }
+        if self.config.reset == ResetPolicy::Latest {
+            // the position skips no more than the log end would, and nothing on a standby with the same offsets
+            for id in partitions {
+                self.forget_leader_epochs(id);
+            }
+            self.settle(effects);
+        } else {
+            self.topics_recreated(now, partitions, effects);
+        }
+        matches!(
+            self.config.reset,
+            ResetPolicy::Latest | ResetPolicy::Since(_)
+        )
+    }
+
+    /// The leader epochs of the old topic cannot be validated against the new one.
+    fn forget_leader_epochs(&mut self, id: PartitionId) {
+        self.diverged.remove(&id);
+        let Some(partition) = self.partitions.get_mut(id) else {
+            return;
+        };
+        partition.offset_epoch = None;
+        partition.validity = Validity::Valid;
+        partition.eager = true;
+        for item in &mut partition.queue {
+            if let Item::Data(completed) = item {
+                completed.from_epoch = None;
+            }
+        }
+        self.check_partition(id);
     }
 
     /// The topics of these were deleted and created again under their names (KIP-516): a position in the old log means nothing

@@ -9,7 +9,7 @@ use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient, ResponseFuture};
 use buffer_actor::messages::{
     AssignmentChanged, EpochsEnd, LookUp, MetadataStale, PositionsFound, ReportError,
-    TopicsRecreated, WakeReader,
+    TopicIdChanged, WakeReader,
 };
 use buffer_actor::{Alarm, EpochAnswer, Vital};
 use fetch_actor::messages::LeaderUnknown;
@@ -68,7 +68,7 @@ pub(crate) struct Neighbours {
     /// Buffer.
     pub(crate) epochs_end: Recipient<EpochsEnd>,
     /// Buffer.
-    pub(crate) recreated: Recipient<TopicsRecreated>,
+    pub(crate) recreated: Recipient<TopicIdChanged>,
     /// Buffer.
     pub(crate) report: Recipient<ReportError>,
     /// Buffer.
@@ -179,11 +179,11 @@ impl MetadataActor {
             }
             Effect::Found(found) => self.neighbours.found.do_send(PositionsFound(found)),
             Effect::EpochsEnd(ends) => self.neighbours.epochs_end.do_send(EpochsEnd(ends)),
-            Effect::Recreated(topic, partitions) => {
-                warn!(%topic, "the topic was deleted and created again; it is read from where auto.offset.reset says");
+            Effect::Recreated(topic, partitions, change) => {
+                warn!(%topic, "the topic id changed: the topic was recreated, or this is another cluster");
                 self.neighbours
                     .recreated
-                    .do_send(TopicsRecreated(partitions));
+                    .do_send(TopicIdChanged::new(partitions, change));
             }
             Effect::Report(partition, error) => {
                 self.neighbours

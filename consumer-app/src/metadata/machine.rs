@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use buffer_actor::messages::IdChange;
 use buffer_actor::{Backoff, EpochAnswer, FetchEpoch, Lookup, NodeId, PartitionError, PartitionId};
 use record_batch::TopicPartition;
 use session_actor::wire::{Address, ErrorCode, Peer, WireError};
@@ -20,7 +21,7 @@ use super::lookups::{Api, Asked, Asker, Lookups, Wanted};
 use super::partition_counts::{PartitionCounts, PartitionsUnknown};
 use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
 use super::refresh::Refresh;
-use super::topic_ids::TopicIds;
+use super::topic_ids::{Assigned, TopicIds};
 use super::troubles::{REPORT_AFTER, Troubles};
 use super::turns::{Kind, Topics, Turns};
 use super::view::View;
@@ -74,8 +75,8 @@ pub(super) enum Effect {
     Found(Vec<(PartitionId, FetchEpoch, i64)>),
     /// To the buffer.
     EpochsEnd(Vec<(PartitionId, FetchEpoch, EpochAnswer)>),
-    /// To the buffer: this topic was deleted and created again, and these are its partitions.
-    Recreated(Arc<str>, Vec<PartitionId>),
+    /// To the buffer: the id of this topic changed, and these are its assigned partitions.
+    Recreated(Arc<str>, Vec<PartitionId>, IdChange),
     /// To the buffer: tell the application.
     Report(TopicPartition, PartitionError),
     /// To the application: no broker was reachable for `default.api.timeout.ms`, or what answers is no broker.
@@ -173,12 +174,18 @@ impl MetadataMachine {
             self.lookups.remove_position(*id);
             if let Some(name) = self.assigned.remove(id) {
                 self.troubles.remove(&name);
+                self.topic_ids.release(now, name.topic());
             }
         }
+        let mut changed = Vec::new();
         let begun = added.iter().map(|(_, name)| name.topic());
         for topic in begun.collect::<BTreeSet<_>>() {
             if !self.is_assigned(topic) {
-                self.topic_ids.begin(topic);
+                match self.topic_ids.assign(now, topic, !self.watch.is_empty()) {
+                    Assigned::Ready => {}
+                    Assigned::Unconfirmed => self.turns.want(Kind::Names),
+                    Assigned::Changed => changed.push(Arc::from(topic)),
+                }
             }
         }
         for (id, name) in added {
@@ -190,6 +197,9 @@ impl MetadataMachine {
                 self.turns.want(Kind::Names);
             }
             self.assigned.insert(id, name);
+        }
+        for topic in changed {
+            self.id_changed(topic, IdChange::WhileAssigned, effects);
         }
         self.act(now, effects);
     }

@@ -33,7 +33,7 @@ struct World {
     clippy::disallowed_methods,
     reason = "a test needs some moment to begin with"
 )]
-fn start() -> Instant {
+pub(super) fn start() -> Instant {
     Instant::now()
 }
 
@@ -271,7 +271,7 @@ fn f012_b120_who_reads_a_topic_hears_that_it_was_made_anew_before_anybody_asks_f
     };
     let effects = answer(&mut world, 8);
     let [
-        Effect::Recreated(topic, partitions),
+        Effect::Recreated(topic, partitions, _),
         Effect::Publish(snapshot),
         ..,
     ] = &effects[..]

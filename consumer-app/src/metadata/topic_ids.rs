@@ -1,99 +1,180 @@
-//! Which topic a name stands for (KIP-516): a topic that was deleted and created again under its name is another one.
+//! Which topic a name stands for (KIP-516). See `docs/decisions/topic-ids.md`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use buffer_actor::messages::IdChange;
 use uuid::Uuid;
 
-/// The ids that answers gave for each name, the newest and the one before it.
+/// The previous id is accepted again after this many consecutive responses. Requests rotate among the brokers, so a single broker
+/// with stale metadata does not reach the count.
+const RETURN_RESPONSES: u32 = 3;
+/// Those responses must span this long, which lets a recreation propagate.
+const RETURN_AFTER: Duration = Duration::from_secs(1);
+/// How long a topic is remembered after its last use. It covers a rebalance with the default `max.poll.interval.ms`.
+const RETENTION: Duration = Duration::from_secs(300);
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct TopicIds(BTreeMap<Arc<str>, Ids>);
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 struct Ids {
+    /// Nil if the brokers have no topic ids.
     current: Uuid,
-    /// Nil: none.
-    former: Uuid,
-    /// Nobody reads the topic of this id: another one takes nothing away.
-    is_unread: bool,
+    previous: Uuid,
+    /// Since when responses have had the previous id, and how many.
+    returning: Option<(Instant, u32)>,
+    /// The topic was assigned with a cached id, and no response has arrived since.
+    is_unconfirmed: bool,
+    /// The id when a partition was last unassigned, and the time.
+    released: Option<(Uuid, Instant)>,
+    unused_since: Option<Instant>,
 }
 
-/// What an id in an answer is.
+/// How the id in a response compares with the known one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopicId {
-    /// The one that is known, or the first of this name.
+    /// The same, or the first for this name.
     Current,
-    /// A new one: what was known of the name is of another topic.
-    Recreated,
-    /// The one before: the answer comes from a broker that lags behind. Ids do not come back.
-    Former,
+    /// The name stands for another topic from now on.
+    Changed(IdChange),
+    /// The previous id. Further responses show whether the broker's metadata is stale or the topic is back.
+    Previous,
+}
+
+/// What the assignment of a topic requires.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Assigned {
+    /// Nothing.
+    Ready,
+    /// A refresh, because the cached id may be stale.
+    Unconfirmed,
+    /// The id changed during the rebalance: this member may have committed offsets of the old topic.
+    Changed,
 }
 
 impl TopicIds {
-    /// Brokers without topic ids give nil, which tells nothing.
-    pub(super) fn judge(&mut self, name: &Arc<str>, id: Uuid) -> TopicId {
-        if id.is_nil() {
+    pub(super) fn judge(&mut self, now: Instant, name: &Arc<str>, id: Uuid) -> TopicId {
+        let ids = self.0.entry(Arc::clone(name)).or_default();
+        if ids.current.is_nil() {
+            ids.current = id;
+        }
+        if id.is_nil() || id == ids.current {
+            ids.is_unconfirmed = false;
+            ids.returning = None;
             return TopicId::Current;
         }
-        let first = Ids {
-            current: id,
-            former: Uuid::nil(),
-            is_unread: false,
-        };
-        let ids = self.0.entry(Arc::clone(name)).or_insert(first);
-        if id == ids.current {
-            ids.is_unread = false;
-            TopicId::Current
-        } else if id == ids.former {
-            TopicId::Former
+        if id == ids.previous {
+            let (since, responses) = ids.returning.get_or_insert((now, 0));
+            *responses += 1;
+            if *responses < RETURN_RESPONSES || now < *since + RETURN_AFTER {
+                return TopicId::Previous;
+            }
+        }
+        ids.returning = None;
+        ids.previous = std::mem::replace(&mut ids.current, id);
+        TopicId::Changed(if std::mem::take(&mut ids.is_unconfirmed) {
+            IdChange::AroundAssignment
         } else {
-            ids.former = std::mem::replace(&mut ids.current, id);
-            if std::mem::take(&mut ids.is_unread) {
-                TopicId::Current
-            } else {
-                TopicId::Recreated
+            IdChange::WhileAssigned
+        })
+    }
+
+    /// A partition of the topic was unassigned.
+    pub(super) fn release(&mut self, now: Instant, name: &str) {
+        if let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) {
+            ids.released = Some((ids.current, now));
+        }
+    }
+
+    /// The first partition of the topic is assigned. A group member that gets a topic back counts as having read it all along.
+    pub(super) fn assign(&mut self, now: Instant, name: &str, by_group: bool) -> Assigned {
+        let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) else {
+            return Assigned::Ready;
+        };
+        match ids
+            .released
+            .filter(|(_, at)| by_group && now < *at + RETENTION)
+        {
+            Some((id, _)) if id == ids.current => Assigned::Ready,
+            Some(_) => Assigned::Changed,
+            None => {
+                ids.is_unconfirmed = true;
+                Assigned::Unconfirmed
             }
         }
     }
 
-    /// A topic is read from now on that was not before: its positions are of the topic that there is now, whatever was known of the name.
-    pub(super) fn begin(&mut self, name: &str) {
-        if let Some(ids) = self.0.get_mut(name) {
-            ids.is_unread = true;
-        }
+    /// Removes and returns the topics that have not been used for [`RETENTION`].
+    pub(super) fn expire(
+        &mut self,
+        now: Instant,
+        is_used: impl Fn(&Arc<str>) -> bool,
+    ) -> Vec<Arc<str>> {
+        let expired = self.0.extract_if(.., |name, ids| {
+            ids.unused_since = (!is_used(name)).then(|| ids.unused_since.unwrap_or(now));
+            ids.unused_since
+                .is_some_and(|since| since + RETENTION <= now)
+        });
+        expired.map(|(name, _)| name).collect()
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::tests::start;
     use super::*;
 
     #[test]
-    fn f012_a_new_id_is_a_new_topic_and_an_old_one_does_not_come_back() {
-        let mut ids = TopicIds::default();
-        let name: Arc<str> = "t".into();
-        let table = [
-            (0, TopicId::Current),
-            (7, TopicId::Current),
-            (0, TopicId::Current),
-            (7, TopicId::Current),
-            (8, TopicId::Recreated),
-            (7, TopicId::Former),
-            (8, TopicId::Current),
-            (9, TopicId::Recreated),
-            (8, TopicId::Former),
-        ];
-        for (id, is) in table {
-            assert_eq!(ids.judge(&name, Uuid::from_u128(id)), is, "{id}");
+    fn f012_a_new_id_counts_at_once_and_the_previous_one_when_it_persists() {
+        let (mut ids, start) = (TopicIds::default(), start());
+        let changed = TopicId::Changed(IdChange::WhileAssigned);
+        for (second, id, expected) in [
+            (0, 0, TopicId::Current),
+            (0, 7, TopicId::Current),
+            (0, 0, TopicId::Current),
+            (0, 8, changed),
+            // too few responses
+            (0, 7, TopicId::Previous),
+            (5, 7, TopicId::Previous),
+            (5, 8, TopicId::Current),
+            // too little time
+            (6, 7, TopicId::Previous),
+            (6, 7, TopicId::Previous),
+            (6, 7, TopicId::Previous),
+            (7, 7, changed),
+            (7, 8, TopicId::Previous),
+            (7, 9, changed),
+        ] {
+            let now = start + Duration::from_secs(second);
+            let judged = ids.judge(now, &"t".into(), Uuid::from_u128(id));
+            assert_eq!(judged, expected, "id {id} at {second} s");
         }
-        // it was read, given up, made anew, and is read again
-        ids.begin("t");
-        assert_eq!(ids.judge(&name, Uuid::from_u128(10)), TopicId::Current);
-        assert_eq!(ids.judge(&name, Uuid::from_u128(9)), TopicId::Former);
-        assert_eq!(ids.judge(&name, Uuid::from_u128(11)), TopicId::Recreated);
+    }
+
+    #[test]
+    fn a_change_between_assignments_counts_only_within_a_rebalance() {
+        let (mut ids, now) = (TopicIds::default(), start());
+        ids.judge(now, &"t".into(), Uuid::from_u128(7));
+        ids.release(now, "t");
+        ids.judge(now, &"t".into(), Uuid::from_u128(8));
+        assert_eq!(ids.assign(now, "t", true), Assigned::Changed);
+        assert_eq!(ids.assign(now, "t", false), Assigned::Unconfirmed);
         assert_eq!(
-            ids.judge(&"other".into(), Uuid::from_u128(7)),
-            TopicId::Current
+            ids.assign(now + RETENTION, "t", true),
+            Assigned::Unconfirmed
         );
+    }
+
+    #[test]
+    fn unused_topics_expire() {
+        let (mut ids, now) = (TopicIds::default(), start());
+        for name in ["used", "unused"] {
+            ids.judge(now, &name.into(), Uuid::nil());
+        }
+        let is_used = |name: &Arc<str>| &**name == "used";
+        assert!(ids.expire(now, is_used).is_empty());
+        assert_eq!(ids.expire(now + RETENTION, is_used), [Arc::from("unused")]);
     }
 }

@@ -56,6 +56,7 @@ impl MetricsExporter {
     /// Hands a reading to the recorder.
     pub fn record(&mut self, metrics: &Metrics) {
         let former = std::mem::take(&mut self.gauges);
+        let counted = std::mem::take(&mut self.counted);
         with_recorder(|recorder| {
             for value in metrics.iter() {
                 let key = key(&value);
@@ -64,9 +65,10 @@ impl MetricsExporter {
                         let counter = recorder.register_counter(&key, &METADATA);
                         // a counter of the facade is an integer: times are rounded down to whole units
                         let total = value.value as u64;
-                        let told = self.counted.entry(key).or_default();
-                        counter.increment(total.saturating_sub(*told));
-                        *told = total;
+                        // a lower total: the topic expired and was assigned again between two readings
+                        let before = counted.get(&key).copied().filter(|before| *before <= total);
+                        counter.increment(total - before.unwrap_or(0));
+                        self.counted.insert(key, total);
                     }
                     MetricKind::Gauge => {
                         let gauge = recorder.register_gauge(&key, &METADATA);

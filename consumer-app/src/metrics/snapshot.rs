@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use buffer_actor::messages::BufferStatus;
-use buffer_actor::{ConsumedCounts, PartitionState, Sampled, SharedState};
+use buffer_actor::{ConsumedCounts, PartitionState, Portion, Sampled, SharedState};
 use coordinator_actor::GroupCounts;
 use record_batch::TopicPartition;
 use session_actor::wire::fetch::IsolationLevel;
@@ -57,7 +57,8 @@ pub struct Metrics {
     pub paused_fetches_dropped: u64,
     /// Replies that were read although the budget was full.
     pub overdrawn_replies: u64,
-    /// What the application was given, by topic, those included that are not assigned any more.
+    /// What was delivered, by topic. A topic is removed one minute after its last partition is unassigned; it still counts in the
+    /// consumer's totals.
     pub topics: BTreeMap<Arc<str>, ConsumedCounts>,
     /// How far the application is in what is assigned.
     pub partitions: BTreeMap<TopicPartition, PartitionMetrics>,
@@ -67,6 +68,8 @@ pub struct Metrics {
     pub listener: ListenerMetrics,
     /// What the coordinator did; `None` without `group.id`.
     pub group: Option<GroupCounts>,
+    /// The sum over the topics that were removed from `topics`.
+    expired: Portion,
 }
 
 /// How far the application is in an assigned partition.
@@ -144,7 +147,7 @@ impl Sources {
         group: Option<GroupCounts>,
     ) -> Metrics {
         let fetch = self.stats.counts();
-        let topics = self.shared.consumed().into_iter();
+        let (topics, expired) = self.shared.consumed_at(now);
         let partitions = self.shared.all().into_iter();
         Metrics {
             client_id: self.client_id,
@@ -166,7 +169,9 @@ impl Sources {
             discarded_replies: buffer.counters.discarded_replies,
             paused_fetches_dropped: buffer.counters.dropped_paused,
             overdrawn_replies: buffer.counters.overdrawn_replies,
+            expired,
             topics: topics
+                .into_iter()
                 .map(|(topic, counts)| (topic, counts.read(now)))
                 .collect(),
             partitions: partitions
@@ -187,21 +192,26 @@ impl Metrics {
         self.topics.values().map(of).sum()
     }
 
+    fn total(&self, of: impl Fn(&Portion) -> u64) -> u64 {
+        let totals = self.topics.values().map(|topic| &topic.total);
+        totals.chain([&self.expired]).map(of).sum()
+    }
+
     /// Records that the application was given.
     pub fn records_consumed(&self) -> u64 {
-        self.topics.values().map(|topic| topic.total.records).sum()
+        self.total(|total| total.records)
     }
 
     /// Bytes of those records, decompressed.
     pub fn bytes_consumed(&self) -> u64 {
-        self.topics.values().map(|topic| topic.total.bytes).sum()
+        self.total(|total| total.bytes)
     }
 
     /// Bytes that came over the wire for each byte of batches that the application used; 1 is a consumer that fetches nothing
     /// twice and nothing in vain. `None` before the first. Both are counted as they were sent, compressed or not; what is
     /// buffered counts as fetched already.
     pub fn fetched_per_byte_consumed(&self) -> Option<f64> {
-        let used = self.sum(|topic| topic.total.fetched_bytes as f64);
+        let used = self.total(|total| total.fetched_bytes) as f64;
         (used > 0.0).then(|| self.bytes_received as f64 / used)
     }
 

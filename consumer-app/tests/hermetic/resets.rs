@@ -1,5 +1,7 @@
 //! Where reading begins, and what an offset that is not there leads to.
 
+mod topic_ids;
+
 use std::time::Duration;
 
 use consumer_app::{Error, PartitionError, TopicPartition};

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use buffer_actor::PartitionId;
+use buffer_actor::messages::IdChange;
 use session_actor::ClusterSnapshot;
 use session_actor::wire::ErrorCode;
 
@@ -45,7 +46,7 @@ impl MetadataMachine {
         }
         let mut errors: BTreeMap<Arc<str>, ErrorCode> = BTreeMap::new();
         let mut described = BTreeSet::new();
-        let mut recreated = Vec::new();
+        let mut has_previous_id = false;
         for topic in view.topics {
             let name: Arc<str> = topic.name.as_str().into();
             if !self.is_of_use(kind, &wanted, &topic) {
@@ -53,11 +54,14 @@ impl MetadataMachine {
             }
             if topic.error == ErrorCode::NONE {
                 described.insert(Arc::clone(&name));
-                match self.topic_ids.judge(&name, topic.id) {
+                match self.topic_ids.judge(now, &name, topic.id) {
                     TopicId::Current => {}
-                    TopicId::Recreated => recreated.push(Arc::clone(&name)),
-                    // of a broker that has not heard of the new one
-                    TopicId::Former => continue,
+                    // before the snapshot, so that the new topic is not fetched at a position of the old one
+                    TopicId::Changed(change) => self.id_changed(Arc::clone(&name), change, effects),
+                    TopicId::Previous => {
+                        has_previous_id = true;
+                        continue;
+                    }
                 }
                 self.watch.described(&name);
                 let known = next.topics.get(&name);
@@ -79,14 +83,17 @@ impl MetadataMachine {
             next.topics
                 .retain(|name, _| described.contains(name) || errors.contains_key(name));
         }
-        // before anybody can ask for the new topic at a position of the old one
-        for topic in recreated {
-            let named = self.assigned.iter();
-            let named = named.filter(|(_, name)| *name.topic() == *topic);
-            let partitions: Vec<PartitionId> = named.map(|(id, _)| *id).collect();
-            if !partitions.is_empty() {
-                effects.push(Effect::Recreated(topic, partitions));
-            }
+        let lists_all = self.watch.topics().all;
+        let is_used = |name: &Arc<str>| {
+            wanted.binary_search(name).is_ok()
+                || described.contains(name)
+                || (lists_all && next.topics.contains_key(name))
+        };
+        for name in self.topic_ids.expire(now, is_used) {
+            next.topics.remove(&name);
+        }
+        if has_previous_id {
+            self.turns.want(kind);
         }
         let report_after = self.report_after();
         for (name, &error) in &errors {
@@ -128,7 +135,16 @@ impl MetadataMachine {
         if !complete {
             self.turns.want(Kind::Names);
         }
-        complete && !retries_subscription
+        complete && !retries_subscription && !has_previous_id
+    }
+
+    pub(super) fn id_changed(&self, topic: Arc<str>, change: IdChange, effects: &mut Vec<Effect>) {
+        let named = self.assigned.iter();
+        let named = named.filter(|(_, name)| *name.topic() == *topic);
+        let partitions: Vec<PartitionId> = named.map(|(id, _)| *id).collect();
+        if !partitions.is_empty() {
+            effects.push(Effect::Recreated(topic, partitions, change));
+        }
     }
 
     /// Whether anybody wants to know of the topic. A list may have been asked for by a watch that is over, or in place of ids.

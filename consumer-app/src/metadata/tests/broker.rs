@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::{Actor, Context, Handler};
-use buffer_actor::messages::{EpochsEnd, PositionsFound, ReportError, TopicsRecreated, WakeReader};
+use buffer_actor::messages::{EpochsEnd, PositionsFound, ReportError, TopicIdChanged, WakeReader};
 use session_actor::wire::connect::{Connect, ConnectFuture, Stream};
 use session_actor::wire::fetch::IsolationLevel;
 use session_actor::{ClusterSnapshot, SnapshotChanged, WatchTopics};
@@ -58,7 +58,7 @@ macro_rules! deaf_to {
 deaf_to!(
     PositionsFound,
     EpochsEnd,
-    TopicsRecreated,
+    TopicIdChanged,
     ReportError,
     WakeReader
 );

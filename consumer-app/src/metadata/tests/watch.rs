@@ -414,3 +414,13 @@ fn racks_and_replicas_are_told_and_news_of_them_is_news() {
     // a broker that lags behind brings nothing back
     assert_eq!(again(&mut world, described([&[1, 2], &[2]], 5)), None);
 }
+
+#[test]
+fn a_listing_with_a_transient_topic_error_is_repeated_after_the_backoff() {
+    let mut world = World::new();
+    world.watch(everything());
+    world.answer(answer([("t", Err(ErrorCode::LEADER_NOT_AVAILABLE))]));
+    assert_eq!(world.next_question(SOON), Topics::All);
+    assert_eq!(topics(&world.after(answer([("t", Ok(7))]))), ["t"]);
+    assert_eq!(world.machine.poll_timeout(), Some(world.now + MAX_AGE));
+}

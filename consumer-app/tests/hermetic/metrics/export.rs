@@ -91,3 +91,31 @@ fn prometheus_shows_javas_names_with_tags_as_labels() {
         );
     });
 }
+
+#[test]
+fn metrics_of_an_unassigned_topic_expire_and_totals_keep_counting() {
+    run(async {
+        let broker = broker(1);
+        produce(&broker, 0, 10);
+        let mut consumer = builder(&broker).spawn_local().unwrap();
+        let recorder = PrometheusBuilder::new().build_recorder();
+        let mut exporter = MetricsExporter::default();
+        for total in [10, 20] {
+            consumer.assign([tp(0)]).await.unwrap();
+            read(&mut consumer, 10).await;
+            consumer.assign(None::<TopicPartition>).await.unwrap();
+            let lines = scrape(&consumer, &recorder, &mut exporter).await;
+            let suffix = format!("topic=\"t\"}} {total}");
+            let mut totals = lines
+                .iter()
+                .filter(|line| line.contains("records_consumed_total"));
+            assert!(totals.any(|line| line.ends_with(&suffix)), "{lines:#?}");
+
+            tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+            scrape(&consumer, &recorder, &mut exporter).await;
+            let metrics = consumer.metrics().await.unwrap();
+            assert!(metrics.topics.is_empty(), "{:?}", metrics.topics);
+            assert_eq!(metrics.records_consumed(), total);
+        }
+    });
+}

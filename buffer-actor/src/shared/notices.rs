@@ -1,0 +1,54 @@
+//! Errors that `poll` returns exactly once, even if their partition is paused, repositioned or revoked meanwhile.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use record_batch::TopicPartition;
+
+use super::SharedState;
+use crate::error::PartitionError;
+
+#[derive(Debug, Default)]
+pub(super) struct Notices {
+    /// The oldest of each partition.
+    pending: Mutex<BTreeMap<TopicPartition, PartitionError>>,
+    /// Keeps the lock off the poll path.
+    is_pending: AtomicBool,
+}
+
+impl Notices {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, PartitionError>> {
+        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    #[cold]
+    fn pop(&self) -> Option<PartitionError> {
+        let mut pending = self.lock();
+        let first = pending.pop_first();
+        self.is_pending
+            .store(!pending.is_empty(), Ordering::Release);
+        first.map(|(_, error)| error)
+    }
+}
+
+impl SharedState {
+    pub(crate) fn add_notices(&self, errors: Vec<PartitionError>) {
+        let mut pending = self.0.notices.lock();
+        for error in errors {
+            pending.entry(error.partition().clone()).or_insert(error);
+        }
+        self.0.notices.is_pending.store(true, Ordering::Release);
+    }
+
+    /// The next error that the reader must return before it delivers more records.
+    #[inline]
+    pub fn take_notice(&self) -> Option<PartitionError> {
+        let notices = &self.0.notices;
+        if notices.is_pending.load(Ordering::Acquire) {
+            notices.pop()
+        } else {
+            None
+        }
+    }
+}
