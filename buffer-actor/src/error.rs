@@ -126,6 +126,16 @@ pub enum PartitionError {
         /// That code with its Kafka name.
         cause: String,
     },
+    /// Fetch has returned errors that the consumer retries for most of `default.api.timeout.ms`. The consumer keeps retrying.
+    #[error("{partition}: Fetch keeps failing: {cause}; check the partition's leader")]
+    FetchFailed {
+        /// Which partition.
+        partition: TopicPartition,
+        /// The last error code.
+        error_code: i16,
+        /// That code with its Kafka name.
+        cause: String,
+    },
     /// Looking up the position (ListOffsets) or validating it (OffsetForLeaderEpoch) has failed for most of
     /// `default.api.timeout.ms`. The consumer keeps retrying.
     #[error("{partition}: {cause}; check the partition's leader, or seek to an offset")]
@@ -165,6 +175,7 @@ impl PartitionError {
             | Self::UnknownPartition { partition }
             | Self::InvalidTopic { partition }
             | Self::LeaderUnavailable { partition, .. }
+            | Self::FetchFailed { partition, .. }
             | Self::LookupFailed { partition, .. }
             | Self::TopicIdChanged { partition, .. }
             | Self::LookupRefused { partition, .. }

@@ -24,9 +24,9 @@ pub enum Error {
         /// The last failure.
         source: WireError,
     },
-    /// A broker is reached and cannot be used: it has no version of an API in common with this client, or its answers cannot be
-    /// read. The partitions that it leads give no records, the others go on. The consumer goes on trying, and tells again after
-    /// `default.api.timeout.ms`.
+    /// One broker cannot be used: it has no API version in common with this client, its responses are malformed, or requests to it
+    /// have failed for most of `default.api.timeout.ms`. Only the partitions that it leads are affected. The consumer keeps
+    /// retrying, and repeats the error while the failure lasts.
     #[error("a broker cannot be used, the partitions that it leads give no records: {source}")]
     BrokerUnusable {
         /// The last failure.
@@ -34,8 +34,8 @@ pub enum Error {
     },
     /// One partition gives no records; the others go on. Comes again at growing intervals until the cause is gone or the
     /// application seeks.
-    #[error(transparent)]
-    Partition(#[from] PartitionError),
+    #[error("{}", with_code_name(.0))]
+    Partition(PartitionError),
     /// A batch of a partition cannot be read. The position stays before it; the other partitions go on; the error comes again
     /// until the application seeks.
     #[error("{partition}: cannot read on at offset {position}: {source}")]
@@ -141,9 +141,37 @@ pub enum Error {
     Start(String),
 }
 
+impl From<PartitionError> for Error {
+    fn from(error: PartitionError) -> Self {
+        Self::Partition(error)
+    }
+}
+
 impl From<GroupError> for Error {
     fn from(error: GroupError) -> Self {
         Self::Group(Box::new(error))
+    }
+}
+
+/// The buffer knows error codes only as numbers.
+fn with_code_name(error: &PartitionError) -> String {
+    match error {
+        PartitionError::UnexpectedError {
+            partition,
+            offset,
+            error_code,
+        } => {
+            let code = ErrorCode(*error_code);
+            format!("{partition}: Fetch at offset {offset} failed: {code}")
+        }
+        PartitionError::LookupRefused {
+            partition,
+            error_code,
+        } => {
+            let code = ErrorCode(*error_code);
+            format!("{partition}: the position lookup failed: {code}; seek to an offset")
+        }
+        _ => error.to_string(),
     }
 }
 

@@ -211,6 +211,12 @@ pub(crate) fn start(
     }
     buffer_context.run(buffer_actor.watched(vital("buffer")));
     let lanes = LaneFactory {
+        report_interval: metadata::report_interval(config.default_api_timeout()),
+        max_backoff: [retry(config), reconnect(config)]
+            .iter()
+            .fold(Duration::ZERO, |longest, backoff| {
+                longest.max(backoff.base).max(backoff.max)
+            }),
         options: LaneOptions {
             config: SessionConfig {
                 fetch_max_wait: config.fetch_max_wait(),
@@ -306,6 +312,8 @@ fn member_id() -> Arc<str> {
 
 /// Starts session actors.
 struct LaneFactory {
+    report_interval: Duration,
+    max_backoff: Duration,
     options: LaneOptions,
     buffer: Addr<BufferActor>,
     metadata: Addr<MetadataActor>,
@@ -334,6 +342,11 @@ impl LaneFactory {
             reached: self.metadata.clone().recipient(),
         };
         let session = SessionActor::new(node, lane, peer, self.options.clone(), neighbours)
+            .reporting_stalls(
+                self.metadata.clone().recipient(),
+                self.report_interval,
+                self.max_backoff,
+            )
             .reporting_throttles(self.buffer.clone().recipient())
             .start();
         LaneHandle {

@@ -26,6 +26,7 @@ pub(crate) use actor::Panic;
 pub(crate) use actor::{
     AskPartitions, ListOffsets, ListTopics, MetadataActor, Neighbours, Options,
 };
+pub(crate) use failure::report_interval;
 pub(crate) use machine::MetadataConfig;
 pub(crate) use partition_counts::PartitionsUnknown;
 pub(crate) use queries::OffsetsUnknown;

@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use coordinator_actor::Subscription;
+use session_actor::wire::Peer;
 
 use crate::error::Error;
 
@@ -43,6 +44,16 @@ impl Status {
     /// Brokers cannot be reached or used: `poll` tells.
     pub(crate) fn set_failure(&self, error: Error) {
         *self.lock() = Some(error);
+    }
+
+    /// Withdraws a retriable failure of a broker that has recovered.
+    pub(crate) fn drop_unusable(&self, peer: &Peer) {
+        self.lock().take_if(|error| match error {
+            Error::BrokerUnusable { source } => {
+                source.is_retriable() && source.peer() == Some(peer)
+            }
+            _ => false,
+        });
     }
 
     /// Brokers are reached again: that they were not is no news any more.

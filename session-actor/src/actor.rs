@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
-use buffer_actor::{Alarm, FetchedRecords, Lane, Memory, NodeId, Ticket};
+use buffer_actor::{Alarm, FetchedRecords, Lane, Memory, NodeId, Outcome, Ticket};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
@@ -20,9 +20,10 @@ use self::link::Link;
 use crate::fetch_session::FetchSession;
 use crate::machine::{Effect, Job, SessionConfig, SessionMachine};
 use crate::messages::{
-    CloseLane, LaneIdle, LaneJob, LaneLost, LaneUnavailable, LeadersTold, NodeReached,
-    RefreshMetadata, StartJob,
+    CloseLane, FetchStalled, LaneIdle, LaneJob, LaneLost, LaneUnavailable, LeadersTold,
+    NodeReached, RefreshMetadata, StartJob,
 };
+use crate::stalls::Stalls;
 use crate::stats::FetchStats;
 use crate::wire::connect::Connect;
 use crate::wire::fetch::{FetchDecoder, IsolationLevel};
@@ -84,6 +85,7 @@ pub struct SessionActor {
     options: LaneOptions,
     neighbours: LaneNeighbours,
     throttles: Option<Recipient<Throttled>>,
+    stalls: Option<(Stalls, Recipient<FetchStalled>)>,
     machine: SessionMachine,
     decoder: FetchDecoder,
     /// The right to the request in flight.
@@ -157,6 +159,7 @@ impl SessionActor {
             neighbours,
             decoder: FetchDecoder::default(),
             throttles: None,
+            stalls: None,
             ticket: None,
             link: None,
             effects: Vec::new(),
@@ -176,6 +179,53 @@ impl SessionActor {
         self
     }
 
+    /// Reports to `recipient` when Fetch requests have failed for `interval`, and again after each further one. `max_backoff` is
+    /// the longest backoff before a retry, without jitter.
+    #[must_use]
+    pub fn reporting_stalls(
+        mut self,
+        recipient: Recipient<FetchStalled>,
+        interval: Duration,
+        max_backoff: Duration,
+    ) -> Self {
+        let stalls = Stalls::new(self.peer.clone(), self.lane, interval, max_backoff);
+        self.stalls = Some((stalls, recipient));
+        self
+    }
+
+    /// Passes an event to the stall detector, and sends its report.
+    fn detect_stall(&mut self, event: impl FnOnce(&mut Stalls, Instant) -> Option<FetchStalled>) {
+        if let Some((stalls, recipient)) = &mut self.stalls
+            && let Some(report) = event(stalls, tokio::time::Instant::now().into_std())
+        {
+            recipient.do_send(report);
+        }
+    }
+
+    /// Keeps the stall detector informed of the progress of a request.
+    fn track(&mut self, now: Instant, effect: &Effect<FetchedRecords>) {
+        let Some((stalls, recipient)) = &mut self.stalls else {
+            return;
+        };
+        match effect {
+            Effect::Connect | Effect::Authenticate => stalls.waiting(now, Duration::ZERO),
+            Effect::Send(request) => stalls.waiting(now, request.max_wait),
+            Effect::Read | Effect::Skip | Effect::NeedMore(..) | Effect::Idle(_) => {
+                stalls.stop_waiting()
+            }
+            Effect::Done(_, Outcome::Reply(replies), _) => {
+                if let Some(report) = stalls.succeeded() {
+                    recipient.do_send(report);
+                }
+                let was_requested = |partition| self.machine.session().asked(partition).is_some();
+                if let Some(report) = stalls.responded(now, replies, was_requested) {
+                    recipient.do_send(report);
+                }
+            }
+            _ => {}
+        }
+    }
+
     fn run(
         &mut self,
         ctx: &mut Context<Self>,
@@ -185,10 +235,16 @@ impl SessionActor {
         let mut effects = std::mem::take(&mut self.effects);
         event(&mut self.machine, now, &mut effects);
         for effect in effects.drain(..) {
+            self.track(now, &effect);
             self.perform(effect, ctx);
         }
         self.effects = effects;
-        self.alarm.set(self.machine.poll_timeout(), ctx, Self::ring);
+        let stall = self
+            .stalls
+            .as_ref()
+            .and_then(|(stalls, _)| stalls.poll_timeout());
+        let next = self.machine.poll_timeout().into_iter().chain(stall).min();
+        self.alarm.set(next, ctx, Self::ring);
         if let Some(body) = self.at_hand.take() {
             self.answer(body, ctx);
         }
@@ -196,6 +252,7 @@ impl SessionActor {
 
     fn ring(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
+        self.detect_stall(Stalls::timeout);
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
     }
 
@@ -268,6 +325,7 @@ impl SessionActor {
             what: "a fetch",
             after: self.options.config.request_timeout,
         });
+        self.detect_stall(|stalls, now| stalls.failed(now, error.clone()));
         if !self.warned {
             self.warned = true;
             warn!(lane = %self.lane, %error, "fetching fails; it is tried again with growing pauses");
@@ -319,6 +377,7 @@ impl Handler<CloseLane> for SessionActor {
     /// Ends the session at the broker, best effort, then stops. What is in flight is given up.
     fn handle(&mut self, message: CloseLane, ctx: &mut Context<Self>) {
         self.watch.armed = false;
+        self.stalls = None;
         let mut plan = None;
         self.run(ctx, |machine, _, effects| plan = machine.close(effects));
         let awaits = self.link.as_ref().is_some_and(|link| link.awaits_answer);

@@ -11,6 +11,7 @@ mod decode;
 pub mod fetch_session;
 pub mod machine;
 pub mod messages;
+mod stalls;
 mod stats;
 pub mod wire;
 

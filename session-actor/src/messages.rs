@@ -90,6 +90,19 @@ pub struct NodeReached {
     pub failures: u32,
 }
 
+/// Session -> Metadata: Fetch requests keep failing. The lane continues to retry.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub enum FetchStalled {
+    /// Connections or whole requests fail; this is the last cause.
+    Broker(crate::wire::WireError),
+    /// A request to this broker succeeded after failures, so a report about it is stale.
+    Recovered(crate::wire::Peer),
+    /// These partitions fail, each with its last error code.
+    Partitions(Vec<(buffer_actor::PartitionId, crate::wire::ErrorCode)>),
+}
+
 /// Fetch -> Session: end the session at the broker, then stop.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]

@@ -17,7 +17,7 @@ use kafka_protocol::messages::{
     ApiKey, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
 };
 use record_batch::TopicPartition;
-use session_actor::messages::{LeadersTold, NodeReached, RefreshMetadata};
+use session_actor::messages::{FetchStalled, LeadersTold, NodeReached, RefreshMetadata};
 use session_actor::wire::connect::Connect;
 use session_actor::wire::control::{ControlClient, MAX_RESPONSE_BYTES};
 use session_actor::wire::fetch::IsolationLevel;
@@ -191,6 +191,7 @@ impl MetadataActor {
                     .do_send(ReportError { partition, error });
             }
             Effect::Unreachable(source) => self.tell(Error::Unreachable { source }),
+            Effect::Recovered(peer) => self.status.drop_unusable(&peer),
             Effect::Reachable => self.status.drop_unreachable(),
             Effect::Unusable(source) => self.tell(Error::BrokerUnusable { source }),
             Effect::Listed(query, result) => {
@@ -484,6 +485,16 @@ impl Handler<LeadersTold> for MetadataActor {
     fn handle(&mut self, message: LeadersTold, ctx: &mut Context<Self>) {
         self.run(ctx, |machine, now, effects| {
             machine.leaders_told(now, message.0, effects);
+        });
+    }
+}
+
+impl Handler<FetchStalled> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: FetchStalled, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.fetch_stalled(now, message, effects)
         });
     }
 }

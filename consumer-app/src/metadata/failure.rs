@@ -29,13 +29,17 @@ pub(super) struct Stall {
     interval: Duration,
 }
 
+/// The cause must reach the application within `default.api.timeout.ms`. A tenth of that is left for the time it took to notice
+/// the failure.
+pub(crate) fn report_interval(api_timeout: Duration) -> Duration {
+    /// Bounds the error rate when the timeout is close to zero.
+    const MIN_INTERVAL: Duration = Duration::from_millis(100);
+    (api_timeout - api_timeout / 10).max(MIN_INTERVAL)
+}
+
 impl Stall {
-    /// The cause must reach the application within `default.api.timeout.ms`. A tenth of that is left for the time it took to notice
-    /// the failure.
     pub(super) fn begin(now: Instant, api_timeout: Duration) -> Self {
-        /// Bounds the error rate when the timeout is close to zero.
-        const MIN_INTERVAL: Duration = Duration::from_millis(100);
-        let interval = (api_timeout - api_timeout / 10).max(MIN_INTERVAL);
+        let interval = report_interval(api_timeout);
         Self {
             next_report: now + interval,
             interval,

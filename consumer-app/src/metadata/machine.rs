@@ -85,6 +85,8 @@ pub(super) enum Effect {
     Reachable,
     /// To the application: a broker is reached and cannot be used.
     Unusable(WireError),
+    /// Fetching from this broker works again: an error about it that no poll has returned yet is withdrawn.
+    Recovered(Peer),
     /// To whoever asked for offsets.
     Listed(QueryId, Result<Listed, OffsetsUnknown>),
     /// To those who asked for all topics.

@@ -357,6 +357,8 @@ fn a_node_that_freezes_for_a_while_costs_time_and_nothing_else() {
             read_to(&mut consumer, &mut delivered, other).await;
             tokio::time::sleep(Duration::from_secs(seconds)).await;
             broker.unfreeze_node(1).unwrap();
+            // The longest freeze exceeds default.api.timeout.ms. The first successful Fetch withdraws that error.
+            crate::support::settle().await;
             read_to(&mut consumer, &mut delivered, other + 2).await;
         }
     });

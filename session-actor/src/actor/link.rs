@@ -21,7 +21,7 @@ use crate::stats::ResponseFacts;
 use crate::wire::connection::{Connection, Reader, Writer};
 use crate::wire::fetch::{self, FetchPartition, FetchRequest, FetchTopic, ForgottenPartition};
 use crate::wire::sasl::Authenticator;
-use crate::wire::{RequestHeader, WireError, take_correlation_id};
+use crate::wire::{ErrorCode, RequestHeader, WireError, take_correlation_id};
 
 /// A buffer for an answer begins with this much at most; a longer answer makes it grow as its bytes come, never by its claim.
 const FIRST_CAPACITY: usize = 64 << 20;
@@ -329,6 +329,12 @@ impl SessionActor {
                     && let Some(recipient) = &self.throttles
                 {
                     recipient.do_send(Throttled::new(self.node, now + answer.throttle));
+                }
+                let code = ErrorCode(answer.error_code);
+                if !code.is_ok() {
+                    let (peer, api) = (self.peer.clone(), ApiKey::Fetch);
+                    let cause = WireError::Rejected { peer, api, code };
+                    self.detect_stall(|stalls, now| stalls.failed(now, cause));
                 }
                 self.read_length(ctx);
                 self.run(ctx, |machine, now, effects| {

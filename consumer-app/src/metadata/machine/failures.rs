@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use buffer_actor::PartitionError;
 use kafka_protocol::messages::ApiKey;
+use session_actor::messages::FetchStalled;
 use session_actor::wire::{ErrorCode, WireError};
 
 use super::super::failure::{Failure, Stall};
@@ -106,7 +107,6 @@ impl MetadataMachine {
     }
 
     pub(super) fn report_stalled_lookups(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let is_outage = self.silent_since.is_some() && self.refresh.failed_rounds() > 0;
         for (asked, failure) in self.lookups.stalled(now, &self.snapshot) {
             match failure {
                 Failure::Code(code) => {
@@ -117,13 +117,43 @@ impl MetadataMachine {
                     };
                     effects.push(Effect::Report(asked.name, error));
                 }
-                // an outage has its own report, and a broker is not reported for each of its partitions
-                Failure::Wire(_) if is_outage || self.told_unusable.is_some_and(|at| now < at) => {}
-                Failure::Wire(error) => {
-                    self.told_unusable = Some(now + self.config.api_timeout / 2);
-                    effects.push(Effect::Unusable(error));
-                }
+                Failure::Wire(error) => self.report_stalled_broker(now, error, effects),
             }
+        }
+    }
+
+    pub(in super::super) fn fetch_stalled(
+        &mut self,
+        now: Instant,
+        stalled: FetchStalled,
+        effects: &mut Vec<Effect>,
+    ) {
+        match stalled {
+            FetchStalled::Broker(error) => self.report_stalled_broker(now, error, effects),
+            FetchStalled::Recovered(peer) => effects.push(Effect::Recovered(peer)),
+            FetchStalled::Partitions(partitions) => {
+                effects.extend(partitions.into_iter().filter_map(|(id, code)| {
+                    let name = self.assigned.get(&id)?;
+                    let error = PartitionError::FetchFailed {
+                        partition: name.clone(),
+                        error_code: code.0,
+                        cause: code.to_string(),
+                    };
+                    Some(Effect::Report(name.clone(), error))
+                }));
+            }
+            _ => {}
+        }
+    }
+
+    /// A lasting outage of the cluster has its own report, and a broker is not reported for each of its partitions.
+    fn report_stalled_broker(&mut self, now: Instant, error: WireError, effects: &mut Vec<Effect>) {
+        let half = self.config.api_timeout / 2;
+        let is_outage =
+            self.told_unreachable || self.silent_since.is_some_and(|at| at + half <= now);
+        if !is_outage && self.told_unusable.is_none_or(|at| at <= now) {
+            self.told_unusable = Some(now + half);
+            effects.push(Effect::Unusable(error));
         }
     }
 

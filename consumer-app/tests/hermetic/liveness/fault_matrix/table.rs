@@ -15,9 +15,10 @@ const SASL_HANDSHAKE: &[ErrorCode] = codes![UNSUPPORTED_SASL_MECHANISM ILLEGAL_S
 const SASL_AUTHENTICATE: &[ErrorCode] = codes![SASL_AUTHENTICATION_FAILED ILLEGAL_SASL_STATE];
 const METADATA: &[ErrorCode] = codes![REBOOTSTRAP_REQUIRED];
 const METADATA_TOPIC: &[ErrorCode] = codes![
-    UNKNOWN_TOPIC_OR_PARTITION LEADER_NOT_AVAILABLE INVALID_TOPIC_EXCEPTION TOPIC_AUTHORIZATION_FAILED UNKNOWN_TOPIC_ID
-    INVALID_REPLICATION_FACTOR
+    LEADER_NOT_AVAILABLE INVALID_TOPIC_EXCEPTION TOPIC_AUTHORIZATION_FAILED INVALID_REPLICATION_FACTOR
 ];
+/// A failure for an assigned partition. A subscription waits for its topics to be created, as in the Java client.
+const NO_SUCH_TOPIC: &[ErrorCode] = codes![UNKNOWN_TOPIC_OR_PARTITION UNKNOWN_TOPIC_ID];
 const METADATA_PARTITION: &[ErrorCode] =
     codes![LEADER_NOT_AVAILABLE REPLICA_NOT_AVAILABLE LISTENER_NOT_FOUND];
 /// Common to all requests to a partition's leader.
@@ -115,7 +116,9 @@ impl Failure {
             Self::Code(ErrorCode::ILLEGAL_SASL_STATE) => &["reason: NotWanted"],
             Self::Code(ErrorCode::UNSUPPORTED_VERSION) => &["Unsupported"],
             Self::Code(ErrorCode::TOPIC_AUTHORIZATION_FAILED) => &["TopicAuthorization"],
-            Self::Code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) => &["UnknownPartition"],
+            Self::Code(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID) => {
+                &["UnknownPartition"]
+            }
             Self::Code(ErrorCode::INVALID_TOPIC_EXCEPTION) => &["InvalidTopic"],
             Self::Code(ErrorCode::CORRUPT_MESSAGE) => &["CorruptMessage"],
             Self::Code(ErrorCode::FENCED_INSTANCE_ID) => &["Fenced"],
@@ -194,7 +197,8 @@ pub(super) fn cells() -> Vec<Cell> {
         (ApiKey::SaslAuthenticate,       CoordinatorNode, BOTH,        &[Starting],                 &[SASL_AUTHENTICATE]),
         (ApiKey::Metadata,               Request,         &[Assigned], &[Starting, Reading],        &[METADATA]),
         (ApiKey::Metadata,               Request,         BOTH,        &[Starting],                 &[METADATA]),
-        (ApiKey::Metadata,               Topic,           &[Assigned], &[Starting, Reading],        &[METADATA_TOPIC]),
+        (ApiKey::Metadata,               Topic,           &[Assigned], &[Starting, Reading],        &[METADATA_TOPIC, NO_SUCH_TOPIC]),
+        (ApiKey::Metadata,               Topic,           BOTH,        &[Starting, Reading],        &[METADATA_TOPIC]),
         (ApiKey::Metadata,               Partition,       &[Assigned], &[Starting, Reading],        &[METADATA_PARTITION]),
         (ApiKey::ListOffsets,            Request,         &[Assigned], &[Starting],                 &[LEADER, LIST_OFFSETS]),
         (ApiKey::OffsetForLeaderEpoch,   Request,         &[Assigned], &[Validating],               &[LEADER]),

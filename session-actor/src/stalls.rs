@@ -1,0 +1,202 @@
+//! Decides when Fetch retries have failed for so long that the application must learn the cause. No clock, no I/O.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use buffer_actor::{FetchEpoch, Lane, PartitionId, PartitionReply};
+use kafka_protocol::messages::ApiKey;
+
+use crate::messages::FetchStalled;
+use crate::wire::{ErrorCode, Peer, WireError};
+
+/// The time that a healthy broker may need to connect, or to respond after its maximum wait.
+const GRACE: Duration = Duration::from_secs(1);
+
+/// Failures without a success between them.
+#[derive(Debug)]
+struct Streak<T> {
+    /// The first failure, or the last report.
+    since: Instant,
+    last_failure: Instant,
+    detail: T,
+}
+
+/// A connection or response that the lane is waiting for.
+#[derive(Debug, Clone, Copy)]
+struct Attempt {
+    began: Instant,
+    late_at: Instant,
+}
+
+/// The failure streaks of one lane.
+#[derive(Debug)]
+pub(crate) struct Stalls {
+    peer: Peer,
+    lane: Lane,
+    interval: Duration,
+    /// A streak without a retry for this long is over: its partitions were paused or have moved.
+    max_gap: Duration,
+    attempt: Option<Attempt>,
+    broker: Option<Streak<WireError>>,
+    partitions: BTreeMap<PartitionId, Streak<FetchEpoch>>,
+}
+
+impl Stalls {
+    pub(crate) const fn new(
+        peer: Peer,
+        lane: Lane,
+        interval: Duration,
+        max_backoff: Duration,
+    ) -> Self {
+        Self {
+            peer,
+            lane,
+            interval,
+            max_gap: max_backoff.saturating_mul(2).saturating_add(GRACE),
+            attempt: None,
+            broker: None,
+            partitions: BTreeMap::new(),
+        }
+    }
+
+    fn forget_abandoned(&mut self, now: Instant) {
+        let max_gap = self.max_gap;
+        self.broker
+            .take_if(|streak| now - streak.last_failure > max_gap);
+        if !self.partitions.is_empty() {
+            self.partitions
+                .retain(|_, streak| now - streak.last_failure <= max_gap);
+        }
+    }
+
+    /// The lane begins to connect or sends a request, and the broker may wait for `max_wait`.
+    pub(crate) fn waiting(&mut self, now: Instant, max_wait: Duration) {
+        if self.attempt.is_none() {
+            self.forget_abandoned(now);
+        }
+        self.attempt = Some(Attempt {
+            began: now,
+            late_at: now + max_wait + GRACE,
+        });
+    }
+
+    /// A response has begun to arrive, or the lane is idle. Waiting for memory or reading a large body is not a stall.
+    pub(crate) const fn stop_waiting(&mut self) {
+        self.attempt = None;
+    }
+
+    /// The connection or the whole request failed.
+    pub(crate) fn failed(&mut self, now: Instant, cause: WireError) -> Option<FetchStalled> {
+        let attempt = self.attempt.take();
+        // The session lane takes over the partitions of a failed quick lane.
+        if self.lane == Lane::Quick {
+            return None;
+        }
+        let since = match (&self.broker, attempt, &cause) {
+            (Some(streak), ..) => streak.since,
+            (None, Some(attempt), _) if attempt.late_at <= now => attempt.began,
+            // The body of a response stopped arriving.
+            (None, None, WireError::Timeout { after, .. }) => {
+                now.checked_sub(*after).unwrap_or(now)
+            }
+            (None, ..) => now,
+        };
+        let streak = self.broker.insert(Streak {
+            since,
+            last_failure: now,
+            detail: cause,
+        });
+        streak
+            .take_due(now, self.interval)
+            .then(|| FetchStalled::Broker(streak.detail.clone()))
+    }
+
+    /// A response was accepted, which ends the broker's streak.
+    pub(crate) fn succeeded(&mut self) -> Option<FetchStalled> {
+        self.broker
+            .take()
+            .map(|_| FetchStalled::Recovered(self.peer.clone()))
+    }
+
+    /// The partitions of an accepted response. A requested partition that it omits has no error (KIP-227).
+    pub(crate) fn responded<D>(
+        &mut self,
+        now: Instant,
+        replies: &[PartitionReply<D>],
+        was_requested: impl Fn(PartitionId) -> bool,
+    ) -> Option<FetchStalled> {
+        if self.partitions.is_empty() && replies.iter().all(|reply| reply.error_code == 0) {
+            return None;
+        }
+        let mut before = std::mem::take(&mut self.partitions);
+        let mut stalled = Vec::new();
+        for reply in replies {
+            let code = ErrorCode(reply.error_code);
+            if !is_retried_silently(code) {
+                continue;
+            }
+            // An offset out of range is a stall only if resets, which change the epoch, do not help.
+            let earlier = before.remove(&reply.partition).filter(|streak| {
+                code != ErrorCode::OFFSET_OUT_OF_RANGE || streak.detail != reply.epoch
+            });
+            let mut streak = Streak {
+                since: earlier.map_or(now, |streak| streak.since),
+                last_failure: now,
+                detail: reply.epoch,
+            };
+            if streak.take_due(now, self.interval) {
+                stalled.push((reply.partition, code));
+            }
+            self.partitions.insert(reply.partition, streak);
+        }
+        before.retain(|partition, _| !was_requested(*partition));
+        self.partitions.append(&mut before);
+        (!stalled.is_empty()).then_some(FetchStalled::Partitions(stalled))
+    }
+
+    /// A report that falls due during a late attempt does not wait for that attempt to time out.
+    pub(crate) fn poll_timeout(&self) -> Option<Instant> {
+        let Attempt { began, late_at } = self.attempt.filter(|_| self.lane == Lane::Session)?;
+        let since = self.broker.as_ref().map_or(began, |streak| streak.since);
+        Some(since.checked_add(self.interval)?.max(late_at))
+    }
+
+    pub(crate) fn timeout(&mut self, now: Instant) -> Option<FetchStalled> {
+        self.poll_timeout().filter(|due| *due <= now)?;
+        let streak = self.broker.get_or_insert_with(|| Streak {
+            since: now,
+            last_failure: now,
+            detail: WireError::NoResponse {
+                peer: self.peer.clone(),
+                api: ApiKey::Fetch,
+                after: self.interval,
+                limit: "default.api.timeout.ms",
+            },
+        });
+        streak.since = now;
+        Some(FetchStalled::Broker(streak.detail.clone()))
+    }
+}
+
+impl<T> Streak<T> {
+    /// Returns whether a report is due, and if so starts the next interval.
+    fn take_due(&mut self, now: Instant, interval: Duration) -> bool {
+        let is_due = now - self.since >= interval;
+        if is_due {
+            self.since = now;
+        }
+        is_due
+    }
+}
+
+/// The buffer reports the other codes at once.
+const fn is_retried_silently(code: ErrorCode) -> bool {
+    match code {
+        ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::OFFSET_OUT_OF_RANGE => true,
+        ErrorCode::CORRUPT_MESSAGE => false,
+        _ => code.is_retriable(),
+    }
+}

@@ -1,0 +1,85 @@
+use super::*;
+use crate::wire::Address;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn stalls(lane: Lane) -> Stalls {
+    let peer = Peer {
+        node: Some(1),
+        address: Address::new("b1", 9092),
+    };
+    Stalls::new(peer, lane, 4 * SECOND, SECOND)
+}
+
+/// Plays one event per second, and returns the seconds at which a stall is reported.
+///
+/// `x`: disconnect; `e`: retriable partition error; `o`: out of range; `r`: the same after a reset; `.`: success; blank: no request.
+fn reports(lane: Lane, events: &str) -> Vec<u32> {
+    let (mut stalls, start) = (stalls(lane), Instant::now());
+    let events = (0..).zip(events.chars()).filter(|(_, event)| *event != ' ');
+    let reported = events.filter_map(|(second, event)| {
+        let now = start + second * SECOND;
+        let reply = |code: ErrorCode, epoch| PartitionReply::<()> {
+            partition: PartitionId::new(0, 0),
+            epoch: FetchEpoch(epoch),
+            error_code: code.0,
+            high_watermark: -1,
+            last_stable_offset: -1,
+            log_start_offset: -1,
+            preferred_replica: None,
+            diverging: None,
+            fetched: None,
+        };
+        stalls.waiting(now, Duration::ZERO);
+        stalls.stop_waiting();
+        let reply = match event {
+            'x' => {
+                let peer = stalls.peer.clone();
+                return stalls
+                    .failed(now, WireError::Closed { peer })
+                    .map(|_| second);
+            }
+            'e' => Some(reply(ErrorCode::KAFKA_STORAGE_ERROR, 0)),
+            'o' => Some(reply(ErrorCode::OFFSET_OUT_OF_RANGE, 0)),
+            'r' => Some(reply(ErrorCode::OFFSET_OUT_OF_RANGE, second.into())),
+            _ => None,
+        };
+        stalls.succeeded();
+        stalls
+            .responded(now, reply.as_slice(), |_| true)
+            .map(|_| second)
+    });
+    reported.collect()
+}
+
+#[test]
+fn only_uninterrupted_failures_are_reported_and_once_per_interval() {
+    for events in ["xxxxxxxxxx", "eeeeeeeeee", "rrrrrrrrrr"] {
+        assert_eq!(reports(Lane::Session, events), [4, 8], "{events}");
+    }
+    for events in [
+        "xxx.xxx.xxx",
+        "eee.eee.eee",
+        "xxx    xxx",
+        "eee    eee",
+        "oooooooooo",
+    ] {
+        assert!(reports(Lane::Session, events).is_empty(), "{events}");
+    }
+    assert!(reports(Lane::Quick, "xxxxxxxxxx").is_empty());
+    assert_eq!(reports(Lane::Quick, "eeeeeeeeee"), [4, 8]);
+}
+
+#[test]
+fn a_long_poll_stalls_only_after_its_maximum_wait() {
+    let (mut stalls, start) = (stalls(Lane::Session), Instant::now());
+    stalls.waiting(start, 10 * SECOND);
+    assert!(stalls.timeout(start + 10 * SECOND).is_none());
+    let report = stalls.timeout(start + 11 * SECOND);
+    assert!(matches!(
+        report,
+        Some(FetchStalled::Broker(WireError::NoResponse { .. }))
+    ));
+    stalls.stop_waiting();
+    assert_eq!(stalls.poll_timeout(), None);
+}
