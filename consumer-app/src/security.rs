@@ -35,11 +35,12 @@ pub(crate) fn secured(
             Err(error) => errors.push(error),
         }
     }
-    connector = Arc::new(Adaptive::new(
+    let adaptive = Adaptive::new(
         connector,
         config.socket_connection_setup_timeout(),
         config.socket_connection_setup_timeout_max(),
-    ));
+    );
+    connector = Arc::new(adaptive.with_request_timeout(config.request_timeout()));
     errors.into_result(connector)
 }
 

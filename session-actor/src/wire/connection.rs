@@ -38,8 +38,7 @@ impl Connection {
     /// Connects, exchanges ApiVersions and authenticates if the connector has credentials. `max_len` is the longest response
     /// accepted, in bytes.
     ///
-    /// `limit` is the timeout for all of this. If the connector has a [`SetupHistory`], its growing timeout applies instead,
-    /// except that a `limit` below its initial timeout is kept, as the deadline of a request.
+    /// `limit` is the timeout for all of this. If the connector has a [`SetupHistory`], its growing timeout applies instead.
     ///
     /// # Errors
     ///
@@ -54,11 +53,10 @@ impl Connection {
         let no_history = SetupHistory::new(limit, limit);
         let history = connector.setup_history().unwrap_or(&no_history);
         let mut terms = history.terms(&peer.address);
-        let is_request_deadline = limit < history.initial_timeout();
-        let limit = if is_request_deadline {
-            limit
-        } else {
-            terms.timeout
+        let timed_out = |what, after| WireError::Timeout {
+            peer: peer.clone(),
+            what,
+            after,
         };
         let started = Instant::now();
         let mut step = SetupStep::Connect;
@@ -78,14 +76,16 @@ impl Connection {
             let mut reader = FrameReader::new(read, peer.clone(), max_len);
             let mut writer = FrameWriter::new(write, peer.clone());
             let mut next_correlation_id = 0;
-            let versions = negotiate(
+            let negotiating = negotiate(
                 &mut reader,
                 &mut writer,
                 client_id,
                 terms.api_versions,
                 &mut next_correlation_id,
-            )
-            .await?;
+            );
+            let versions = timeout(terms.request_timeout, negotiating)
+                .await
+                .map_err(|_| timed_out("the ApiVersions request", terms.request_timeout))??;
             let (mut authenticator, mut authenticate_at) = (None, None);
             if let Some(credentials) = connector.credentials() {
                 step = SetupStep::Authentication;
@@ -106,21 +106,13 @@ impl Connection {
                 authenticate_at,
             })
         };
-        let error = match timeout(limit, opening).await {
+        let error = match timeout(terms.timeout, opening).await {
             Ok(Ok(opened)) => {
                 history.succeeded(&peer.address, started.elapsed());
                 return Ok(opened);
             }
             Ok(Err(error)) => error,
-            Err(_) => WireError::Timeout {
-                peer: peer.clone(),
-                what: if is_request_deadline {
-                    "the connection for a request"
-                } else {
-                    step.name()
-                },
-                after: limit,
-            },
+            Err(_) => timed_out(step.name(), terms.timeout),
         };
         let disconnected = matches!(
             error,

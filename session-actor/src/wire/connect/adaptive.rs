@@ -28,6 +28,13 @@ impl Adaptive {
         let history = SetupHistory::new(timeout, max_timeout);
         Self { below, history }
     }
+
+    /// Also limits the ApiVersions exchange to `request.timeout.ms`, as the Java client does.
+    #[must_use]
+    pub const fn with_request_timeout(mut self, timeout: Duration) -> Self {
+        self.history.initial.request_timeout = timeout;
+        self
+    }
 }
 
 impl Connect for Adaptive {
@@ -64,6 +71,8 @@ pub struct SetupHistory {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::wire) struct Terms {
     pub(in crate::wire) timeout: Duration,
+    /// For the ApiVersions exchange alone.
+    pub(in crate::wire) request_timeout: Duration,
     /// The version of the first ApiVersions request.
     pub(in crate::wire) api_versions: i16,
 }
@@ -80,15 +89,12 @@ impl SetupHistory {
         Self {
             initial: Terms {
                 timeout,
+                request_timeout: Duration::MAX,
                 api_versions: ApiVersionsRequest::VERSIONS.max,
             },
             max_timeout: max_timeout.max(timeout),
             peers: Mutex::default(),
         }
-    }
-
-    pub(in crate::wire) const fn initial_timeout(&self) -> Duration {
-        self.initial.timeout
     }
 
     pub(in crate::wire) fn terms(&self, address: &Address) -> Terms {
