@@ -407,7 +407,7 @@ async fn connected(
         peer,
         &options.client_id,
         MAX_RESPONSE_BYTES,
-        options.setup_timeout.min(options.request_timeout),
+        options.setup_timeout,
     )
     .await
 }
