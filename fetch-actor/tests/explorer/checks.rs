@@ -184,7 +184,7 @@ impl World {
         Ok(())
     }
 
-    /// There is less than any request would ask for, or a reply waits for some.
+    /// There is less than any request would ask for or than a discarded response needs, or a reply waits for some.
     fn memory_is_short(&self) -> bool {
         let limit = self.frame.scenario.memory;
         let free = limit.saturating_sub(self.buffer.get().memory_used());
@@ -192,7 +192,12 @@ impl World {
             let wire = self.lane_at(index).map(|actor| &actor.wire);
             matches!(wire, Some(Wire::Body(_, Body::Waits)))
         });
-        waits || free < limit / 2 + FRAMING
+        let sizes = self.frame.scenario.sizes.into_iter().flatten();
+        let largest = sizes.max().map_or(0, u64::from);
+        // The retry reserves the discarded response, framing included, and the framing of a full response.
+        let holds_room =
+            self.buffer.get().counters().discarded_replies > 0 && free < largest + 2 * FRAMING;
+        waits || holds_room || free < limit / 2 + FRAMING
     }
 
     /// What is buffered and not leased leaves no room for one more full fetch below the limit of read-ahead.
