@@ -110,6 +110,8 @@ impl Arguments {
                 ));
             }
             own.strong.push(("group.id", group));
+            // A service may store its offsets itself; this program commits what it prints.
+            own.strong.push(("enable.auto.offset.store", "true"));
         }
         if self.exit_at_end {
             own.strong.push(("enable.partition.eof", "true"));

@@ -1,9 +1,10 @@
 //! `consume --group`, `perf --group` and `lag`.
 
+use nix::sys::signal::Signal;
 use test_broker::{ApiKey, ProducerRecord};
 
 use crate::broker::Broker;
-use crate::process::run;
+use crate::process::{Program, run};
 
 fn filled() -> Broker {
     let broker = Broker::with_topic("t", 1);
@@ -138,4 +139,19 @@ fn the_group_in_a_services_settings_is_neither_used_nor_moved() {
             assert!(broker.requests_of(api).is_empty(), "{api:?}");
         }
     }
+}
+
+#[test]
+fn a_member_commits_although_the_settings_turn_the_offset_store_off() {
+    let broker = filled();
+    let words = ["consume", "-b", &broker.address, "-t", "t", "-g", "g"];
+    let more = ["-o", "beginning", "-X", "enable.auto.offset.store=false"];
+    let program = Program::start(&[words.as_slice(), &more].concat());
+    program.wait_for_lines(5);
+    program.signal(Signal::SIGINT);
+    assert_eq!(program.ended().code, Some(0));
+    assert_eq!(
+        broker.committed("g", "t", 0).map(|next| next.offset),
+        Some(5)
+    );
 }
