@@ -133,9 +133,6 @@ pub(crate) fn start(
     ended: oneshot::Sender<()>,
 ) -> Result<Started, AssignError> {
     let shared = SharedState::default();
-    if !config.enable_auto_offset_store() {
-        shared.store_offsets_manually();
-    }
     let status = Status::default();
     let memory = Memory::new(config.buffer_memory());
     let stats = Arc::new(FetchStats::default());
@@ -180,7 +177,10 @@ pub(crate) fn start(
             member_id(),
             fastrand::u64(..),
         )?;
-        let coordinator = coordinator.with_max_idle(config.connections_max_idle());
+        let mut coordinator = coordinator.with_max_idle(config.connections_max_idle());
+        if !config.enable_auto_offset_store() {
+            coordinator.store_offsets_manually();
+        }
         context.run(coordinator.watched(vital("coordinator")));
         group_port = Some(GroupPort {
             events: rebalances,

@@ -130,6 +130,12 @@ impl CoordinatorActor {
         self
     }
 
+    /// Makes commits carry only stored offsets (`enable.auto.offset.store=false`).
+    pub fn store_offsets_manually(&mut self) {
+        self.shared.store_offsets_manually();
+        self.machine.store_offsets_manually();
+    }
+
     fn run<R>(
         &mut self,
         ctx: &mut Context<Self>,
@@ -205,11 +211,16 @@ impl CoordinatorActor {
                     .inspected(now, &partitions, has_uncommitted, more);
             }
             Effect::Acknowledged(offsets) => self.holdings.acknowledge(&offsets),
-            Effect::Release(partitions) => self
-                .holdings
-                .release(&partitions, self.machine.is_subscribed()),
+            Effect::Release(partitions) => self.holdings.release(
+                &partitions,
+                self.machine.is_subscribed() || self.closing.is_some(),
+            ),
             Effect::Committed(call, result) => {
-                let (result, uncovered) = self.holdings.end_commit(call, result);
+                let is_awaited = self
+                    .commits
+                    .get(&call)
+                    .is_some_and(|reply| !reply.is_closed());
+                let (result, uncovered) = self.holdings.end_commit(call, result, is_awaited);
                 if !uncovered.is_empty() {
                     warn!(
                         group = &*self.config.group_id,

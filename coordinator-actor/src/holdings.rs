@@ -53,7 +53,7 @@ impl Holdings {
     }
 
     /// The application may start no more commits for these partitions. What it gave up by unsubscribing is not reported.
-    pub(crate) fn release(&mut self, partitions: &[TopicPartition], is_subscribed: bool) {
+    pub(crate) fn release(&mut self, partitions: &[TopicPartition], reports: bool) {
         for name in partitions {
             self.shared.release(name);
             if let Some(state) = self.leaving.remove(name)
@@ -62,7 +62,7 @@ impl Holdings {
                 self.released.insert(name.clone(), state);
             }
         }
-        if !is_subscribed {
+        if !reports {
             self.released.clear();
         }
     }
@@ -107,8 +107,9 @@ impl Holdings {
         &mut self,
         call: CallId,
         result: Result<(), GroupError>,
+        is_awaited: bool,
     ) -> (Result<(), GroupError>, Vec<TopicPartition>) {
-        let states = match (self.accounts.remove(&call), &result) {
+        let states = match (self.accounts.remove(&call).filter(|_| is_awaited), &result) {
             (Some(states), Ok(())) => states,
             (
                 Some(_),
@@ -204,7 +205,7 @@ impl Holdings {
     ) -> Result<Offsets, GroupError> {
         for (partition, offset) in &chosen {
             let (group, partition) = (Arc::clone(&self.group), partition.clone());
-            if !is_own(&partition) {
+            if !is_own(&partition) || self.is_stale(&partition, offset.offset) {
                 return Err(GroupError::NotAssigned { group, partition });
             }
             if offset.metadata.len() > LONGEST_METADATA {
@@ -215,7 +216,37 @@ impl Holdings {
                 });
             }
         }
+        // The next automatic commit must not undo this one.
+        for (
+            name,
+            &OffsetAndMetadata {
+                offset,
+                leader_epoch,
+                ..
+            },
+        ) in &chosen
+        {
+            if let Some(state) = self.shared.owned(name) {
+                state.store(CommittedOffset {
+                    offset,
+                    leader_epoch,
+                });
+            }
+        }
         Ok(chosen)
+    }
+
+    /// Whether the offset stems from an earlier assignment of the partition, and could undo what another member has committed since.
+    fn is_stale(&self, name: &TopicPartition, offset: i64) -> bool {
+        let (released, current) = (self.released.get(name), self.shared.owned(name));
+        released.is_some_and(|state| Some(offset) <= state.offsets().given)
+            && current.is_none_or(|state| {
+                !state.has_delivered()
+                    && state
+                        .offsets()
+                        .given
+                        .is_none_or(|position| offset < position)
+            })
     }
 }
 

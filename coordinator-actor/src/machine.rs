@@ -61,8 +61,8 @@ pub(crate) struct CoordinatorMachine {
     /// Who it is to the application.
     known: KnownIdentity,
     last_poll: LastPoll,
-    /// That it subscribes, too, shows that an application is alive: it may have had nothing to poll for until then.
-    subscribed_at: Instant,
+    /// When the application last subscribed, or waited in a commit for a rebalance. Both show that it is alive, like a poll.
+    alive_at: Instant,
     auto_commit: Option<AutoCommit>,
     /// Topics of the subscription that the application has heard it cannot read, and why.
     refused: BTreeMap<Arc<str>, ErrorCode>,
@@ -131,7 +131,7 @@ impl CoordinatorMachine {
             known: KnownIdentity::new(nobody.clone(), now),
             shown: nobody,
             last_poll: LastPoll::At(now),
-            subscribed_at: now,
+            alive_at: now,
             auto_commit: config
                 .auto_commit
                 .map(|interval| AutoCommit::new(interval, now)),
@@ -144,6 +144,11 @@ impl CoordinatorMachine {
             stats: GroupStats::default(),
             config,
         })
+    }
+
+    /// Commits carry only stored offsets (`enable.auto.offset.store=false`).
+    pub(crate) fn store_offsets_manually(&mut self) {
+        self.member.seat_mut().commits_after_listener = self.config.auto_commit.is_some();
     }
 
     /// Sets `connections.max.idle.ms`.
@@ -164,6 +169,9 @@ impl CoordinatorMachine {
         effects: &mut Vec<Effect>,
         event: impl FnOnce(&mut Parts<'_>, &mut Context<'_>) -> R,
     ) -> R {
+        if self.member.is_rejoining() && self.commits.called().next().is_some() {
+            self.note_alive(now);
+        }
         let mut verdict = Verdict::default();
         let mut ended = Vec::new();
         let mut context = Context {
@@ -194,6 +202,13 @@ impl CoordinatorMachine {
         parts.settle(&mut context);
         self.tell_news(now, effects);
         result
+    }
+
+    const fn note_alive(&mut self, now: Instant) {
+        self.alive_at = now;
+        if let LastPoll::At(_) = self.last_poll {
+            self.last_poll = LastPoll::At(now);
+        }
     }
 
     /// What others go by and what changed of it.
@@ -227,7 +242,7 @@ impl CoordinatorMachine {
     pub(crate) fn polled(&mut self, last: LastPoll) {
         self.known.polled(last);
         self.last_poll = match last {
-            LastPoll::At(at) => LastPoll::At(at.max(self.subscribed_at)),
+            LastPoll::At(at) => LastPoll::At(at.max(self.alive_at)),
             LastPoll::Until(until) => LastPoll::Until(until),
         };
     }
@@ -304,10 +319,7 @@ impl CoordinatorMachine {
         subscription: Subscription,
         effects: &mut Vec<Effect>,
     ) -> Result<(), GroupError> {
-        self.subscribed_at = now;
-        if let LastPoll::At(_) = self.last_poll {
-            self.last_poll = LastPoll::At(now);
-        }
+        self.note_alive(now);
         self.handle(now, effects, |parts, context| {
             parts.member.subscribe(subscription, context)?;
             parts.recover(context);

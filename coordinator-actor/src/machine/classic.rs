@@ -204,6 +204,10 @@ impl Classic {
             // this member is on its way already
             return;
         }
+        if error == ErrorCode::ILLEGAL_GENERATION && matches!(self.state, State::Unjoined) {
+            // The response that carried the new generation was lost; the next JoinGroup request recovers it.
+            return;
+        }
         self.in_trouble(error, String::new(), context);
     }
 }

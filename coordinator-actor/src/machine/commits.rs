@@ -91,17 +91,26 @@ impl Commits {
     /// Whether a commit of the application is waiting for one of these partitions.
     pub(super) fn concerns(&self, partitions: &[TopicPartition]) -> bool {
         let partitions: BTreeSet<_> = partitions.iter().collect();
+        self.called().any(|name| partitions.contains(name))
+    }
+
+    /// The partitions for which commits of the application are waiting.
+    pub(super) fn called(&self) -> impl Iterator<Item = &TopicPartition> {
         let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
-        let calls = in_flight
-            .chain(&self.queued.waiters)
-            .filter(|waiter| waiter.who.is_call());
-        calls
+        let waiters = in_flight.chain(&self.queued.waiters);
+        waiters
+            .filter(|waiter| waiter.who.is_call())
             .flat_map(|waiter| &waiter.partitions)
-            .any(|name| partitions.contains(name))
     }
 
     /// Wants offsets committed until `deadline`.
-    pub(super) fn insert(&mut self, who: Who, offsets: Offsets, deadline: Instant) {
+    pub(super) fn insert(&mut self, who: Who, mut offsets: Offsets, deadline: Instant) {
+        if who == Who::Interval {
+            // Merging would replace the offset and the metadata that the application chose.
+            for name in self.called() {
+                offsets.remove(name);
+            }
+        }
         self.queued.waiters.push(Waiter {
             who,
             partitions: offsets.keys().cloned().collect(),

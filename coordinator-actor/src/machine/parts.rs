@@ -114,8 +114,11 @@ impl Parts<'_> {
         if !self.is_pending(Activity::Membership) {
             self.health.clear(Activity::Membership, context);
         }
+        let seat = self.member.seat();
+        let waits_for_listener = (seat.is_handing_over() || seat.is_announcing())
+            && self.member.identity(context).is_err();
         let is_background = |activity| match activity {
-            Activity::Membership => true,
+            Activity::Membership => !waits_for_listener,
             Activity::Lookup => self.committed.has_positions(),
             Activity::Commit => self.auto_commit.is_some(),
         };

@@ -29,6 +29,8 @@ pub(super) struct Seat {
     /// Not held any more: others may own them by now.
     let_go: Vec<TopicPartition>,
     taken_at: Option<Instant>,
+    /// The listener may store offsets, which take a second automatic commit.
+    pub(super) commits_after_listener: bool,
 }
 
 #[derive(Debug)]
@@ -61,6 +63,8 @@ enum Stage {
     Commit,
     /// The listener is called.
     Callback(EventId),
+    /// What the listener stored is being committed.
+    Recommit,
     /// Waits to learn whether there are delivered, uncommitted records.
     Inspect,
     /// There are: waits until they are committed, or until the next poll confirms this event.
@@ -178,6 +182,7 @@ impl Seat {
                 Stage::Callback(_) => handover.absent_until = Some(context.now + FAREWELL),
                 Stage::Begin
                 | Stage::Commit
+                | Stage::Recommit
                 | Stage::Inspect
                 | Stage::Uncommitted(_)
                 | Stage::Drain => {}
@@ -234,6 +239,15 @@ impl Seat {
             match handover.stage {
                 Stage::Checkpoint(id) if id <= event => {
                     handover.stage = Stage::Commit;
+                    context.push(Effect::Collect(Some(handover.partitions.clone())));
+                }
+                Stage::Callback(id)
+                    if id <= event
+                        && self.commits_after_listener
+                        && handover.kind == Kind::Revoked =>
+                {
+                    handover.stage = Stage::Recommit;
+                    handover.absent_until = None;
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                 }
                 Stage::Callback(id) | Stage::Uncommitted(id) if id <= event => {
@@ -308,11 +322,10 @@ impl Seat {
 
     /// The commit that a handover waits for has ended, one way or the other.
     pub(super) fn committed(&mut self, context: &mut Context<'_>) {
-        if let Some(handover) = self.handovers.front_mut()
-            && handover.stage == Stage::Commit
-        {
-            self.call_listener(context);
-            self.advance(context);
+        match self.handovers.front_mut() {
+            Some(handover) if handover.stage == Stage::Commit => self.call_listener(context),
+            Some(handover) if handover.stage == Stage::Recommit => handover.drain(context),
+            _ => {}
         }
     }
 
@@ -340,7 +353,10 @@ impl Seat {
     pub(super) fn act(&mut self, context: &mut Context<'_>) {
         while self.due(context).is_some_and(|due| due <= context.now) {
             if let Some(late) = self.handovers.front()
-                && !matches!(late.stage, Stage::Callback(_) | Stage::Drain)
+                && !matches!(
+                    late.stage,
+                    Stage::Callback(_) | Stage::Recommit | Stage::Drain
+                )
                 && context.config.has_listener
             {
                 let event = RebalanceEvent::Lost(late.partitions.clone());

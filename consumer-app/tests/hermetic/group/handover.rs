@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::support::{
-    Listener, Protocol, Tally, asked, committed, each, group_error, manual, read,
+    Listener, Protocol, Tally, asked, committed, each, group_error, manual, member_id, read,
 };
 use crate::support::{broker, produce, run, tp};
 
@@ -208,4 +208,72 @@ fn a_cooperative_member_rejoins_only_after_assigned_has_returned() {
         consumer.poll(SECOND).await.unwrap();
         assert_eq!(asked(&broker, ApiKey::JoinGroup), 1);
     });
+}
+
+#[test]
+fn a_commit_that_nobody_awaits_leaves_the_error_to_the_next_one() {
+    each(|protocol| async move {
+        let broker = broker(2);
+        let mut first = working(&broker, manual(&broker, protocol)).await;
+        let _second = waiting(&broker, protocol).await;
+        first.poll(REBALANCE).await.unwrap();
+        drop(first.commit());
+        assert!(matches!(
+            group_error(first.commit().await),
+            GroupError::PartitionsRevoked { .. }
+        ));
+    });
+}
+
+#[test]
+fn a_commit_after_another_task_has_begun_to_close_fails() {
+    each(|protocol| async move {
+        let broker = broker(2);
+        let consumer = working(&broker, manual(&broker, protocol)).await;
+        drop(consumer.handle().close(SECOND));
+        consumer.commit().await.unwrap_err();
+    });
+}
+
+#[test]
+fn a_member_that_was_fenced_does_not_move_the_offset_back() {
+    each(|protocol| async move {
+        let broker = broker(2);
+        let consumer = working(&broker, manual(&broker, protocol)).await;
+        assert!(broker.expel_member("g", &member_id(&broker)));
+        produce(&broker, 0, 10);
+        broker.set_committed("g", "t", 0, 20).unwrap();
+        sleep(REBALANCE).await;
+        consumer.commit_offsets([(tp(0), 10)]).await.unwrap_err();
+        assert_eq!(committed(&broker, 0), Some(20));
+    });
+}
+
+#[test]
+fn a_fenced_member_that_waits_for_its_listener_reports_no_timeout() {
+    each(|protocol| async move {
+        let broker = broker(2);
+        let builder = manual(&broker, protocol).rebalance_listener(Listener::default());
+        let mut consumer = working(&broker, builder).await;
+        assert!(broker.expel_member("g", &member_id(&broker)));
+        broker.inject(Fault::delay(SECOND / 100));
+        sleep(100 * SECOND).await;
+        read(&mut consumer, 20).await;
+    });
+}
+
+#[test]
+fn a_cooperative_commit_survives_a_slow_or_lost_join_response() {
+    for fault in [Fault::delay(REBALANCE), Fault::close().after_applying()] {
+        run(async {
+            let broker = broker(2);
+            let builder =
+                manual(&broker, Protocol::Cooperative).set("max.poll.interval.ms", "15000");
+            let consumer = working(&broker, builder).await;
+            broker.inject(fault.on(ApiKey::JoinGroup).times(1));
+            consumer.enforce_rebalance("test").unwrap();
+            consumer.commit().await.unwrap();
+            assert_eq!(committed(&broker, 0), Some(10));
+        });
+    }
 }

@@ -1,12 +1,16 @@
 //! Stored offsets, commits of single records, and the warning about held records.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_app::{Consumer, ConsumerBuilder, Error, GroupError, Records};
 use test_broker::TestBroker;
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
-use super::support::{Protocol, automatic, commits_of, committed, each, group_error, manual};
+use super::support::{
+    Listener, Protocol, automatic, commits_of, committed, each, group_error, manual,
+};
 use crate::support::log::logged;
 use crate::support::{broker, poll, produce, run, tp};
 
@@ -103,6 +107,14 @@ fn an_automatic_commit_does_not_undo_the_commit_of_a_record() {
         assert_eq!(committed(&broker, 0), Some(10));
         sleep(WHILE).await;
         assert_eq!(committed(&broker, 0), Some(10));
+        // nor one of chosen offsets that it meets in the queue
+        broker.set_coordinator_loading("g", true);
+        let commit = consumer.commit_offsets(records.next_offsets());
+        sleep(WHILE).await;
+        broker.set_coordinator_loading("g", false);
+        commit.await.unwrap();
+        sleep(WHILE).await;
+        assert_eq!(committed(&broker, 0), Some(500));
     });
 }
 
@@ -143,4 +155,26 @@ fn one_warning_is_logged_when_automatic_commits_pass_held_records() {
             "{case:?}: {log}"
         );
     }
+}
+
+#[test]
+fn an_offset_that_is_stored_during_revoked_is_committed() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let gate = Arc::new(Semaphore::new(1));
+        let listener = Listener {
+            gate: Some(Arc::clone(&gate)),
+            ..Listener::default()
+        };
+        let builder = storing(automatic(&broker, protocol)).rebalance_listener(listener);
+        let (mut consumer, _) = with_500_records(&broker, builder).await;
+        let handle = consumer.handle();
+        let worker = async {
+            sleep(WHILE / 2).await;
+            handle.store_next_offset(&tp(0), 10).unwrap();
+            gate.add_permits(1);
+        };
+        tokio::join!(consumer.close(WHILE), worker).0.unwrap();
+        assert_eq!(committed(&broker, 0), Some(10));
+    });
 }
