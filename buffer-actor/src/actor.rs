@@ -10,14 +10,13 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
-use record_batch::TopicPartition;
+use actor_kit::{Alarm, Command, Stop, Vital};
+use kafka_types::{NodeId, TopicPartition};
 use tokio::sync::oneshot;
 use tracing::{debug, error, warn};
 
-use crate::alarm::Alarm;
-use crate::command::Command;
 use crate::depletion::Depletion;
-use crate::ids::{NodeId, PartitionId, TakeId, TicketId};
+use crate::ids::{PartitionId, TakeId, TicketId};
 use crate::machine::{BufferMachine, NotAssigned};
 use crate::memory::Memory;
 use crate::messages::{
@@ -30,7 +29,6 @@ use crate::records::{FetchedRecords, LeasedError, LeasedItem};
 use crate::shared::{EndWatch, PartitionState, SharedState};
 use crate::take_slot::ExpectedReader;
 use crate::ticket::Ticket;
-use crate::vital::Vital;
 use crate::watchdog::Watchdog;
 
 /// Whom the buffer tells.
@@ -579,11 +577,6 @@ impl Handler<Pause> for BufferActor {
         })
     }
 }
-
-/// Facade -> any actor: stop now. Sent in the order of shutdown.
-#[derive(Debug, actix::Message)]
-#[rtype(result = "()")]
-pub struct Stop;
 
 impl Handler<Stop> for BufferActor {
     type Result = ();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::samples::{Sampled, Samples};
+use actor_kit::{Sampled, Samples};
 
 /// How long the counters of an unassigned topic are kept. By then its samples no longer count in any rate.
 const RETENTION: Duration = Duration::from_secs(60);

@@ -1,6 +1,6 @@
 //! Errors that belong to one partition and that the application sees.
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use crate::model::EpochEnd;
 

@@ -2,16 +2,6 @@
 
 use std::fmt;
 
-/// A broker, by its `node.id`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct NodeId(pub i32);
-
-impl fmt::Display for NodeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0)
-    }
-}
-
 /// One of the two connections that carry fetches to a node.
 ///
 /// A broker serves one request of a connection at a time, so what must not wait behind a long poll needs a second one.

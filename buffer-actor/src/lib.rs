@@ -9,41 +9,35 @@
 //! [`machine`] is the whole of the decisions, without clock or I/O; [`BufferActor`] is a thin shell around it.
 
 mod actor;
-mod alarm;
-mod backoff;
-mod command;
 mod consumed;
 mod depletion;
-mod derived;
 mod error;
 mod ids;
+#[doc(hidden)]
 pub mod machine;
 mod memory;
 pub mod messages;
 mod model;
 mod policy;
 mod records;
-mod samples;
 mod shared;
 mod take_slot;
 mod ticket;
-mod vital;
 mod watchdog;
 
-pub use actor::{BufferActor, Neighbours, Stop};
-pub use alarm::Alarm;
-pub use backoff::{Backoff, Jitter};
-pub use command::{Command, Commands};
+pub use actor::{BufferActor, Neighbours};
+#[doc(hidden)]
+pub use actor_kit::{
+    ActorFailed, Alarm, Backoff, Command, Commands, Derived, Jitter, Sampled, Samples, Stop, Vital,
+};
 pub use consumed::{Consumed, ConsumedCounts, Portion};
-pub use derived::Derived;
 pub use error::PartitionError;
-pub use ids::{FetchEpoch, Lane, NodeId, PartitionId, TakeId, TicketId};
+pub use ids::{FetchEpoch, Lane, PartitionId, TakeId, TicketId};
+pub use kafka_types::NodeId;
 pub use memory::{BatchBuffers, Claim, Memory, ReplyBuffer, lend};
 pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
-pub use samples::{Sampled, Samples};
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 pub use take_slot::TakeSlot;
 pub use ticket::Ticket;
-pub use vital::{ActorFailed, Vital};

@@ -42,12 +42,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 pub use invariants::{Reason, Violation};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
 pub use unasked::Unasked;
+
+use actor_kit::Jitter;
+use kafka_types::NodeId;
 
 use self::budget::Budget;
 use self::memory::MemoryQueue;
@@ -56,9 +59,8 @@ use self::partitions::Partitions;
 use self::reserve::Node;
 use self::room::Room;
 use self::take::Reader;
-use crate::backoff::Jitter;
 use crate::error::PartitionError;
-use crate::ids::{FetchEpoch, Lane, NodeId, PartitionId, TicketId};
+use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
 use crate::model::{
     Ask, BufferConfig, Completed, Effect, Item, Lookup, LookupCommitted, MaxWait, Origin,
     ResetPolicy, ResetTo, Sought,

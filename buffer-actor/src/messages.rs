@@ -4,11 +4,11 @@
 use std::time::Instant;
 
 use actix::{Message, Recipient};
-use record_batch::TopicPartition;
+use kafka_types::{NodeId, TopicPartition};
 use tokio::sync::oneshot;
 
 use crate::error::PartitionError;
-use crate::ids::{FetchEpoch, Lane, NodeId, PartitionId, TicketId};
+use crate::ids::{FetchEpoch, Lane, PartitionId, TicketId};
 use crate::machine::NotAssigned;
 use crate::model::{
     Candidates, CommittedOffset, EpochAnswer, Grant, Lookup, LookupCommitted, Outcome, ResetTo,

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use record_batch::TopicPartition;
+use actor_kit::{Backoff, Derived};
+use kafka_types::{NodeId, TopicPartition};
 
-use crate::backoff::Backoff;
-use crate::derived::Derived;
 use crate::error::PartitionError;
-use crate::ids::{FetchEpoch, Lane, NodeId, PartitionId, TakeId, TicketId};
+use crate::ids::{FetchEpoch, Lane, PartitionId, TakeId, TicketId};
 use crate::policy::Policy;
 
 /// What the buffer needs to know of the configuration. Names are those of the Java client's keys.

@@ -11,15 +11,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use dashmap::DashMap;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use self::end::EndState;
 pub use self::end::{EndWatch, PartitionEof, ReadLimit};
+use actor_kit::{Commands, Sampled, Samples};
+use kafka_types::NodeId;
+
 use self::progress::Progress;
-use crate::command::Commands;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
-use crate::ids::{FetchEpoch, NodeId};
-use crate::samples::{Sampled, Samples};
+use crate::ids::FetchEpoch;
 use crate::take_slot::TakeSlot;
 
 /// In place of a node's id: no follower, as in the protocol.
@@ -27,6 +28,8 @@ const LEADER: i32 = -1;
 
 /// The data epoch of a partition that is no longer assigned.
 const RETIRED: FetchEpoch = FetchEpoch(u64::MAX);
+
+type ByTopic<T> = (Arc<str>, T);
 
 /// Offsets of one partition that the application is told of or commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -307,7 +310,7 @@ impl SharedState {
 
     /// Like [`consumed`](Self::consumed), without the topics that have been unassigned for a minute at `now`. Their sum is the second
     /// value.
-    pub fn consumed_at(&self, now: Instant) -> (Vec<(Arc<str>, Arc<Consumed>)>, Portion) {
+    pub fn consumed_at(&self, now: Instant) -> (Vec<ByTopic<Arc<Consumed>>>, Portion) {
         let mut topics = self.by_topic();
         let expired = topics.expire(now);
         (topics.list(), expired)

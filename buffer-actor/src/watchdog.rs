@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use crate::ids::{NodeId, PartitionId};
+use kafka_types::NodeId;
+
+use crate::ids::PartitionId;
 use crate::machine::Unasked;
 
 /// It looks so many times in the time that a partition may go without a request.
@@ -108,7 +110,7 @@ impl Watchdog {
 
 #[cfg(test)]
 mod tests {
-    use record_batch::TopicPartition;
+    use kafka_types::TopicPartition;
 
     use super::*;
     use crate::machine::Reason;

@@ -6,8 +6,8 @@ use actix::System;
 use actix_rt::ArbiterHandle;
 use buffer_actor::Policy;
 use coordinator_actor::assign::Assignor;
-use session_actor::wire::connect::{Connect, TcpConnect, TcpOptions};
-use session_actor::wire::sasl::TokenSource;
+use kafka_wire::connect::{Connect, TcpConnect, TcpOptions};
+use kafka_wire::sasl::TokenSource;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 

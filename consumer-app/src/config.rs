@@ -36,10 +36,10 @@ pub use choice::{
     SecurityProtocol, StoreType, TlsVersion,
 };
 pub use error::{ConfigError, ConfigErrors, ConfigWarning};
+pub use kafka_wire::fetch::IsolationLevel;
 pub use key::{ConfigKey, KeyStatus};
 pub use offset_reset::OffsetReset;
 pub use secret::Secret;
-pub use session_actor::wire::fetch::IsolationLevel;
 
 use key::{Field, Slot};
 

@@ -6,19 +6,20 @@ use std::time::Duration;
 
 use actix::dev::ToEnvelope;
 use actix::{Actor, Addr, Handler, Message};
+use actor_kit::Command;
+use buffer_actor::Start;
 use buffer_actor::messages::{Assign, GetStatus, NoPosition, Pause};
-use buffer_actor::{Command, Start};
 use coordinator_actor::LeaveOption;
 use coordinator_actor::messages::GetGroupCounts;
 use futures_util::stream::{self, Stream, StreamExt};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
+use metadata_actor::{AskPartitions, PartitionsUnknown};
 use tokio::sync::watch;
 
 use crate::builder::ConsumerBuilder;
 use crate::config::ConsumerConfig;
 use crate::error::{Error, Result};
 use crate::facade::{Close, Ports, Started};
-use crate::metadata::{AskPartitions, PartitionsUnknown};
 use crate::metrics::application::clock;
 use crate::metrics::{Metrics, Sources};
 use crate::reader::{Batches, ErrorBackoff, Reader};

@@ -3,7 +3,7 @@
 use std::error::Error as StdError;
 use std::fmt;
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use crate::records::Record;
 

@@ -6,8 +6,9 @@ use buffer_actor::PartitionError;
 use buffer_actor::messages::NoPosition;
 use coordinator_actor::GroupError;
 use coordinator_actor::assign::AssignError;
-use record_batch::{BatchError, TopicPartition};
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+use record_batch::BatchError;
 
 use crate::config::ConfigErrors;
 

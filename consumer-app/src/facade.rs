@@ -5,11 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, ActorState, Addr, AsyncContext, Context, Handler, Message};
+use actor_kit::{ActorFailed, Backoff, Command, Stop, Vital};
 use buffer_actor::messages::WakeReader;
-use buffer_actor::{
-    ActorFailed, Backoff, BufferActor, BufferConfig, Command, EndWatch, Lane, Memory, NodeId,
-    ResetPolicy, SharedState, Stop, Vital,
-};
+use buffer_actor::{BufferActor, BufferConfig, EndWatch, Lane, Memory, ResetPolicy, SharedState};
 use coordinator_actor::assign::AssignError;
 use coordinator_actor::messages::{self, GroupFailed, Rebalance};
 use coordinator_actor::{
@@ -17,10 +15,11 @@ use coordinator_actor::{
 };
 use fetch_actor::messages::CloseAll;
 use fetch_actor::{FetchActor, LaneHandle, LaneReports};
+use kafka_types::{Address, NodeId, Peer};
+use kafka_wire::connect::Connect;
+use metadata_actor::{MetadataActor, MetadataConfig};
 use record_batch::DecodeOptions;
 use session_actor::machine::SessionConfig;
-use session_actor::wire::connect::Connect;
-use session_actor::wire::{Address, Peer};
 use session_actor::{FetchStats, LaneNeighbours, LaneOptions, SessionActor};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, error};
@@ -28,7 +27,6 @@ use tracing::{debug, error};
 use crate::config::{ConsumerConfig, MetadataRecoveryStrategy, OffsetReset};
 use crate::consumer::ConsumerHandle;
 use crate::group::{Callbacks, Membership, Rebalances};
-use crate::metadata::{self, MetadataActor, MetadataConfig};
 use crate::metrics::application::ApplicationStats;
 use crate::reader::{BufferPort, Reader, ReaderOptions};
 use crate::status::Status;
@@ -211,7 +209,7 @@ pub(crate) fn start(
     }
     buffer_context.run(buffer_actor.watched(vital("buffer")));
     let lanes = LaneFactory {
-        report_interval: metadata::report_interval(config.default_api_timeout()),
+        report_interval: metadata_actor::report_interval(config.default_api_timeout()),
         max_backoff: [retry(config), reconnect(config)]
             .iter()
             .fold(Duration::ZERO, |longest, backoff| {
@@ -249,7 +247,7 @@ pub(crate) fn start(
     fetch_context.run(planner.watched(vital("fetch")));
     let metadata_actor = MetadataActor::new(
         metadata_config(config),
-        metadata::Options {
+        metadata_actor::Options {
             client_id: config.client_id().into(),
             isolation_level: config.isolation_level(),
             auto_create: config.allow_auto_create_topics(),
@@ -258,7 +256,7 @@ pub(crate) fn start(
             max_idle: config.connections_max_idle(),
             connector,
         },
-        metadata::Neighbours {
+        metadata_actor::Neighbours {
             snapshot: coordinator
                 .clone()
                 .map(Addr::recipient)
@@ -271,7 +269,7 @@ pub(crate) fn start(
             report: buffer.clone().recipient(),
             wake_reader: buffer.clone().recipient(),
         },
-        status.clone(),
+        Box::new(status.clone()),
     );
     metadata_context.run(metadata_actor.watched(vital("metadata")));
     facade_context.run(FacadeActor {
@@ -549,43 +547,5 @@ impl Handler<GroupFailed> for FacadeActor {
     fn handle(&mut self, GroupFailed(error): GroupFailed, _: &mut Context<Self>) {
         self.status.set_failure(error.into());
         self.buffer.do_send(WakeReader);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use tokio::task::LocalSet;
-
-    use crate::metadata::Panic;
-    use crate::{Consumer, Error};
-
-    #[test]
-    fn after_a_panic_of_an_actor_every_poll_fails_and_close_ends() {
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .start_paused(true)
-            .build()
-            .unwrap();
-        LocalSet::new().block_on(&runtime, async {
-            let builder = Consumer::builder().bootstrap_servers("127.0.0.1:1");
-            let mut consumer = builder.group_id("g").spawn_local().unwrap();
-            consumer.subscribe(["t"]).await.unwrap();
-            let metadata = consumer.handle().ports.metadata.clone();
-            tokio::task::spawn_local(async move {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                metadata.do_send(Panic);
-            });
-            // in the middle of a poll, and from then on
-            for _ in 0..3 {
-                let polled = consumer.poll(Duration::from_secs(3600)).await;
-                assert!(matches!(polled, Err(Error::Failed)), "{polled:?}");
-            }
-            let closing = consumer.close(Duration::from_secs(5));
-            let _ = tokio::time::timeout(Duration::from_secs(6), closing)
-                .await
-                .expect("it ends");
-        });
     }
 }

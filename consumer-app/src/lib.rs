@@ -12,7 +12,6 @@ mod decode;
 mod error;
 mod facade;
 mod group;
-mod metadata;
 mod metrics;
 mod offsets;
 mod positions;
@@ -34,22 +33,20 @@ pub use coordinator_actor::{
 pub use decode::{Field, NotDecodable};
 pub use error::{Error, Result};
 pub use group::{RebalanceContext, RebalanceListener};
+pub use kafka_wire::{ErrorCode, WireError, connect, sasl};
+pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 #[cfg(feature = "metrics")]
 pub use metrics::MetricsExporter;
 pub use metrics::{
     ListenerMetrics, MetricDefinition, MetricKind, MetricScope, MetricValue, Metrics,
     PartitionMetrics, PollMetrics, definitions as metric_definitions,
 };
-pub use offsets::{ListedOffset, OffsetSpec};
 pub use reader::{Batches, DecodeFailed, PartitionBatches};
 pub use record_batch::{
     BatchError, Headers, OwnedRecord, RecordHeader, TimestampType, TopicPartition,
 };
 pub use records::{PartitionRecords, Record, Records, RecordsIter};
 pub use session_actor::FetchSamples;
-pub use session_actor::wire::{ErrorCode, WireError, connect, sasl};
-
-pub use topics::{PartitionInfo, TopicInfo};
 
 #[doc(hidden)]
 pub use buffer_actor::Policy;

@@ -5,7 +5,7 @@ use std::future::Future;
 use buffer_actor::ResetTo;
 use buffer_actor::messages::{AwaitPosition, NoPosition, Seek, SeekTo};
 use coordinator_actor::OffsetAndMetadata;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use crate::config::IsolationLevel;
 use crate::consumer::ConsumerHandle;

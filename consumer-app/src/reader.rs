@@ -15,14 +15,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::Recipient;
+use actor_kit::Backoff;
 use buffer_actor::messages::{Block, ReaderGone, Take};
 use buffer_actor::{
-    Backoff, EndWatch, LeasedError, LeasedItem, Memory, PartitionState, SharedState, TakeId,
-    TakeRequest,
+    EndWatch, LeasedError, LeasedItem, Memory, PartitionState, SharedState, TakeId, TakeRequest,
 };
 use coordinator_actor::Polling;
+use kafka_wire::fetch::IsolationLevel;
 use record_batch::{DecodeOptions, Decoder};
-use session_actor::wire::fetch::IsolationLevel;
 use tokio::sync::oneshot;
 
 use self::batches::Failures;

@@ -6,9 +6,8 @@ use std::sync::Arc;
 use buffer_actor::{PartitionEof, PartitionState};
 use bytes::Bytes;
 use coordinator_actor::OffsetAndMetadata;
-use record_batch::{
-    DecodedBatch, Headers, OwnedRecord, RecordCursor, TimestampType, TopicPartition,
-};
+use kafka_types::TopicPartition;
+use record_batch::{DecodedBatch, Headers, OwnedRecord, RecordCursor, TimestampType};
 
 use crate::reader::{HeldToken, Polled};
 

@@ -9,8 +9,8 @@ mod tls;
 
 use std::sync::Arc;
 
-use session_actor::wire::connect::{Adaptive, Authenticated, Connect};
-use session_actor::wire::sasl::TokenSource;
+use kafka_wire::connect::{Adaptive, Authenticated, Connect};
+use kafka_wire::sasl::TokenSource;
 
 use crate::config::{ConfigError, ConfigErrors, ConsumerConfig};
 

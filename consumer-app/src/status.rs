@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use coordinator_actor::Subscription;
-use session_actor::wire::Peer;
+use kafka_types::{ErrorCode, Peer};
+use kafka_wire::WireError;
 
 use crate::error::Error;
 
@@ -44,22 +45,6 @@ impl Status {
     /// Brokers cannot be reached or used: `poll` tells.
     pub(crate) fn set_failure(&self, error: Error) {
         *self.lock() = Some(error);
-    }
-
-    /// Withdraws a retriable failure of a broker that has recovered.
-    pub(crate) fn drop_unusable(&self, peer: &Peer) {
-        self.lock().take_if(|error| match error {
-            Error::BrokerUnusable { source } => {
-                source.is_retriable() && source.peer() == Some(peer)
-            }
-            _ => false,
-        });
-    }
-
-    /// Brokers are reached again: that they were not is no news any more.
-    pub(crate) fn drop_unreachable(&self) {
-        self.lock()
-            .take_if(|error| matches!(error, Error::Unreachable { .. }));
     }
 
     /// The failure, once.
@@ -152,5 +137,35 @@ impl Status {
             .failure
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl metadata_actor::Status for Status {
+    fn unreachable(&self, source: WireError) {
+        self.set_failure(Error::Unreachable { source });
+    }
+
+    /// Brokers are reached again: that they were not is no news any more.
+    fn reachable(&self) {
+        self.lock()
+            .take_if(|error| matches!(error, Error::Unreachable { .. }));
+    }
+
+    fn unusable(&self, source: WireError) {
+        self.set_failure(Error::BrokerUnusable { source });
+    }
+
+    /// Withdraws a retriable failure of a broker that has recovered.
+    fn usable(&self, peer: &Peer) {
+        self.lock().take_if(|error| match error {
+            Error::BrokerUnusable { source } => {
+                source.is_retriable() && source.peer() == Some(peer)
+            }
+            _ => false,
+        });
+    }
+
+    fn topic_failed(&self, topic: Arc<str>, error: ErrorCode) {
+        self.set_failure(Error::UnknownTopic { topic, error });
     }
 }

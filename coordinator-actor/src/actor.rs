@@ -11,11 +11,12 @@ use actix::{
     Actor, ActorContext, AsyncContext, Context, Handler, Message, MessageResult, Recipient,
     SpawnHandle,
 };
+use actor_kit::{Alarm, Command, Stop, Vital};
 use buffer_actor::messages::{Assign, CommittedFound, LookUpCommitted, ReportError, WakeReader};
-use buffer_actor::{Alarm, Command, PartitionError, SharedState, Start, Stop, Vital};
-use record_batch::TopicPartition;
-use session_actor::wire::{ErrorCode, Peer, WireError};
-use session_actor::{SnapshotChanged, WatchTopics};
+use buffer_actor::{PartitionError, SharedState, Start};
+use kafka_types::{ErrorCode, Peer, TopicPartition};
+use kafka_wire::WireError;
+use metadata_actor::messages::{SnapshotChanged, WatchTopics};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 

@@ -35,7 +35,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 pub use cooperative_sticky::CooperativeSticky;
 pub use error::AssignError;

@@ -20,9 +20,9 @@ use kafka_protocol::messages::{
     OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, TopicName,
 };
 use kafka_protocol::protocol::{Message, StrBytes};
-use record_batch::TopicPartition;
-use session_actor::wire::control::ControlClient;
-use session_actor::wire::{Address, ErrorCode, Peer, WireError};
+use kafka_types::{Address, ErrorCode, Peer, TopicPartition};
+use kafka_wire::WireError;
+use kafka_wire::control::ControlClient;
 
 use crate::config::GroupConfig;
 use crate::model::{

@@ -4,8 +4,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use buffer_actor::Backoff;
-use session_actor::wire::Address;
+use actor_kit::Backoff;
+use kafka_types::Address;
 
 use crate::assign::Assignor;
 

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use record_batch::TopicPartition;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
 
 use crate::assign::AssignError;
 use crate::model::Subscription;

@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use buffer_actor::{CommittedOffset, PartitionState, SharedState};
-use record_batch::TopicPartition;
-use session_actor::wire::ErrorCode;
+use kafka_types::{ErrorCode, TopicPartition};
 
 use crate::error::GroupError;
 use crate::messages::ToCommit;

@@ -20,10 +20,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{FetchEpoch, Jitter, PartitionId};
-use record_batch::TopicPartition;
-use session_actor::wire::{Address, ErrorCode, Peer, WireError};
-use session_actor::{ClusterSnapshot, WatchTopics};
+use actor_kit::Jitter;
+use buffer_actor::{FetchEpoch, PartitionId};
+use kafka_types::{Address, ClusterSnapshot, ErrorCode, Peer, TopicPartition};
+use kafka_wire::WireError;
+use metadata_actor::messages::WatchTopics;
 
 use self::auto_commit::AutoCommit;
 use self::classic::Classic;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use actix::Message;
 use buffer_actor::PartitionState;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 use tokio::sync::oneshot;
 
 use crate::error::GroupError;

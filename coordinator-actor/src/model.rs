@@ -8,10 +8,9 @@ use std::time::{Duration, Instant};
 use buffer_actor::{CommittedOffset, FetchEpoch, PartitionId};
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
-use record_batch::TopicPartition;
+use kafka_types::{ErrorCode, Peer, TopicPartition};
+use metadata_actor::messages::WatchTopics;
 use regex::Regex;
-use session_actor::WatchTopics;
-use session_actor::wire::{ErrorCode, Peer};
 use uuid::Uuid;
 
 use crate::error::GroupError;

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Sampled, Samples};
-use session_actor::wire::{ErrorCode, WireError};
+use actor_kit::{Sampled, Samples};
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
 
 use crate::model::{Answer, AskId, Request};
 

@@ -5,20 +5,22 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
+use actor_kit::{Alarm, Vital};
 use buffer_actor::messages::{
     AssignmentChanged, Granted, LeadersChanged, ReadFrom, Reserve, Withdraw,
 };
-use buffer_actor::{Alarm, Lane, NodeId, Ticket, Vital};
+use buffer_actor::{Lane, Ticket};
+use kafka_types::{Address, NodeId};
+use metadata_actor::messages::{LeaderUnknown, SnapshotChanged};
+use session_actor::PartitionTable;
 use session_actor::machine::Job;
 use session_actor::messages::{CloseLane, LaneIdle, LaneJob, LaneLost, LaneUnavailable, StartJob};
-use session_actor::wire::Address;
-use session_actor::{PartitionTable, SnapshotChanged};
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use tracing::debug;
 
 use crate::machine::{Effect, PlannerMachine};
-use crate::messages::{CloseAll, LeaderUnknown};
+use crate::messages::CloseAll;
 
 /// How to talk to a lane that was opened.
 #[derive(Debug, Clone)]

@@ -5,6 +5,7 @@
 //! buffer grants. [`machine`] is the whole of the decisions; [`FetchActor`] is a thin shell around it.
 
 mod actor;
+#[doc(hidden)]
 pub mod machine;
 pub mod messages;
 

@@ -9,12 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Candidate, Candidates, Grant, Lane, NodeId, PartitionId, TicketId};
-use record_batch::TopicPartition;
+use buffer_actor::{Candidate, Candidates, Grant, Lane, PartitionId, TicketId};
+use kafka_types::{Address, ClusterSnapshot, NodeId, TopicPartition};
 use session_actor::fetch_session::SessionState;
 use session_actor::machine::Job;
-use session_actor::wire::Address;
-use session_actor::{ClusterSnapshot, Located, PartitionTable};
+use session_actor::{Located, PartitionTable};
 
 /// A broker may give away the slot of a session that was not used for 120 s (KIP-227). One untouched for half of that is
 /// touched.

@@ -78,7 +78,6 @@ mod reader;
 mod record;
 mod record_headers;
 mod scan;
-mod topic_partition;
 mod transactions;
 mod v2;
 
@@ -89,8 +88,8 @@ pub use decoded_batch::{DecodedBatch, RecordCursor, Records};
 pub use decoder::{DecodeOptions, Decoder};
 pub use entries::{Entries, Entry, Tail, entries};
 pub use error::{BatchError, BatchErrorKind, RecordProblem};
+pub use kafka_types::TopicPartition;
 pub use record::{OwnedRecord, Record};
 pub use record_headers::{Headers, HeadersIter, RecordHeader};
 pub use scan::{Scan, scan};
-pub use topic_partition::TopicPartition;
 pub use transactions::{AbortedTransaction, TransactionFilter, Verdict};

@@ -10,24 +10,24 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient};
+use actor_kit::Alarm;
 use buffer_actor::messages::{FetchDone, MemoryDecision, NeedMemory, Throttled};
-use buffer_actor::{Alarm, FetchedRecords, Lane, Memory, NodeId, Outcome, Ticket};
+use buffer_actor::{FetchedRecords, Lane, Memory, Outcome, Ticket};
 use bytes::Bytes;
+use kafka_types::{NodeId, Peer};
+use kafka_wire::WireError;
+use kafka_wire::connect::Connect;
+use kafka_wire::fetch::{FetchDecoder, IsolationLevel};
+use metadata_actor::messages::{FetchStalled, LeadersTold, NodeReached, RefreshMetadata};
 use tokio::sync::oneshot;
 use tracing::{debug, warn};
 
 use self::link::Link;
 use crate::fetch_session::FetchSession;
 use crate::machine::{Effect, Job, SessionConfig, SessionMachine};
-use crate::messages::{
-    CloseLane, FetchStalled, LaneIdle, LaneJob, LaneLost, LaneUnavailable, LeadersTold,
-    NodeReached, RefreshMetadata, StartJob,
-};
+use crate::messages::{CloseLane, LaneIdle, LaneJob, LaneLost, LaneUnavailable, StartJob};
 use crate::stalls::Stalls;
 use crate::stats::FetchStats;
-use crate::wire::connect::Connect;
-use crate::wire::fetch::{FetchDecoder, IsolationLevel};
-use crate::wire::{Peer, WireError};
 
 /// How much longer than a long poll may take, behind which the request that ends the session waits, a lane that is closed waits
 /// for the broker to take note.

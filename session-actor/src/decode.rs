@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use buffer_actor::{EpochEnd, Fetched, FetchedRecords, Flaw, NodeId, PartitionId};
+use buffer_actor::{EpochEnd, Fetched, FetchedRecords, Flaw, PartitionId};
 use bytes::Bytes;
+use kafka_types::{Address, ErrorCode, NodeId};
+use kafka_wire::Malformed;
+use kafka_wire::fetch::{FetchDecoder, FetchResponse, Partition};
+use metadata_actor::messages::NewLeader;
 use record_batch::AbortedTransaction;
 
-use crate::cluster::NewLeader;
 use crate::fetch_session::FetchSession;
 use crate::machine::{Answer, AnswerPartition};
-use crate::wire::fetch::{FetchDecoder, FetchResponse, Partition};
-use crate::wire::{Address, ErrorCode, Malformed};
 
 /// More partitions than were asked for can only come from a broken peer; a few more are tolerated and rejected one by one.
 const SLACK: usize = 16;

@@ -13,13 +13,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Ask, Backoff, Derived, FetchEpoch, PartitionId};
+use actor_kit::{Backoff, Derived};
+use buffer_actor::{Ask, FetchEpoch, PartitionId};
 
 use self::build::Base;
 use self::plan::next_epoch;
 pub use self::plan::{AnswerHead, Forgotten, Named, Plan, Sent, SessionState, Verdict, Watermarks};
-use crate::cluster::{Located, PartitionTable, Topic};
-use crate::wire::fetch::{IsolationLevel, TopicKey};
+use kafka_types::Topic;
+use kafka_wire::fetch::{IsolationLevel, TopicKey};
+
+use crate::table::{Located, PartitionTable};
 
 /// Epoch of a request that begins a session.
 const INITIAL_EPOCH: i32 = 0;

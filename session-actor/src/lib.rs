@@ -6,18 +6,19 @@
 //! is idle. [`machine`] and [`fetch_session`] are the decisions, [`wire`] is what goes over the connection.
 
 mod actor;
-mod cluster;
 mod decode;
+#[doc(hidden)]
 pub mod fetch_session;
+#[doc(hidden)]
 pub mod machine;
 pub mod messages;
 mod stalls;
 mod stats;
-pub mod wire;
+mod table;
 
 pub use actor::{LaneNeighbours, LaneOptions, SessionActor};
-pub use cluster::{
-    ClusterSnapshot, Located, NewLeader, PartitionLeader, PartitionTable, Replicas,
-    SnapshotChanged, Topic, TopicMetadata, WatchTopics,
-};
+pub use kafka_types::{ClusterSnapshot, PartitionLeader, Replicas, Topic, TopicMetadata};
+pub use kafka_wire as wire;
+pub use metadata_actor::messages::{NewLeader, SnapshotChanged, WatchTopics};
 pub use stats::{FetchCounts, FetchSamples, FetchStats};
+pub use table::{Located, PartitionTable};

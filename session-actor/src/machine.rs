@@ -13,10 +13,11 @@ pub use io::{Answer, AnswerPartition, Effect, Job, Opened, Request};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Backoff, Jitter, MaxWait, Outcome, PartitionReply, TicketId};
+use actor_kit::{Backoff, Jitter};
+use buffer_actor::{MaxWait, Outcome, PartitionReply, TicketId};
 
-use crate::cluster::PartitionTable;
 use crate::fetch_session::{AnswerHead, FetchSession, Plan, Verdict, Watermarks};
+use crate::table::PartitionTable;
 
 /// What a lane needs to know of the configuration. Names are those of the Java client's keys.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

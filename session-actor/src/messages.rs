@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use actix::Message;
-use buffer_actor::{Grant, Lane, NodeId, Ticket};
+use buffer_actor::{Grant, Lane, Ticket};
+use kafka_types::NodeId;
+pub use metadata_actor::messages::{LeadersTold, NodeReached, RefreshMetadata};
 use tokio::sync::oneshot;
 
-use crate::cluster::{NewLeader, PartitionTable};
 use crate::fetch_session::SessionState;
+use crate::table::PartitionTable;
 
 /// Fetch -> Session: ask for this. Only to an idle lane (I2).
 #[derive(Debug, Message)]
@@ -63,44 +65,6 @@ pub struct LaneLost {
     pub node: NodeId,
     /// Its lane.
     pub lane: Lane,
-}
-
-/// Session -> Metadata: leaders, addresses or topic ids may have changed.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub struct RefreshMetadata {
-    /// Where that showed: a node that may not answer, so that others are asked first.
-    pub node: NodeId,
-}
-
-/// Session -> Metadata: a broker refused partitions and said who leads them now (KIP-951).
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub struct LeadersTold(pub Vec<NewLeader>);
-
-/// Session -> Metadata: a node was reached, or could not be, or what it answers is of no use.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-pub struct NodeReached {
-    /// The node.
-    pub node: NodeId,
-    /// What kept it from being reached or used.
-    pub failure: Option<crate::wire::WireError>,
-    /// How often that was so since its last answer of use, this time included.
-    pub failures: u32,
-}
-
-/// Session -> Metadata: Fetch requests keep failing. The lane continues to retry.
-#[derive(Debug, Message)]
-#[rtype(result = "()")]
-#[non_exhaustive]
-pub enum FetchStalled {
-    /// Connections or whole requests fail; this is the last cause.
-    Broker(crate::wire::WireError),
-    /// A request to this broker succeeded after failures, so a report about it is stale.
-    Recovered(crate::wire::Peer),
-    /// These partitions fail, each with its last error code.
-    Partitions(Vec<(buffer_actor::PartitionId, crate::wire::ErrorCode)>),
 }
 
 /// Fetch -> Session: end the session at the broker, then stop.

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use buffer_actor::{FetchEpoch, Lane, PartitionId, PartitionReply};
 use kafka_protocol::messages::ApiKey;
-
-use crate::messages::FetchStalled;
-use crate::wire::{ErrorCode, Peer, WireError};
+use kafka_types::{ErrorCode, Peer};
+use kafka_wire::WireError;
+use metadata_actor::messages::FetchStalled;
 
 /// The time that a healthy broker may need to connect, or to respond after its maximum wait.
 const GRACE: Duration = Duration::from_secs(1);

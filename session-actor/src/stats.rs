@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Sampled, Samples};
+use actor_kit::{Sampled, Samples};
 
 /// Counters that only ever rise, shared by all lanes of a consumer.
 #[derive(Debug, Default)]

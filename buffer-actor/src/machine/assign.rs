@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::partition::{Partition, Position};
 use super::{BufferMachine, Effects};

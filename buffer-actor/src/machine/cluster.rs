@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::partition::{Position, Validity};
 use super::{BufferMachine, Effects};

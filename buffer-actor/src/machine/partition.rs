@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use record_batch::TopicPartition;
+use actor_kit::Derived;
+use kafka_types::{NodeId, TopicPartition};
 
-use crate::derived::Derived;
-use crate::ids::{FetchEpoch, NodeId, TicketId};
+use crate::ids::{FetchEpoch, TicketId};
 use crate::model::{EpochEnd, Item, Origin, ResetTo};
 
 /// Where the partition is fetched next.

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use record_batch::TopicPartition;
+use actor_kit::Derived;
+use kafka_types::TopicPartition;
 
 use super::partition::Partition;
-use crate::derived::Derived;
 use crate::ids::PartitionId;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

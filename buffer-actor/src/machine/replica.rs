@@ -3,9 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use kafka_types::NodeId;
+
 use super::partition::Replica;
 use super::{BufferMachine, Effects, Pause, Ticket};
-use crate::ids::{NodeId, PartitionId};
+use crate::ids::PartitionId;
 use crate::model::Effect;
 
 /// The Java client compares whole milliseconds, and the last one belongs to the lease.

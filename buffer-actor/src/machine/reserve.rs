@@ -5,12 +5,14 @@
 
 use std::sync::Arc;
 
+use actor_kit::Derived;
+use kafka_types::NodeId;
+
 use super::budget::framing;
 use super::partition::{Custody, Partition};
 use super::session_view::SessionView;
 use super::{BufferMachine, Effects, Readiness, Ticket};
-use crate::derived::Derived;
-use crate::ids::{Lane, NodeId, PartitionId, TicketId};
+use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Candidates, Effect, Grant, MaxWait, Origin};
 
 /// What the machine knows of one node.

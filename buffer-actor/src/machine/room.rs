@@ -6,10 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kafka_types::NodeId;
+
 use super::budget::framing;
 use super::reserve::{Size, Verdict, Wait};
 use super::{BufferMachine, Effects, Position, Ticket};
-use crate::ids::{Lane, NodeId, TicketId};
+use crate::ids::{Lane, TicketId};
 use crate::model::{Ask, Outcome};
 
 /// A request whose response was discarded.

@@ -6,10 +6,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kafka_types::NodeId;
+
 use super::partition::{Custody, Partition};
 use super::reserve::Wait;
 use super::{BufferMachine, Readiness};
-use crate::ids::{Lane, NodeId, PartitionId, TicketId};
+use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Changes};
 use crate::policy::{Policy, Treatment};
 

@@ -13,7 +13,7 @@ mod walk;
 
 use std::time::{Duration, Instant};
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::*;
 use crate::model::{

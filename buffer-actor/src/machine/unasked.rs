@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use record_batch::TopicPartition;
+use kafka_types::{NodeId, TopicPartition};
 
 use super::partition::{Custody, Partition, Position, Readiness};
 use super::reserve::Node;
 use super::{BufferMachine, Reason};
-use crate::ids::{NodeId, PartitionId};
+use crate::ids::PartitionId;
 use crate::policy::Treatment;
 
 /// A partition that is fetchable, and that no request asks for.

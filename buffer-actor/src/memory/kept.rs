@@ -89,7 +89,7 @@ impl Drop for Lent {
 
 #[cfg(test)]
 mod tests {
-    use record_batch::TopicPartition;
+    use kafka_types::TopicPartition;
 
     use super::*;
     use crate::shared::SharedState;

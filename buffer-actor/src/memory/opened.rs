@@ -71,7 +71,7 @@ impl Buffers for BatchBuffers<'_> {
 
 #[cfg(test)]
 mod tests {
-    use record_batch::TopicPartition;
+    use kafka_types::TopicPartition;
 
     use super::*;
     use crate::shared::SharedState;

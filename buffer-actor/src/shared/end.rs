@@ -5,7 +5,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::PartitionState;
 

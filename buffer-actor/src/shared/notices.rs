@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::SharedState;
 use crate::error::PartitionError;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use session_actor::wire::fetch::IsolationLevel;
+use kafka_wire::fetch::IsolationLevel;
 
 use super::feature::Feature;
 

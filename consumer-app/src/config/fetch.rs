@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use buffer_actor::ReadLimit;
-use session_actor::wire::fetch::IsolationLevel;
+use kafka_wire::fetch::IsolationLevel;
 
 use super::ConsumerConfig;
 use super::key::{ConfigKey, Field, Nature, Slot};

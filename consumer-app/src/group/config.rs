@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use coordinator_actor::assign::{Assignor, CooperativeSticky, Range, RoundRobin, Sticky};
 use coordinator_actor::{GroupConfig, GroupProtocol};
-use session_actor::wire::Address;
+use kafka_types::Address;
 
 use super::Callbacks;
 use crate::config::{self, ConsumerConfig};

@@ -14,7 +14,7 @@ use coordinator_actor::{
     given,
 };
 use futures_util::future::Either;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 use tokio::sync::oneshot;
 
 use crate::config::GroupProtocol;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use buffer_actor::PartitionState;
 use coordinator_actor::{OffsetAndMetadata, Offsets, RebalanceEvent};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use crate::consumer::ConsumerHandle;
 use crate::error::Result;

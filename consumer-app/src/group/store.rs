@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use buffer_actor::{CommittedOffset, PartitionState};
 use coordinator_actor::{GroupError, OffsetAndMetadata};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use crate::consumer::ConsumerHandle;
 use crate::error::{Error, Result};

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Sampled, Samples};
+use actor_kit::{Sampled, Samples};
 use coordinator_actor::RebalanceEvent;
 
 /// Written by the reader, twice a poll; read by handles. Cheap to clone.

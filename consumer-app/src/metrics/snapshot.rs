@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use actor_kit::Sampled;
 use buffer_actor::messages::BufferStatus;
-use buffer_actor::{ConsumedCounts, PartitionState, Portion, Sampled, SharedState};
+use buffer_actor::{ConsumedCounts, PartitionState, Portion, SharedState};
 use coordinator_actor::GroupCounts;
-use record_batch::TopicPartition;
-use session_actor::wire::fetch::IsolationLevel;
+use kafka_types::TopicPartition;
+use kafka_wire::fetch::IsolationLevel;
 use session_actor::{FetchSamples, FetchStats};
 
 use super::application::{ApplicationStats, ListenerMetrics, PollMetrics};

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use buffer_actor::{ConsumedCounts, Sampled};
+use actor_kit::Sampled;
+use buffer_actor::ConsumedCounts;
 use coordinator_actor::GroupCounts;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::snapshot::{Metrics, PartitionMetrics};
 

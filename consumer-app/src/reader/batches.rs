@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use buffer_actor::{Memory, PartitionEof, SharedState};
-use record_batch::{DecodeOptions, Decoder, TopicPartition};
+use kafka_types::TopicPartition;
+use record_batch::{DecodeOptions, Decoder};
 
 use super::part::{Allowance, Part, Undecoded};
 use super::{HeldToken, Polled};

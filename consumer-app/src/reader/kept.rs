@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use buffer_actor::{Memory, SharedState};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 use tracing::warn;
 
 use crate::error::Error;

@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use actix::Recipient;
-use buffer_actor::Backoff;
+use actor_kit::Backoff;
 use tokio::sync::oneshot;
 
 use crate::facade::WakeAt;

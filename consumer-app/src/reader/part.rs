@@ -3,17 +3,18 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use actor_kit::Backoff;
 use buffer_actor::messages::Block;
 use buffer_actor::{
-    Backoff, BatchBuffers, Claim, FetchEpoch, FetchedRecords, Memory, PartitionId, PartitionState,
-    Portion, lend,
+    BatchBuffers, Claim, FetchEpoch, FetchedRecords, Memory, PartitionId, PartitionState, Portion,
+    lend,
 };
 use bytes::Bytes;
+use kafka_wire::fetch::IsolationLevel;
 use record_batch::{
     BatchError, Compression, DecodedBatch, Decoder, RecordCursor, TransactionFilter, Verdict,
     entries,
 };
-use session_actor::wire::fetch::IsolationLevel;
 
 use crate::error::Error;
 use crate::records::{Chunk, Mark, Records};

@@ -12,7 +12,7 @@ use buffer_actor::{
 };
 use coordinator_actor::messages::Rebalance;
 use coordinator_actor::{EventId, LastingFailure, PollClock, RebalanceEvent};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 use test_broker::BatchBuilder;
 use tokio::sync::mpsc;
 use tokio::task::LocalSet;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use session_actor::wire::sasl::{Credentials, Login, TokenSource};
+use kafka_wire::sasl::{Credentials, Login, TokenSource};
 
 use super::jaas::LoginModule;
 use super::unusable;

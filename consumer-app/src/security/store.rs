@@ -5,12 +5,12 @@ mod jks;
 mod tests;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use kafka_wire::connect::tls::pem::{self, PemObject};
+use kafka_wire::connect::tls::{CertificateDer, Identity, PrivateKeyDer};
 use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
 use pkcs8::EncryptedPrivateKeyInfoRef;
 use pkcs8::pkcs5::EncryptionScheme;
 use pkcs8::pkcs5::pbes2::Kdf;
-use session_actor::wire::connect::tls::pem::{self, PemObject};
-use session_actor::wire::connect::tls::{CertificateDer, Identity, PrivateKeyDer};
 
 use self::jks::Jks;
 

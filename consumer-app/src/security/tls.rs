@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use session_actor::wire::connect::Connect;
-use session_actor::wire::connect::tls::{
+use kafka_wire::connect::Connect;
+use kafka_wire::connect::tls::{
     CertificateDer, Identity, TlsConnect, TlsOptions, TlsOptionsError, TlsVersion,
 };
 

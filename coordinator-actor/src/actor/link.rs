@@ -4,9 +4,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use session_actor::wire::connect::Connect;
-use session_actor::wire::control::{ControlClient, MAX_RESPONSE_BYTES};
-use session_actor::wire::{Peer, WireError};
+use kafka_types::Peer;
+use kafka_wire::WireError;
+use kafka_wire::connect::Connect;
+use kafka_wire::control::{ControlClient, MAX_RESPONSE_BYTES};
 use tokio::sync::OnceCell;
 
 /// How connections are made.

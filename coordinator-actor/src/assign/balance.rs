@@ -12,7 +12,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::owners::{Owner, Owners};
 use super::racks::{self, Rack, Racks};

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 /// What a member says that it owned.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

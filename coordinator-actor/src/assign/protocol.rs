@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
     consumer_protocol_assignment, consumer_protocol_subscription,
 };
 use kafka_protocol::protocol::{Encodable, StrBytes};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use self::reader::Reader;
 use super::AssignError;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::racks::{self, Rack, Racks};
 use super::subscribers::{SubscribedTopic, Subscribers};

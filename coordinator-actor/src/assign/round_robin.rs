@@ -1,4 +1,4 @@
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::subscribers::Subscribers;
 use super::{Assignor, Member, TopicsMetadata};

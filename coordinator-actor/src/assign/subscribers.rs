@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::{Member, PartitionMetadata, TopicsMetadata};
 

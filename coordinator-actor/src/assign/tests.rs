@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::{
     AssignError, Assignor, CooperativeSticky, Member, PartitionMetadata, Range, RebalanceProtocol,

@@ -5,7 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::cooperative_sticky::claims;
 use super::owners::{Claims, Owner, Owners};

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
-use record_batch::TopicPartition;
-use session_actor::WatchTopics;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+use metadata_actor::messages::WatchTopics;
 
 use self::heartbeat::{Beat, Heartbeat};
 use self::leader::Leader;

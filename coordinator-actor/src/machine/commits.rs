@@ -4,9 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use record_batch::TopicPartition;
-use session_actor::ClusterSnapshot;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
+use kafka_wire::WireError;
 
 use super::context::{Context, Retry};
 use super::finder::refused;

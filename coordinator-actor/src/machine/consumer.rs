@@ -8,8 +8,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
-use session_actor::WatchTopics;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
+use metadata_actor::messages::WatchTopics;
 use uuid::Uuid;
 
 use self::names::TopicNames;

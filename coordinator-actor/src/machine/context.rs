@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Backoff, Jitter};
-use session_actor::ClusterSnapshot;
-use session_actor::wire::{Peer, WireError};
+use actor_kit::{Backoff, Jitter};
+use kafka_types::{ClusterSnapshot, Peer};
+use kafka_wire::WireError;
 
 use super::requests::{Requests, Sent};
 use crate::config::GroupConfig;

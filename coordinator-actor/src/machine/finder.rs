@@ -2,7 +2,8 @@
 
 use std::time::Instant;
 
-use session_actor::wire::{ErrorCode, Peer, WireError};
+use kafka_types::{ErrorCode, Peer};
+use kafka_wire::WireError;
 
 use super::context::{Context, Retry};
 use crate::config::GroupProtocol;

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
 
 use super::context::Context;
 use super::requests::Sent;

@@ -5,8 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Instant;
 
-use session_actor::WatchTopics;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
+use metadata_actor::messages::WatchTopics;
 
 use super::context::Context;
 use super::seat::Seat;

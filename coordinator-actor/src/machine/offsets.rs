@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use buffer_actor::{CommittedOffset, FetchEpoch, PartitionId};
-use record_batch::TopicPartition;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
 
 use super::context::{Context, Retry};
 use super::finder::refused;

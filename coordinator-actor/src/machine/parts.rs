@@ -1,7 +1,8 @@
 //! One event through all parts of the machine: what each finds out concerns the others.
 
 use kafka_protocol::messages::ApiKey;
-use session_actor::wire::{ErrorCode, WireError};
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
 
 use super::auto_commit::AutoCommit;
 use super::commits::{self, Commits, Ended, Who};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use kafka_protocol::messages::ApiKey;
-use session_actor::wire::Peer;
+use kafka_types::Peer;
 
 use crate::model::AskId;
 

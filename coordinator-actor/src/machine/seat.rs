@@ -8,7 +8,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::context::Context;
 use crate::model::{Effect, EventId, LastPoll, RebalanceEvent};

@@ -16,11 +16,15 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use buffer_actor::{Backoff, CommittedOffset, FetchEpoch, NodeId, PartitionId};
+use actor_kit::Backoff;
+use buffer_actor::{CommittedOffset, FetchEpoch, PartitionId};
 use bytes::Bytes;
-use record_batch::TopicPartition;
-use session_actor::wire::{Address, ErrorCode, Peer, WireError};
-use session_actor::{ClusterSnapshot, PartitionLeader, Topic, TopicMetadata, WatchTopics};
+use kafka_types::{
+    Address, ClusterSnapshot, ErrorCode, NodeId, PartitionLeader, Peer, Topic, TopicMetadata,
+    TopicPartition,
+};
+use kafka_wire::WireError;
+use metadata_actor::messages::WatchTopics;
 use uuid::Uuid;
 
 use self::world::World;

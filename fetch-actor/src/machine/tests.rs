@@ -5,8 +5,9 @@ mod offers;
 mod replicas;
 mod touch;
 
-use buffer_actor::{Ask, Derived, FetchEpoch, MaxWait};
-use session_actor::{PartitionLeader, Topic, TopicMetadata};
+use actor_kit::Derived;
+use buffer_actor::{Ask, FetchEpoch, MaxWait};
+use kafka_types::{PartitionLeader, Topic, TopicMetadata};
 use uuid::Uuid;
 
 use super::*;

@@ -10,18 +10,19 @@ use actix::{AsyncContext, Context, SpawnHandle};
 use buffer_actor::messages::Throttled;
 use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
+use kafka_types::ErrorCode;
+use kafka_wire::connection::{Connection, Reader, Writer};
+use kafka_wire::fetch::{self, FetchPartition, FetchRequest, FetchTopic, ForgottenPartition};
+use kafka_wire::sasl::Authenticator;
+use kafka_wire::{RequestHeader, WireError, take_correlation_id};
+use metadata_actor::messages::NodeReached;
 use tracing::{debug, info, warn};
 
 use super::SessionActor;
 use crate::decode::decode;
 use crate::fetch_session::Plan;
 use crate::machine::{Opened, Request};
-use crate::messages::NodeReached;
 use crate::stats::ResponseFacts;
-use crate::wire::connection::{Connection, Reader, Writer};
-use crate::wire::fetch::{self, FetchPartition, FetchRequest, FetchTopic, ForgottenPartition};
-use crate::wire::sasl::Authenticator;
-use crate::wire::{ErrorCode, RequestHeader, WireError, take_correlation_id};
 
 /// A buffer for an answer begins with this much at most; a longer answer makes it grow as its bytes come, never by its claim.
 const FIRST_CAPACITY: usize = 64 << 20;

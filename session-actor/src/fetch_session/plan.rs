@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::cluster::Topic;
+use kafka_types::Topic;
 
 /// What a request must say.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -4,7 +4,9 @@ mod changes;
 
 use std::collections::BTreeSet;
 
-use buffer_actor::{Changes, Derived, Grant, Lane, MaxWait, NodeId, TicketId};
+use actor_kit::Derived;
+use buffer_actor::{Changes, Grant, Lane, MaxWait, TicketId};
+use kafka_types::NodeId;
 
 use super::*;
 

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use buffer_actor::{EpochEnd, Fetched, Grant, NodeId, Outcome, PartitionId, TicketId};
-
-use crate::cluster::NewLeader;
 #[cfg(doc)]
 use crate::fetch_session::FetchSession;
 use crate::fetch_session::{Plan, SessionState};
+use buffer_actor::{EpochEnd, Fetched, Grant, Outcome, PartitionId, TicketId};
+use kafka_types::NodeId;
+use metadata_actor::messages::NewLeader;
 
 /// What the lane is to ask.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

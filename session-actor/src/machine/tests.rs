@@ -1,11 +1,13 @@
 //! Scripts: what happens to a lane, and what it makes of it.
 
-use super::*;
-use buffer_actor::{Ask, Derived, FetchEpoch, Grant, Lane, MaxWait, NodeId, PartitionId};
+use actor_kit::Derived;
+use buffer_actor::{Ask, FetchEpoch, Grant, Lane, MaxWait, PartitionId};
+use kafka_types::{NodeId, Topic};
 use uuid::Uuid;
 
-use crate::cluster::{Located, Topic};
+use super::*;
 use crate::fetch_session::SessionState;
+use crate::table::Located;
 
 type Effects = Vec<Effect<u32>>;
 

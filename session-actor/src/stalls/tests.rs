@@ -1,5 +1,6 @@
+use kafka_types::Address;
+
 use super::*;
-use crate::wire::Address;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -15,7 +16,7 @@ fn stalls(lane: Lane) -> Stalls {
 ///
 /// `x`: disconnect; `e`: retriable partition error; `o`: out of range; `r`: the same after a reset; `.`: success; blank: no request.
 fn reports(lane: Lane, events: &str) -> Vec<u32> {
-    let (mut stalls, start) = (stalls(lane), Instant::now());
+    let (mut stalls, start) = (stalls(lane), tokio::time::Instant::now().into_std());
     let events = (0..).zip(events.chars()).filter(|(_, event)| *event != ' ');
     let reported = events.filter_map(|(second, event)| {
         let now = start + second * SECOND;
@@ -72,7 +73,10 @@ fn only_uninterrupted_failures_are_reported_and_once_per_interval() {
 
 #[test]
 fn a_long_poll_stalls_only_after_its_maximum_wait() {
-    let (mut stalls, start) = (stalls(Lane::Session), Instant::now());
+    let (mut stalls, start) = (
+        stalls(Lane::Session),
+        tokio::time::Instant::now().into_std(),
+    );
     stalls.waiting(start, 10 * SECOND);
     assert!(stalls.timeout(start + 10 * SECOND).is_none());
     let report = stalls.timeout(start + 11 * SECOND);

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use actix::{Actor, Addr, Context, Handler};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 use tokio::task::LocalSet;
 use tracing_subscriber::fmt::MakeWriter;
 

@@ -1,8 +1,9 @@
 //! Random walks: whatever happens in whatever order, what lane 1 keeps of one request to the next is what a look at everything finds
 //! (checked at each step in debug builds, with the other invariants), and at the end every partition is asked for.
 
+use actor_kit::Jitter;
+
 use super::*;
-use crate::backoff::Jitter;
 use crate::model::Candidates;
 
 const LEADER: NodeId = NODE;

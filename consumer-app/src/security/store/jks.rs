@@ -2,10 +2,10 @@
 //! hash of the password and all of it. Keys are hidden by a stream that SHA-1 makes of their password.
 
 use bytes::Buf;
+use kafka_wire::connect::tls::{CertificateDer, Identity, PrivateKeyDer};
 use pkcs8::der::asn1::OctetStringRef;
 use pkcs8::der::{Reader as _, SliceReader};
 use pkcs8::spki::AlgorithmIdentifierRef;
-use session_actor::wire::connect::tls::{CertificateDer, Identity, PrivateKeyDer};
 use sha1::{Digest, Sha1};
 
 /// The first bytes of a store.

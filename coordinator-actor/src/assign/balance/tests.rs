@@ -1,7 +1,7 @@
 //! The flow against all assignments there are, of groups that are small enough for that.
 
 use fastrand::Rng;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::balance;
 use crate::assign::owners::{Claims, Owner, Owners};

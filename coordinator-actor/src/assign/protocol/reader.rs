@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use crate::assign::AssignError;
 

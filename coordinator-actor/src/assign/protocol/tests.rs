@@ -4,7 +4,7 @@ use kafka_protocol::messages::{
     consumer_protocol_assignment, consumer_protocol_subscription,
 };
 use kafka_protocol::protocol::{Decodable, Encodable, StrBytes};
-use record_batch::TopicPartition;
+use kafka_types::TopicPartition;
 
 use super::{Assignment, StickyUserData, Subscription};
 use crate::assign::AssignError;

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use record_batch::TopicPartition;
-use session_actor::wire::ErrorCode;
+use kafka_types::{ErrorCode, TopicPartition};
 
 use super::super::context::Context;
 use super::super::finder::refused;

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use buffer_actor::NodeId;
 use bytes::Bytes;
-use session_actor::ClusterSnapshot;
+use kafka_types::{ClusterSnapshot, NodeId};
 
 use crate::assign::{
     AssignError, Assignment, Assignor, Member, PartitionMetadata, RebalanceProtocol, Subscription,

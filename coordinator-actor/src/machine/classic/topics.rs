@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use kafka_types::ClusterSnapshot;
 use regex::Regex;
-use session_actor::ClusterSnapshot;
 
 use crate::error::GroupError;
 use crate::model::{Subscription, matcher};

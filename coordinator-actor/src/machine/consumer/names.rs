@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use record_batch::TopicPartition;
-use session_actor::ClusterSnapshot;
+use kafka_types::{ClusterSnapshot, TopicPartition};
 use uuid::Uuid;
 
 /// Topics of the assignment. They may be gone from the cluster and are still to be given up by their id.

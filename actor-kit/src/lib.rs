@@ -1,0 +1,20 @@
+//! Building blocks for actix actors: ordered commands, timers, backoff, panic detection and sampled metrics.
+
+mod alarm;
+mod backoff;
+mod command;
+mod derived;
+mod samples;
+mod vital;
+
+pub use alarm::Alarm;
+pub use backoff::{Backoff, Jitter};
+pub use command::{Command, Commands};
+pub use derived::Derived;
+pub use samples::{Sampled, Samples};
+pub use vital::{ActorFailed, Vital};
+
+/// Facade -> any actor: stop now. Sent in the order of shutdown.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "()")]
+pub struct Stop;

@@ -1,0 +1,155 @@
+//! What earlier connection attempts change about the next one to the same host and port.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use kafka_protocol::messages::ApiVersionsRequest;
+use kafka_protocol::protocol::Message;
+use tokio::time::Instant;
+
+use super::{Connect, ConnectFuture};
+use crate::Address;
+use crate::sasl::Credentials;
+
+/// History older than this is discarded. A restarting broker also disconnects during ApiVersions, and must not stay on v0,
+/// which does not carry the client's name (KIP-511).
+const RETENTION: Duration = Duration::from_secs(600);
+
+/// Adds a [`SetupHistory`] to another connector.
+pub struct Adaptive {
+    below: Arc<dyn Connect>,
+    history: SetupHistory,
+}
+
+impl Adaptive {
+    /// The timeouts are `socket.connection.setup.timeout.ms` and `socket.connection.setup.timeout.max.ms`.
+    pub fn new(below: Arc<dyn Connect>, timeout: Duration, max_timeout: Duration) -> Self {
+        let history = SetupHistory::new(timeout, max_timeout);
+        Self { below, history }
+    }
+
+    /// Also limits the ApiVersions exchange to `request.timeout.ms`, as the Java client does.
+    #[must_use]
+    pub const fn with_request_timeout(mut self, timeout: Duration) -> Self {
+        self.history.initial.request_timeout = timeout;
+        self
+    }
+}
+
+impl Connect for Adaptive {
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        self.below.connect(host, port)
+    }
+
+    fn connect_framed<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        self.below.connect_framed(host, port)
+    }
+
+    fn credentials(&self) -> Option<&Credentials> {
+        self.below.credentials()
+    }
+
+    fn setup_history(&self) -> Option<&SetupHistory> {
+        Some(&self.history)
+    }
+}
+
+/// The outcome of recent connection attempts, shared by all connections of a consumer.
+///
+/// The setup timeout doubles with each failure (KIP-601). A peer that disconnects in response to ApiVersions gets an older
+/// version next time.
+#[derive(Debug)]
+pub struct SetupHistory {
+    initial: Terms,
+    max_timeout: Duration,
+    /// With the time of the last failure.
+    peers: Mutex<HashMap<Address, (Terms, Instant)>>,
+}
+
+/// The parameters of one connection attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Terms {
+    pub(crate) timeout: Duration,
+    /// For the ApiVersions exchange alone.
+    pub(crate) request_timeout: Duration,
+    /// The version of the first ApiVersions request.
+    pub(crate) api_versions: i16,
+}
+
+impl Terms {
+    /// v3 is the oldest version with the client's name, and every broker has v0.
+    pub(crate) const fn lower_api_versions(&mut self) {
+        self.api_versions = if self.api_versions > 3 { 3 } else { 0 };
+    }
+}
+
+impl SetupHistory {
+    pub(crate) fn new(timeout: Duration, max_timeout: Duration) -> Self {
+        Self {
+            initial: Terms {
+                timeout,
+                request_timeout: Duration::MAX,
+                api_versions: ApiVersionsRequest::VERSIONS.max,
+            },
+            max_timeout: max_timeout.max(timeout),
+            peers: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn terms(&self, address: &Address) -> Terms {
+        self.peers()
+            .get(address)
+            .map_or(self.initial, |(terms, _)| *terms)
+    }
+
+    /// The next terms follow from those of the failed attempt, so concurrent failures count once.
+    pub(crate) fn failed(&self, address: &Address, mut terms: Terms) {
+        terms.timeout = terms.timeout.saturating_mul(2).min(self.max_timeout);
+        self.peers()
+            .insert(address.clone(), (terms, Instant::now()));
+    }
+
+    /// Resets the timeout, unless the attempt needed the extra time: the other connections to this peer will need it too.
+    pub(crate) fn succeeded(&self, address: &Address, elapsed: Duration) {
+        if elapsed < self.initial.timeout
+            && let Some((terms, _)) = self.peers().get_mut(address)
+        {
+            terms.timeout = self.initial.timeout;
+        }
+    }
+
+    fn peers(&self) -> MutexGuard<'_, HashMap<Address, (Terms, Instant)>> {
+        let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        peers.retain(|_, (_, failed)| failed.elapsed() < RETENTION);
+        peers
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_fast_setup_resets_the_timeout_and_old_failures_expire() {
+        let seconds = Duration::from_secs;
+        let history = SetupHistory::new(seconds(10), seconds(30));
+        let address = Address::new("b1", 9092);
+        let next = || {
+            let terms = history.terms(&address);
+            (terms.timeout.as_secs(), terms.api_versions)
+        };
+        let mut terms = history.terms(&address);
+        terms.lower_api_versions();
+        history.failed(&address, terms);
+        history.failed(&address, terms);
+        assert_eq!(next(), (20, 3));
+        assert_eq!(history.terms(&Address::new("b2", 9092)), history.initial);
+        history.succeeded(&address, seconds(12));
+        assert_eq!(next(), (20, 3));
+        history.succeeded(&address, seconds(1));
+        assert_eq!(next(), (10, 3));
+        tokio::time::advance(RETENTION).await;
+        assert_eq!(history.terms(&address), history.initial);
+    }
+}

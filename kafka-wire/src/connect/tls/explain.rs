@@ -1,0 +1,155 @@
+//! Failures of TLS in words that say what to do about them.
+
+use std::io;
+
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+
+use crate::connect::Refusal;
+
+/// What kept the handshake from its end.
+pub(super) fn handshake(error: io::Error) -> io::Error {
+    if error.kind() == io::ErrorKind::UnexpectedEof {
+        // a plaintext listener takes our greeting for a frame that is too long, and hangs up
+        let text = "the broker closed the connection in the middle of the TLS handshake; \
+            is it the port of a plaintext listener (security.protocol)?";
+        return io::Error::new(error.kind(), text);
+    }
+    later(error)
+}
+
+/// What TLS found wrong after it.
+pub(super) fn later(error: io::Error) -> io::Error {
+    let source = error.get_ref().and_then(|source| source.downcast_ref());
+    let Some(source) = source else {
+        return error;
+    };
+    let text = format!("TLS: {}", reason(source));
+    if is_lasting(source) {
+        Refusal::error(text)
+    } else {
+        io::Error::new(error.kind(), text)
+    }
+}
+
+/// Whether it is for what a side is, has or lacks, and not for bytes that were spoilt on the way or a broker that has troubles of its own.
+fn is_lasting(error: &Error) -> bool {
+    match error {
+        Error::InvalidCertificate(_)
+        | Error::PeerIncompatible(_)
+        | Error::InvalidMessage(InvalidMessage::InvalidContentType) => true,
+        Error::AlertReceived(alert) => !matches!(
+            alert,
+            AlertDescription::BadRecordMac
+                | AlertDescription::DecodeError
+                | AlertDescription::InternalError
+                | AlertDescription::UnexpectedMessage
+                | AlertDescription::UserCanceled
+        ),
+        _ => false,
+    }
+}
+
+fn reason(error: &Error) -> String {
+    match error {
+        Error::InvalidCertificate(error) => certificate(error),
+        Error::AlertReceived(alert) => refused(*alert),
+        Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
+            "what listens there does not speak it; check the port, and security.protocol".to_owned()
+        }
+        Error::PeerIncompatible(_) => format!(
+            "{error}; broker and client have no version or cipher suite in common (ssl.enabled.protocols, ssl.cipher.suites)"
+        ),
+        error => error.to_string(),
+    }
+}
+
+fn certificate(error: &CertificateError) -> String {
+    match error {
+        CertificateError::UnknownIssuer => "the broker's certificate is signed by nobody who is trusted; \
+            add the certificate of its authority to ssl.truststore.location or ssl.truststore.certificates"
+            .to_owned(),
+        CertificateError::BadSignature => "the broker's certificate is not signed with the key of the authority that is trusted under that name; \
+            if the authority was made anew, renew its certificate in ssl.truststore.*"
+            .to_owned(),
+        CertificateError::NotValidForNameContext {
+            expected,
+            presented,
+        } => {
+            let expected = expected.to_str();
+            let names = if presented.is_empty() {
+                "for no name or address (it has no subjectAltName)".to_owned()
+            } else {
+                format!("for {}", listed(presented))
+            };
+            format!(
+                "the broker's certificate is {names}, and not for {expected}; connect to a name that is in it \
+                 (bootstrap.servers, advertised.listeners), or get it one with that name"
+            )
+        }
+        CertificateError::ExpiredContext { time, not_after } => format!(
+            "the broker's certificate expired {} ago; renew it, or set this machine's clock",
+            span(time.as_secs().saturating_sub(not_after.as_secs()))
+        ),
+        CertificateError::NotValidYetContext { time, not_before } => format!(
+            "the broker's certificate is not valid before {} from now; is this machine's clock right?",
+            span(not_before.as_secs().saturating_sub(time.as_secs()))
+        ),
+        error => format!("the broker's certificate cannot be used: {error}"),
+    }
+}
+
+/// The names of a certificate, which may have thousands.
+fn listed(presented: &[String]) -> String {
+    const SHOWN: usize = 10;
+    let names = presented.iter().take(SHOWN).map(|name| bare(name));
+    let mut text = names.collect::<Vec<_>>().join(", ");
+    if let Some(more) = presented.len().checked_sub(SHOWN).filter(|more| *more > 0) {
+        text.push_str(&format!(" and {more} more"));
+    }
+    text
+}
+
+/// A name as the crate lists it: `DnsName("b1.test")`.
+fn bare(listed: &str) -> &str {
+    let inner = listed
+        .split_once('(')
+        .and_then(|(_, rest)| rest.strip_suffix(')'));
+    inner.unwrap_or(listed).trim_matches('"')
+}
+
+fn span(seconds: u64) -> String {
+    const UNITS: [(u64, &str); 3] = [(86_400, "days"), (3_600, "hours"), (60, "minutes")];
+    let unit = UNITS.iter().find(|(length, _)| seconds >= 2 * length);
+    match unit {
+        Some((length, name)) => format!("{} {name}", seconds / length),
+        None => format!("{seconds} seconds"),
+    }
+}
+
+/// What the broker thinks of us.
+fn refused(alert: AlertDescription) -> String {
+    match alert {
+        AlertDescription::CertificateRequired => "the broker wants a certificate of this client; \
+            give it one with ssl.keystore.location or ssl.keystore.key"
+            .to_owned(),
+        AlertDescription::BadCertificate
+        | AlertDescription::CertificateUnknown
+        | AlertDescription::CertificateExpired
+        | AlertDescription::CertificateRevoked
+        | AlertDescription::UnsupportedCertificate
+        | AlertDescription::AccessDenied
+        // signed with another key than that of the authority of that name
+        | AlertDescription::DecryptError
+        | AlertDescription::UnknownCA => format!(
+            "the broker does not take this client's certificate ({alert:?}); give it one with ssl.keystore.location or \
+             ssl.keystore.key, or check the dates and the authority of the one that is there"
+        ),
+        AlertDescription::ProtocolVersion
+        | AlertDescription::HandshakeFailure
+        | AlertDescription::InsufficientSecurity => format!(
+            "the broker refuses the handshake ({alert:?}); it may have no version or cipher suite in common with this client \
+             (ssl.enabled.protocols, ssl.cipher.suites), or want a certificate of it (ssl.keystore.location)"
+        ),
+        alert => format!("the broker ended the connection with the alert {alert:?}"),
+    }
+}

@@ -1,0 +1,127 @@
+//! An opened connection.
+
+use super::connect::{Connect, Probation, SetupHistory, Stream};
+use super::error::{SetupStep, WireError};
+use super::frame::{FrameReader, FrameWriter};
+use super::guarded::guarded;
+use super::negotiate::{ApiVersionsMap, negotiate};
+use super::sasl::Authenticator;
+use kafka_types::Peer;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::io::{ReadHalf, WriteHalf, split};
+use tokio::time::{Instant, timeout};
+
+/// The reading half of a connection.
+pub type Reader = FrameReader<ReadHalf<Stream>>;
+/// The writing half of a connection.
+pub type Writer = FrameWriter<WriteHalf<Stream>>;
+
+/// A connection on which the broker has told its versions. Closed when both halves are dropped.
+pub struct Connection {
+    /// Where answers come from.
+    pub reader: Reader,
+    /// Where requests go.
+    pub writer: Writer,
+    /// What the broker can do.
+    pub versions: ApiVersionsMap,
+    /// For the next request; the ids before it are used up.
+    pub next_correlation_id: i32,
+    /// Has said who we are, if the connector has [credentials](Connect::credentials).
+    pub authenticator: Option<Authenticator>,
+    /// From when on it must do so again before the next request (KIP-368). `None`: never.
+    pub authenticate_at: Option<Instant>,
+}
+
+impl Connection {
+    /// Connects, exchanges ApiVersions and authenticates if the connector has credentials. `max_len` is the longest response
+    /// accepted, in bytes.
+    ///
+    /// `limit` is the timeout for all of this. If the connector has a [`SetupHistory`], its growing timeout applies instead.
+    ///
+    /// # Errors
+    ///
+    /// [`Connect`](WireError::Connect), [`Timeout`](WireError::Timeout), or what kept the broker and us from agreeing.
+    pub async fn open(
+        connector: &dyn Connect,
+        peer: Peer,
+        client_id: &str,
+        max_len: usize,
+        limit: Duration,
+    ) -> Result<Self, WireError> {
+        let no_history = SetupHistory::new(limit, limit);
+        let history = connector.setup_history().unwrap_or(&no_history);
+        let mut terms = history.terms(&peer.address);
+        let timed_out = |what, after| WireError::Timeout {
+            peer: peer.clone(),
+            what,
+            after,
+        };
+        let started = Instant::now();
+        let mut step = SetupStep::Connect;
+        let opening = async {
+            let address = &peer.address;
+            let connecting = guarded(|| connector.connect_framed(address.host(), address.port()));
+            let (connected, probation) = Probation::capture(connecting).await;
+            let connected = connected.unwrap_or_else(|said| {
+                Err(io::Error::other(format!("the connector panicked: {said}")))
+            });
+            let stream = connected.map_err(|error| WireError::Connect {
+                peer: peer.clone(),
+                source: Arc::new(error),
+            })?;
+            step = SetupStep::ApiVersions;
+            let (read, write) = split(stream);
+            let mut reader = FrameReader::new(read, peer.clone(), max_len);
+            let mut writer = FrameWriter::new(write, peer.clone());
+            let mut next_correlation_id = 0;
+            let negotiating = negotiate(
+                &mut reader,
+                &mut writer,
+                client_id,
+                terms.api_versions,
+                &mut next_correlation_id,
+            );
+            let versions = timeout(terms.request_timeout, negotiating)
+                .await
+                .map_err(|_| timed_out("the ApiVersions request", terms.request_timeout))??;
+            let (mut authenticator, mut authenticate_at) = (None, None);
+            if let Some(credentials) = connector.credentials() {
+                step = SetupStep::Authentication;
+                let ours =
+                    Authenticator::new(peer.clone(), credentials.clone(), &versions, client_id)?;
+                ours.begin(&mut writer);
+                writer.flush().await?;
+                authenticate_at = ours.finish(&mut reader, &mut writer).await?;
+                authenticator = Some(ours);
+            }
+            reader.probation = probation;
+            Ok(Self {
+                reader,
+                writer,
+                versions,
+                next_correlation_id,
+                authenticator,
+                authenticate_at,
+            })
+        };
+        let error = match timeout(terms.timeout, opening).await {
+            Ok(Ok(opened)) => {
+                history.succeeded(&peer.address, started.elapsed());
+                return Ok(opened);
+            }
+            Ok(Err(error)) => error,
+            Err(_) => timed_out(step.name(), terms.timeout),
+        };
+        let disconnected = matches!(
+            error,
+            WireError::ClosedAtOnce { .. } | WireError::Lost { .. }
+        );
+        if disconnected && step == SetupStep::ApiVersions {
+            terms.lower_api_versions();
+        }
+        history.failed(&peer.address, terms);
+        Err(error)
+    }
+}

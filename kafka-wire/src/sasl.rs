@@ -1,0 +1,60 @@
+//! Authentication (SASL): what is said on a new connection before anything but ApiVersions may be asked (KIP-43, KIP-152).
+//!
+//! A mechanism is a pure machine, an `Exchange`: the broker's words in, ours out. What carries them is in `authenticate`.
+
+mod authenticate;
+mod credentials;
+mod error;
+mod oauthbearer;
+mod plain;
+mod scram;
+#[cfg(test)]
+mod tests;
+
+pub use authenticate::Authenticator;
+pub use credentials::{Credentials, Login, Token, TokenFuture, TokenSource};
+pub use error::AuthenticationError;
+
+use std::fmt;
+
+/// A way to authenticate, by the name that brokers know it by (`sasl.mechanism`).
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Mechanism {
+    /// Name and password as they are (RFC 4616).
+    Plain,
+    /// Proof of the password without telling it (RFC 5802, RFC 7677).
+    ScramSha256,
+    /// The same with a longer hash.
+    ScramSha512,
+    /// A token (RFC 7628, KIP-255).
+    OAuthBearer,
+}
+
+impl Mechanism {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Plain => "PLAIN",
+            Self::ScramSha256 => "SCRAM-SHA-256",
+            Self::ScramSha512 => "SCRAM-SHA-512",
+            Self::OAuthBearer => "OAUTHBEARER",
+        }
+    }
+}
+
+impl fmt::Display for Mechanism {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// One side of a conversation that ends with both sure of each other, as far as the mechanism goes.
+trait Exchange {
+    /// What we begin with.
+    fn begin(&mut self) -> Vec<u8>;
+
+    /// The broker said this, and accepted all that was said before. `None` when there is nothing left to say.
+    fn reply(&mut self, said: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError>;
+}

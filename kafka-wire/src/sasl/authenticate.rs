@@ -1,0 +1,203 @@
+//! How the messages of a mechanism go over a connection: SaslHandshake names it, SaslAuthenticate carries them (KIP-152).
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use kafka_protocol::messages::{
+    ApiKey, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+    SaslHandshakeResponse,
+};
+use kafka_protocol::protocol::{Decodable, HeaderVersion, Message, StrBytes, VersionRange};
+use sha2::{Sha256, Sha512};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
+
+use super::error::shown;
+use super::oauthbearer::OAuthBearer;
+use super::plain::Plain;
+use super::scram::Scram;
+use super::{AuthenticationError, Credentials, Exchange};
+use crate::control;
+use crate::frame::{FrameReader, FrameWriter};
+use crate::guarded::guarded;
+use crate::negotiate::{ApiVersionsMap, read_answer};
+use crate::{ErrorCode, Peer, RequestHeader, WireError, guard, header};
+
+/// What follows a handshake of version 0 are no frames of Kafka's; brokers from 1.0 on have version 1.
+const HANDSHAKE: VersionRange = VersionRange { min: 1, max: 1 };
+
+/// The correlation id of a handshake; those of what follows are counted up from it. Requests begin at the other end, so that no answer is
+/// taken for another one's (KAFKA-9854). No exchange is as long as that there were not enough of them.
+const FIRST_ID: i32 = i32::MAX - 7;
+
+/// Says who we are on one connection: when it is opened, and anew before the broker stops to believe it (KIP-368). Nothing else may be
+/// under way on the connection meanwhile.
+pub struct Authenticator {
+    peer: Peer,
+    credentials: Credentials,
+    client_id: Box<str>,
+    /// The frame that names the mechanism.
+    handshake: Bytes,
+    /// Of SaslAuthenticate.
+    version: i16,
+}
+
+impl Authenticator {
+    pub(crate) fn new(
+        peer: Peer,
+        credentials: Credentials,
+        versions: &ApiVersionsMap,
+        client_id: &str,
+    ) -> Result<Self, WireError> {
+        let version = versions.choose(ApiKey::SaslHandshake, HANDSHAKE)?;
+        let name = StrBytes::from_static_str(credentials.mechanism().as_str());
+        let request = SaslHandshakeRequest::default().with_mechanism(name);
+        let header = RequestHeader {
+            correlation_id: FIRST_ID,
+            client_id,
+        };
+        let (api, mut frame) = (ApiKey::SaslHandshake, BytesMut::new());
+        header::append_request(&peer, api, version, header, &request, &mut frame)?;
+        Ok(Self {
+            version: versions
+                .choose(ApiKey::SaslAuthenticate, SaslAuthenticateRequest::VERSIONS)?,
+            peer,
+            credentials,
+            client_id: client_id.into(),
+            handshake: frame.freeze(),
+        })
+    }
+
+    /// Queues the first request. Its answer is the next frame, and [`finish`](Self::finish) is what reads it.
+    pub fn begin<W: AsyncWrite + Unpin>(&self, writer: &mut FrameWriter<W>) {
+        writer.queue().extend_from_slice(&self.handshake);
+    }
+
+    /// Goes on to the end. Returns when to do it again; `None` if the broker takes our word for as long as the connection lasts.
+    pub async fn finish<R, W>(
+        &self,
+        reader: &mut FrameReader<R>,
+        writer: &mut FrameWriter<W>,
+    ) -> Result<Option<Instant>, WireError>
+    where
+        R: AsyncRead + Unpin,
+        W: AsyncWrite + Unpin,
+    {
+        let body = read_answer(reader, FIRST_ID).await?;
+        let named: SaslHandshakeResponse =
+            self.decode(ApiKey::SaslHandshake, HANDSHAKE.max, body)?;
+        self.judge(&named)?;
+        let token;
+        let mut exchange: Box<dyn Exchange> = match &self.credentials {
+            Credentials::Plain(login) => Box::new(Plain(login)),
+            Credentials::ScramSha256(login) => Box::new(Scram::<Sha256>::new(login, nonce())),
+            Credentials::ScramSha512(login) => Box::new(Scram::<Sha512>::new(login, nonce())),
+            Credentials::OAuthBearer(source) => {
+                let given = guarded(|| source.token()).await;
+                let given =
+                    given.unwrap_or_else(|said| Err(format!("its source panicked: {said}")));
+                token =
+                    given.map_err(|reason| self.failed(AuthenticationError::NoToken(reason)))?;
+                Box::new(OAuthBearer::new(&token))
+            }
+        };
+        let mut next = Some(exchange.begin());
+        let mut lifetime = 0;
+        let mut correlation_id = FIRST_ID;
+        while let Some(message) = next {
+            correlation_id += 1;
+            let answer = self.say(reader, writer, correlation_id, message).await?;
+            let heard = exchange.reply(&answer.auth_bytes);
+            next = heard.map_err(|reason| self.failed(reason))?;
+            lifetime = answer.session_lifetime_ms;
+        }
+        let lifetime = u64::try_from(lifetime).ok().filter(|ms| *ms > 0);
+        let renewal = lifetime.map(|ms| renewal(Duration::from_millis(ms), fastrand::f64()));
+        // a time that no clock can hold does not come
+        Ok(renewal.and_then(|after| Instant::now().checked_add(after)))
+    }
+
+    fn judge(&self, answer: &SaslHandshakeResponse) -> Result<(), WireError> {
+        match ErrorCode(answer.error_code) {
+            ErrorCode::NONE => Ok(()),
+            ErrorCode::UNSUPPORTED_SASL_MECHANISM => {
+                let offered = answer.mechanisms.iter().take(20);
+                let offered = offered.map(|name| shown(name)).collect();
+                Err(self.failed(AuthenticationError::Mechanism { offered }))
+            }
+            code => Err(self.failed(refusal(code, None))),
+        }
+    }
+
+    async fn say<R, W>(
+        &self,
+        reader: &mut FrameReader<R>,
+        writer: &mut FrameWriter<W>,
+        correlation_id: i32,
+        message: Vec<u8>,
+    ) -> Result<SaslAuthenticateResponse, WireError>
+    where
+        R: AsyncRead + Unpin,
+        W: AsyncWrite + Unpin,
+    {
+        let (api, version) = (ApiKey::SaslAuthenticate, self.version);
+        let request = SaslAuthenticateRequest::default().with_auth_bytes(Bytes::from(message));
+        let header = RequestHeader {
+            correlation_id,
+            client_id: &self.client_id,
+        };
+        let out = writer.queue();
+        header::append_request(&self.peer, api, version, header, &request, out)?;
+        writer.flush().await?;
+        let body = read_answer(reader, correlation_id).await?;
+        let answer: SaslAuthenticateResponse = self.decode(api, version, body)?;
+        match ErrorCode(answer.error_code) {
+            ErrorCode::NONE => Ok(answer),
+            code => Err(self.failed(refusal(code, answer.error_message.as_deref()))),
+        }
+    }
+
+    fn decode<T: Decodable + HeaderVersion>(
+        &self,
+        api: ApiKey,
+        version: i16,
+        body: Bytes,
+    ) -> Result<T, WireError> {
+        let schema = guard::response(api).ok_or(WireError::Unguarded { api })?;
+        control::decode(&self.peer, api, schema, version, body)
+    }
+
+    fn failed(&self, reason: AuthenticationError) -> WireError {
+        WireError::Authentication {
+            peer: self.peer.clone(),
+            mechanism: self.credentials.mechanism(),
+            reason,
+        }
+    }
+}
+
+/// After how much of the time for which a broker believes us we tell it anew: 85 to 95 %, as the Java client does, so that it is not too
+/// late, and not all clients come at once. `random` is from 0 to 1. A broker refuses to be told twice within a second, as would happen with a
+/// token that is about to end: then the connection may be closed, and another one is opened.
+fn renewal(lifetime: Duration, random: f64) -> Duration {
+    let after = lifetime.mul_f64(0.85 + 0.1 * random);
+    after.max(Duration::from_secs(1))
+}
+
+fn refusal(code: ErrorCode, message: Option<&str>) -> AuthenticationError {
+    match code {
+        ErrorCode::SASL_AUTHENTICATION_FAILED => {
+            AuthenticationError::Refused(shown(message.unwrap_or("it does not say why")))
+        }
+        ErrorCode::ILLEGAL_SASL_STATE => AuthenticationError::NotWanted,
+        code => AuthenticationError::Failed(code),
+    }
+}
+
+/// Text that nobody can guess, of 192 bits.
+fn nonce() -> String {
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    let mut random = [0; 24];
+    getrandom::fill(&mut random).expect("the operating system has random numbers");
+    BASE64_STANDARD.encode(random)
+}

@@ -1,0 +1,605 @@
+//! The shell of metadata: control connections, one future a question, answers into the machine.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::mem::{Discriminant, discriminant};
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+
+use actix::fut::{ActorFutureExt, wrap_future};
+use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient, ResponseFuture};
+use actor_kit::{Alarm, Vital};
+use buffer_actor::EpochAnswer;
+use buffer_actor::messages::{
+    AssignmentChanged, EpochsEnd, LookUp, MetadataStale, PositionsFound, ReportError,
+    TopicIdChanged, WakeReader,
+};
+use kafka_protocol::messages::{
+    ApiKey, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
+};
+use kafka_types::{Address, ErrorCode, Peer, TopicPartition};
+use kafka_wire::WireError;
+use kafka_wire::connect::Connect;
+use kafka_wire::control::{ControlClient, MAX_RESPONSE_BYTES};
+use kafka_wire::fetch::IsolationLevel;
+use tokio::sync::oneshot;
+use tracing::{debug, info, warn};
+
+use super::codec;
+use super::connections::Connections;
+use super::listing::{Answer, TopicList};
+use super::lookups::Asked;
+use super::machine::{Effect, MetadataConfig, MetadataMachine};
+use super::partition_counts::PartitionsUnknown;
+use super::queries::{Listed, OffsetsUnknown, QueryId};
+use super::turns::Topics;
+use super::view::View;
+use crate::messages::{
+    FetchStalled, LeaderUnknown, LeadersTold, NodeReached, RefreshMetadata, SnapshotChanged,
+    WatchTopics,
+};
+use crate::model::OffsetSpec;
+
+/// The tracing target, which log filters on `consumer_app` must match.
+const LOG: &str = "consumer_app::metadata::actor";
+
+/// What metadata asks with.
+#[derive(Clone)]
+pub struct Options {
+    /// `client.id`.
+    pub client_id: Arc<str>,
+    /// `isolation.level`: the end of a partition depends on it.
+    pub isolation_level: IsolationLevel,
+    /// `allow.auto.create.topics`.
+    pub auto_create: bool,
+    /// `socket.connection.setup.timeout.ms`.
+    pub setup_timeout: Duration,
+    /// `request.timeout.ms`.
+    pub request_timeout: Duration,
+    /// `connections.max.idle.ms`.
+    pub max_idle: Option<Duration>,
+    /// Makes connections.
+    pub connector: Arc<dyn Connect>,
+}
+
+/// Whom metadata tells.
+#[derive(Debug, Clone)]
+pub struct Neighbours {
+    /// Whoever looks at the cluster.
+    pub snapshot: Vec<Recipient<SnapshotChanged>>,
+    /// Buffer.
+    pub found: Recipient<PositionsFound>,
+    /// Buffer.
+    pub epochs_end: Recipient<EpochsEnd>,
+    /// Buffer.
+    pub recreated: Recipient<TopicIdChanged>,
+    /// Buffer.
+    pub report: Recipient<ReportError>,
+    /// Buffer.
+    pub wake_reader: Recipient<WakeReader>,
+}
+
+/// Receives the failures that the next poll returns. It is called before the reader is woken.
+pub trait Status {
+    /// No broker has responded for `default.api.timeout.ms`.
+    fn unreachable(&self, source: WireError);
+    /// A broker responds again.
+    fn reachable(&self);
+    /// Requests to one broker keep failing.
+    fn unusable(&self, source: WireError);
+    /// A request to that broker has succeeded.
+    fn usable(&self, peer: &Peer);
+    /// Metadata for a subscribed topic keeps failing.
+    fn topic_failed(&self, topic: Arc<str>, error: ErrorCode);
+}
+
+/// The actor; see the [module](super).
+pub struct MetadataActor {
+    machine: MetadataMachine,
+    options: Options,
+    neighbours: Neighbours,
+    status: Box<dyn Status>,
+    connections: Connections,
+    /// Who wants to know the partitions of a topic.
+    askers: HashMap<QueryId, oneshot::Sender<Result<usize, PartitionsUnknown>>>,
+    /// Who wants to know offsets.
+    queries: HashMap<QueryId, oneshot::Sender<Result<Listed, OffsetsUnknown>>>,
+    /// Who wants to know all topics.
+    listings: HashMap<QueryId, oneshot::Sender<Answer>>,
+    next_query: QueryId,
+    effects: Vec<Effect>,
+    alarm: Alarm,
+    vital: Vital,
+    /// The failures that were logged: what an address fails with is said once, until it answers.
+    said: HashSet<(Option<Address>, Discriminant<WireError>)>,
+}
+
+impl MetadataActor {
+    /// Creates the actor, which connects when it first needs to.
+    pub fn new(
+        config: MetadataConfig,
+        options: Options,
+        neighbours: Neighbours,
+        status: Box<dyn Status>,
+    ) -> Self {
+        Self {
+            machine: MetadataMachine::new(config, fastrand::u64(..)),
+            options,
+            neighbours,
+            status,
+            connections: Connections::default(),
+            askers: HashMap::new(),
+            queries: HashMap::new(),
+            listings: HashMap::new(),
+            next_query: QueryId(0),
+            effects: Vec::new(),
+            alarm: Alarm::default(),
+            vital: Vital::default(),
+            said: HashSet::new(),
+        }
+    }
+
+    /// The same, and whom `vital` tells hears if it ends unasked.
+    #[must_use]
+    pub fn watched(mut self, vital: Vital) -> Self {
+        self.vital = vital;
+        self
+    }
+
+    fn run(
+        &mut self,
+        ctx: &mut Context<Self>,
+        event: impl FnOnce(&mut MetadataMachine, Instant, &mut Vec<Effect>),
+    ) {
+        let now = tokio::time::Instant::now().into_std();
+        let mut effects = std::mem::take(&mut self.effects);
+        event(&mut self.machine, now, &mut effects);
+        for effect in effects.drain(..) {
+            self.perform(effect, ctx);
+        }
+        self.effects = effects;
+        let next_idle = self
+            .options
+            .max_idle
+            .and_then(|max_idle| self.connections.close_idle(now, max_idle));
+        let next = self.machine.poll_timeout().into_iter().chain(next_idle);
+        self.alarm.set(next.min(), ctx, Self::ring);
+    }
+
+    fn ring(&mut self, ctx: &mut Context<Self>) {
+        self.alarm.rang();
+        self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
+    }
+
+    fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
+        match effect {
+            Effect::AskMetadata {
+                peer,
+                topics,
+                may_create,
+                limit,
+            } => self.ask_metadata(peer, topics, may_create, limit, ctx),
+            Effect::AskOffsets { peer, asked } => self.ask_offsets(peer, asked, ctx),
+            Effect::AskEpochs { peer, asked } => self.ask_epochs(peer, asked, ctx),
+            Effect::Publish(snapshot) => {
+                debug!(
+                    target: LOG, brokers = snapshot.brokers.len(),
+                    topics = snapshot.topics.len(),
+                    "metadata changed"
+                );
+                let is_broker =
+                    |address: &Address| snapshot.brokers.values().any(|known| known == address);
+                self.connections.retain(is_broker);
+                self.said
+                    .retain(|(address, _)| address.as_ref().is_none_or(is_broker));
+                for neighbour in &self.neighbours.snapshot {
+                    neighbour.do_send(SnapshotChanged(Arc::clone(&snapshot)));
+                }
+            }
+            Effect::Found(found) => self.neighbours.found.do_send(PositionsFound(found)),
+            Effect::EpochsEnd(ends) => self.neighbours.epochs_end.do_send(EpochsEnd(ends)),
+            Effect::Recreated(topic, partitions, change) => {
+                warn!(target: LOG, %topic, "the topic id changed: the topic was recreated, or this is another cluster");
+                self.neighbours
+                    .recreated
+                    .do_send(TopicIdChanged::new(partitions, change));
+            }
+            Effect::Report(partition, error) => {
+                self.neighbours
+                    .report
+                    .do_send(ReportError { partition, error });
+            }
+            Effect::Unreachable(source) => self.tell(|status| status.unreachable(source)),
+            Effect::Recovered(peer) => self.status.usable(&peer),
+            Effect::Reachable => self.status.reachable(),
+            Effect::Unusable(source) => self.tell(|status| status.unusable(source)),
+            Effect::Listed(query, result) => {
+                if let Some(asker) = self.queries.remove(&query) {
+                    // whoever stopped waiting does not mind
+                    let _ = asker.send(result);
+                }
+            }
+            Effect::Topics(askers, list) => {
+                for asker in askers {
+                    if let Some(asker) = self.listings.remove(&asker) {
+                        let _ = asker.send(list.clone());
+                    }
+                }
+            }
+            Effect::SubscriptionStalled(topic, error) => {
+                self.tell(|status| status.topic_failed(topic, error))
+            }
+            Effect::Partitions(query, count) => {
+                if let Some(asker) = self.askers.remove(&query) {
+                    // whoever stopped waiting does not mind
+                    let _ = asker.send(count);
+                }
+            }
+            Effect::Missing(topic, error) => {
+                warn!(target: LOG, topic = %topic, %error, "metadata does not show the topic or its leader");
+            }
+        }
+    }
+
+    fn ask_metadata(
+        &mut self,
+        peer: Peer,
+        topics: Topics,
+        may_create: bool,
+        limit: Duration,
+        ctx: &mut Context<Self>,
+    ) {
+        let client = self.connections.get(&peer.address);
+        let options = self.options.clone();
+        let creates = options.auto_create && may_create;
+        let asking = async move {
+            let request = request_metadata(client, &options, peer.clone(), &topics, creates);
+            if limit >= options.request_timeout {
+                return request.await;
+            }
+            // not a deadline of the connection, which would abort the lookups on it
+            let response = tokio::time::timeout(limit, request).await;
+            response.map_err(|_| WireError::NoResponse {
+                peer,
+                api: ApiKey::Metadata,
+                after: limit,
+                limit: "the failover timeout, which doubles with each attempt",
+            })?
+        };
+        ctx.spawn(wrap_future::<_, Self>(asking).map(|answer, actor, ctx| {
+            let result = answer.map(|(client, view)| {
+                actor.adopt(client);
+                view
+            });
+            if let Err(WireError::NoResponse { peer, .. }) = &result {
+                actor.connections.retire(&peer.address);
+            }
+            if let Err(error) = &result {
+                actor.complain(error);
+            }
+            actor.run(ctx, |machine, now, effects| {
+                machine.refreshed(now, result, effects);
+            });
+        }));
+    }
+
+    fn ask_offsets(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
+        let asked: Arc<[Asked]> = asked.into();
+        let client = self.connections.get(&peer.address);
+        let options = self.options.clone();
+        let wanted = Arc::clone(&asked);
+        let asking = async move {
+            let limit = options.request_timeout;
+            let client = connected(client, &options, peer).await?;
+            let version = client.version::<ListOffsetsRequest>()?;
+            let isolation = options.isolation_level;
+            let request = codec::offsets_request(&wanted, isolation, version, wall_clock(), limit);
+            let response = client.call_version(version, &request, limit).await?;
+            let offsets = codec::offsets(&response, &wanted, version);
+            Ok((client, offsets))
+        };
+        ctx.spawn(
+            wrap_future::<_, Self>(asking).map(move |answer, actor, ctx| {
+                let result = answer.map(|(client, offsets)| {
+                    actor.adopt(client);
+                    offsets
+                });
+                if let Err(error) = &result {
+                    actor.complain(error);
+                }
+                actor.run(ctx, |machine, now, effects| {
+                    machine.offsets(now, &asked, result, effects);
+                });
+            }),
+        );
+    }
+
+    fn new_query(&mut self) -> QueryId {
+        let next = QueryId(self.next_query.0.wrapping_add(1));
+        std::mem::replace(&mut self.next_query, next)
+    }
+
+    fn ask_epochs(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
+        let request = codec::epochs_request(&asked);
+        let client = self.connections.get(&peer.address);
+        let options = self.options.clone();
+        let asking = async move {
+            let limit = options.request_timeout;
+            let client = connected(client, &options, peer).await?;
+            let is_new = |version: &i16| *version >= codec::EPOCHS_FOR_CONSUMERS;
+            let version = client.version::<OffsetForLeaderEpochRequest>();
+            let response = match version.ok().filter(is_new) {
+                Some(version) => Some(client.call_version(version, &request, limit).await?),
+                None => None,
+            };
+            Ok((client, response))
+        };
+        ctx.spawn(
+            wrap_future::<_, Self>(asking).map(move |answer, actor, ctx| {
+                let result = answer.map(|(client, response)| {
+                    actor.adopt(client);
+                    match response {
+                        Some(response) => codec::epochs(&response, &asked),
+                        None => vec![Ok(EpochAnswer::Unsupported); asked.len()],
+                    }
+                });
+                if let Err(error) = &result {
+                    actor.complain(error);
+                }
+                actor.run(ctx, |machine, now, effects| {
+                    machine.epochs(now, &asked, result, effects);
+                });
+            }),
+        );
+    }
+
+    /// What concerns no partition in particular is told by `poll`.
+    fn tell(&self, report: impl FnOnce(&dyn Status)) {
+        report(&*self.status);
+        self.neighbours.wake_reader.do_send(WakeReader);
+    }
+
+    /// A connection delivered a response.
+    fn adopt(&mut self, client: ControlClient) {
+        let said = self.said.len();
+        let address = Some(&client.peer().address);
+        self.said.retain(|(of, _)| of.as_ref() != address);
+        if self.said.len() < said {
+            info!(target: LOG, peer = %client.peer(), "answers again");
+        }
+        let now = tokio::time::Instant::now().into_std();
+        self.connections.keep(now, client);
+    }
+
+    /// What an address fails with is said once, until it answers.
+    fn complain(&mut self, error: &WireError) {
+        let address = error.peer().map(|peer| peer.address.clone());
+        if self.said.insert((address, discriminant(error))) {
+            warn!(target: LOG, %error, "metadata or offset request failed; retrying with backoff");
+        } else {
+            debug!(target: LOG, %error, "still no answer");
+        }
+    }
+}
+
+/// Milliseconds since 1970.
+fn wall_clock() -> i64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+    since.map_or(0, |since| {
+        i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+    })
+}
+
+async fn request_metadata(
+    client: Option<ControlClient>,
+    options: &Options,
+    peer: Peer,
+    topics: &Topics,
+    auto_create: bool,
+) -> Result<(ControlClient, View), WireError> {
+    let client = connected(client, options, peer.clone()).await?;
+    let version = client.version::<MetadataRequest>()?;
+    let request = codec::metadata_request(topics, auto_create, version);
+    let response = client
+        .call_version(version, &request, options.request_timeout)
+        .await?;
+    let api = ApiKey::Metadata;
+    let view = codec::view(response, topics, version).map_err(|code| WireError::Rejected {
+        peer,
+        api,
+        code,
+    })?;
+    Ok((client, view))
+}
+
+/// A connection that is there, or a new one.
+async fn connected(
+    client: Option<ControlClient>,
+    options: &Options,
+    peer: Peer,
+) -> Result<ControlClient, WireError> {
+    if let Some(client) = client {
+        return Ok(client);
+    }
+    ControlClient::connect(
+        options.connector.as_ref(),
+        peer,
+        &options.client_id,
+        MAX_RESPONSE_BYTES,
+        options.setup_timeout,
+    )
+    .await
+}
+
+impl Actor for MetadataActor {
+    type Context = Context<Self>;
+}
+
+impl Drop for MetadataActor {
+    fn drop(&mut self) {
+        self.vital.dropped(&self.machine);
+    }
+}
+
+impl Handler<AssignmentChanged> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: AssignmentChanged, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.assignment(now, message.added, &message.removed, effects);
+        });
+    }
+}
+
+impl Handler<WatchTopics> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: WatchTopics, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.watch(now, message, effects)
+        });
+    }
+}
+
+impl Handler<LookUp> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: LookUp, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.look_up(now, message.0, effects)
+        });
+    }
+}
+
+impl Handler<MetadataStale> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: MetadataStale, ctx: &mut Context<Self>) {
+        debug!(target: LOG, partition = %message.0, "metadata may be out of date");
+        self.run(ctx, |machine, now, effects| machine.stale(now, effects));
+    }
+}
+
+impl Handler<LeaderUnknown> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, _: LeaderUnknown, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| machine.stale(now, effects));
+    }
+}
+
+impl Handler<RefreshMetadata> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: RefreshMetadata, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.stale_at(now, message.node, effects);
+        });
+    }
+}
+
+impl Handler<LeadersTold> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: LeadersTold, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.leaders_told(now, message.0, effects);
+        });
+    }
+}
+
+impl Handler<FetchStalled> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: FetchStalled, ctx: &mut Context<Self>) {
+        self.run(ctx, |machine, now, effects| {
+            machine.fetch_stalled(now, message, effects)
+        });
+    }
+}
+
+impl Handler<NodeReached> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, message: NodeReached, ctx: &mut Context<Self>) {
+        let NodeReached {
+            failure, failures, ..
+        } = message;
+        self.run(ctx, |machine, now, effects| {
+            machine.node_reached(now, failure, failures, effects);
+        });
+    }
+}
+
+/// Handle -> Metadata, *ask*: how many partitions a topic has.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "Result<usize, PartitionsUnknown>")]
+pub struct AskPartitions(pub Arc<str>);
+
+impl Handler<AskPartitions> for MetadataActor {
+    type Result = ResponseFuture<Result<usize, PartitionsUnknown>>;
+
+    fn handle(&mut self, message: AskPartitions, ctx: &mut Context<Self>) -> Self::Result {
+        let (asker, answer) = oneshot::channel();
+        let query = self.new_query();
+        self.askers.insert(query, asker);
+        self.run(ctx, |machine, now, effects| {
+            machine.ask_partitions(now, query, message.0, effects);
+        });
+        // the machine answers each question by its deadline
+        let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);
+        Box::pin(async move { answer.await.unwrap_or(Err(stopped)) })
+    }
+}
+
+/// Handle -> Metadata, *ask*: offsets of partitions, at least one.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "Result<Listed, OffsetsUnknown>")]
+pub struct ListOffsets(pub BTreeMap<TopicPartition, OffsetSpec>);
+
+impl Handler<ListOffsets> for MetadataActor {
+    type Result = ResponseFuture<Result<Listed, OffsetsUnknown>>;
+
+    fn handle(&mut self, message: ListOffsets, ctx: &mut Context<Self>) -> Self::Result {
+        let (asker, answer) = oneshot::channel();
+        let query = self.new_query();
+        self.queries.insert(query, asker);
+        // the machine answers each question by its deadline
+        let partitions = message.0.keys().cloned().collect();
+        let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
+        self.run(ctx, |machine, now, effects| {
+            machine.list_offsets(now, query, message.0, effects);
+        });
+        Box::pin(async move { answer.await.unwrap_or(Err(stopped)) })
+    }
+}
+
+/// Handle -> Metadata, *ask*: all topics.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "Result<TopicList, Option<WireError>>")]
+pub struct ListTopics;
+
+impl Handler<ListTopics> for MetadataActor {
+    type Result = ResponseFuture<Result<TopicList, Option<WireError>>>;
+
+    fn handle(&mut self, _: ListTopics, ctx: &mut Context<Self>) -> Self::Result {
+        let (asker, answer) = oneshot::channel();
+        let query = self.new_query();
+        self.listings.insert(query, asker);
+        self.run(ctx, |machine, now, effects| {
+            machine.list_topics(now, query, effects)
+        });
+        Box::pin(async move {
+            let list = answer.await.unwrap_or(Err(None))?;
+            Ok(Arc::unwrap_or_clone(list))
+        })
+    }
+}
+
+impl Handler<actor_kit::Stop> for MetadataActor {
+    type Result = ();
+
+    fn handle(&mut self, _: actor_kit::Stop, ctx: &mut Context<Self>) {
+        self.vital.stopped();
+        ctx.stop();
+    }
+}

@@ -1,0 +1,38 @@
+//! What is known of the cluster, and positions that must be looked up.
+//!
+//! Everything here goes over control connections of its own: a lookup on a connection that carries fetches would wait behind
+//! the long poll. `machine` decides what to ask and whom; `actor` asks.
+
+mod actor;
+mod codec;
+mod connections;
+mod failure;
+mod listing;
+mod lookups;
+mod machine;
+pub mod messages;
+mod model;
+mod partition_counts;
+mod queries;
+mod refresh;
+#[cfg(test)]
+mod tests;
+mod topic_ids;
+mod troubles;
+mod turns;
+mod view;
+mod watch;
+
+#[doc(hidden)]
+pub use actor::{
+    AskPartitions, ListOffsets, ListTopics, MetadataActor, Neighbours, Options, Status,
+};
+#[doc(hidden)]
+pub use failure::report_interval;
+#[doc(hidden)]
+pub use machine::MetadataConfig;
+pub use model::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
+#[doc(hidden)]
+pub use partition_counts::PartitionsUnknown;
+#[doc(hidden)]
+pub use queries::OffsetsUnknown;

@@ -1,0 +1,220 @@
+//! When a failure reaches the application: through `poll`, or as the result of a pending call.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use buffer_actor::PartitionError;
+use kafka_protocol::messages::ApiKey;
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
+
+use super::super::failure::{Failure, Stall};
+use super::super::queries::QueryId;
+use super::super::troubles::of_partition;
+use super::super::turns::Kind;
+use super::super::watch::lasts;
+use super::{Effect, MetadataMachine};
+use crate::messages::FetchStalled;
+
+/// So often in a row a broker must be of no use before the application hears of it: one broken answer is no news.
+const FAILURES_BEFORE_TOLD: u32 = 3;
+
+impl MetadataMachine {
+    /// A node was reached, or not, by somebody else; `failures` times in a row it was of no use.
+    pub(crate) fn node_reached(
+        &mut self,
+        now: Instant,
+        failure: Option<WireError>,
+        failures: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        match failure {
+            None => self.broker_responded(effects),
+            Some(error) => {
+                self.unusable(now, &error, failures, effects);
+                self.last_error = Some(error);
+            }
+        }
+    }
+
+    /// Tells of a broker that is there and cannot be used, while others may be: of what will not pass by itself, and seldom.
+    pub(super) fn unusable(
+        &mut self,
+        now: Instant,
+        error: &WireError,
+        failures: u32,
+        effects: &mut Vec<Effect>,
+    ) {
+        let told = self.told_unusable.is_some_and(|at| now < at);
+        if !error.is_retriable() && failures >= FAILURES_BEFORE_TOLD && !told {
+            self.told_unusable = Some(now + self.config.api_timeout);
+            effects.push(Effect::Unusable(error.clone()));
+        }
+    }
+
+    pub(super) fn reachable(&mut self, effects: &mut Vec<Effect>) {
+        self.silent_since = None;
+        self.last_error = None;
+        if std::mem::take(&mut self.told_unreachable) {
+            effects.push(Effect::Reachable);
+        }
+    }
+
+    /// A broker responded to a request other than Metadata. That ends an outage, unless consumption depends on a Metadata response.
+    pub(super) fn broker_responded(&mut self, effects: &mut Vec<Effect>) {
+        if self.silent_since.is_none() || !self.lacks_metadata() {
+            self.reachable(effects);
+        }
+    }
+
+    fn lacks_metadata(&self) -> bool {
+        let topics = &self.snapshot.topics;
+        let mut subscribed = self.watch.topics().names.iter();
+        let mut assigned = self.assigned.values();
+        subscribed.any(|name| !topics.contains_key(name))
+            || self.watch.is_waiting_for_ids(topics)
+            || assigned.any(|name| of_partition(name, &self.snapshot).is_some())
+    }
+
+    pub(super) fn unreachable(&mut self, error: WireError, effects: &mut Vec<Effect>) {
+        self.told_unreachable = true;
+        effects.push(Effect::Unreachable(error));
+    }
+
+    /// Why there is no Metadata response. The first request may still be in flight.
+    fn outage_cause(&self) -> Option<WireError> {
+        self.last_error.clone().or_else(|| {
+            Some(WireError::NoResponse {
+                peer: self.refresh.last_peer()?.clone(),
+                api: ApiKey::Metadata,
+                after: self.config.api_timeout,
+                limit: "default.api.timeout.ms",
+            })
+        })
+    }
+
+    /// Reports an outage once per `default.api.timeout.ms`. Pending calls keep their own deadlines.
+    pub(super) fn report_outage(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        if self
+            .silent_since
+            .is_some_and(|at| at + self.config.api_timeout <= now)
+        {
+            self.silent_since = Some(now);
+            if let Some(error) = self.outage_cause() {
+                self.unreachable(error, effects);
+            }
+        }
+    }
+
+    pub(super) fn report_stalled_lookups(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        for (asked, failure) in self.lookups.stalled(now, &self.snapshot) {
+            match failure {
+                Failure::Code(code) => {
+                    let error = PartitionError::LookupFailed {
+                        partition: asked.name.clone(),
+                        error_code: code.0,
+                        cause: format!("{:?} failed: {code}", asked.wanted.api()),
+                    };
+                    effects.push(Effect::Report(asked.name, error));
+                }
+                Failure::Wire(error) => self.report_stalled_broker(now, error, effects),
+            }
+        }
+    }
+
+    pub(crate) fn fetch_stalled(
+        &mut self,
+        now: Instant,
+        stalled: FetchStalled,
+        effects: &mut Vec<Effect>,
+    ) {
+        match stalled {
+            FetchStalled::Broker(error) => self.report_stalled_broker(now, error, effects),
+            FetchStalled::Recovered(peer) => effects.push(Effect::Recovered(peer)),
+            FetchStalled::Partitions(partitions) => {
+                effects.extend(partitions.into_iter().filter_map(|(id, code)| {
+                    let name = self.assigned.get(&id)?;
+                    let error = PartitionError::FetchFailed {
+                        partition: name.clone(),
+                        error_code: code.0,
+                        cause: code.to_string(),
+                    };
+                    Some(Effect::Report(name.clone(), error))
+                }));
+            }
+        }
+    }
+
+    /// A lasting outage of the cluster has its own report, and a broker is not reported for each of its partitions.
+    fn report_stalled_broker(&mut self, now: Instant, error: WireError, effects: &mut Vec<Effect>) {
+        let half = self.config.api_timeout / 2;
+        let is_outage =
+            self.told_unreachable || self.silent_since.is_some_and(|at| at + half <= now);
+        if !is_outage && self.told_unusable.is_none_or(|at| at <= now) {
+            self.told_unusable = Some(now + half);
+            effects.push(Effect::Unusable(error));
+        }
+    }
+
+    /// Repeats a request whose topic errors may keep a topic from being assigned, and reports them if they last. Returns whether
+    /// there is such an error. A topic that does not exist is no failure, and the coordinator reports one that is forbidden.
+    pub(super) fn retry_subscription(
+        &mut self,
+        now: Instant,
+        kind: Kind,
+        errors: &BTreeMap<Arc<str>, ErrorCode>,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let watched = self.watch.topics();
+        let failed = errors.iter().find(|&(name, &error)| {
+            let blocks = match kind {
+                Kind::Names => watched.names.contains(name) && !lasts(error),
+                Kind::All => watched.all && !lasts(error),
+                Kind::Ids => {
+                    error != ErrorCode::UNKNOWN_TOPIC_ID
+                        && error != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                }
+            };
+            blocks && !self.snapshot.topics.contains_key(name)
+        });
+        let Some((name, &error)) = failed else {
+            self.subscription_stalls.remove(&kind);
+            return false;
+        };
+        self.turns.want(kind);
+        let stall = self.subscription_stalls.entry(kind);
+        let stall = stall.or_insert_with(|| Stall::begin(now, self.config.api_timeout));
+        // the pattern may not match the topic, so a consumer that has partitions is not interrupted
+        if stall.take_due(now) && (kind != Kind::All || self.assigned.is_empty()) {
+            effects.push(Effect::SubscriptionStalled(Arc::clone(name), error));
+        }
+        true
+    }
+
+    /// Fails the calls whose deadline has passed.
+    pub(super) fn expire_calls(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+        let cause = self.outage_cause();
+        self.partition_counts.expire(now, cause.as_ref(), effects);
+        let overdue = self
+            .queries
+            .overdue(now, self.silent_since.and(cause.as_ref()));
+        self.end_queries(overdue, effects);
+        end_listings(self.listings.overdue(now), cause, effects);
+    }
+
+    /// Fails every pending call with an error that retries cannot resolve.
+    pub(super) fn fail_calls(&mut self, error: &WireError, effects: &mut Vec<Effect>) {
+        self.partition_counts.fail_all(error, effects);
+        let ended = self.queries.unreachable(error);
+        self.end_queries(ended, effects);
+        end_listings(self.listings.end(), Some(error.clone()), effects);
+    }
+}
+
+/// Tells those who wait for a list of topics that none will come.
+fn end_listings(ended: Vec<QueryId>, error: Option<WireError>, effects: &mut Vec<Effect>) {
+    if !ended.is_empty() {
+        effects.push(Effect::Topics(ended, Err(error)));
+    }
+}

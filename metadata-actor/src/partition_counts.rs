@@ -1,0 +1,112 @@
+//! Pending `partitions_for` calls, each with its own deadline.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Instant;
+
+use kafka_types::{ClusterSnapshot, ErrorCode};
+use kafka_wire::WireError;
+
+use super::machine::Effect;
+use super::queries::QueryId;
+
+/// Why the partitions of a topic are not known.
+#[derive(Debug, Clone)]
+pub enum PartitionsUnknown {
+    /// Metadata returned this error for the topic.
+    Refused(ErrorCode),
+    /// No broker responded.
+    Unreachable(WireError),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct PartitionCounts(BTreeMap<QueryId, Call>);
+
+#[derive(Debug)]
+struct Call {
+    topic: Arc<str>,
+    until: Instant,
+    /// An earlier deadline, while the topic does not exist or its error is not retriable.
+    rejected_until: Option<Instant>,
+    error: ErrorCode,
+}
+
+impl Call {
+    fn deadline(&self) -> Instant {
+        self.rejected_until
+            .map_or(self.until, |at| at.min(self.until))
+    }
+}
+
+impl PartitionCounts {
+    pub(super) fn begin(&mut self, id: QueryId, topic: Arc<str>, until: Instant) {
+        let call = Call {
+            topic,
+            until,
+            rejected_until: None,
+            error: ErrorCode::REQUEST_TIMED_OUT,
+        };
+        self.0.insert(id, call);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
+        self.0.values().map(|call| &call.topic)
+    }
+
+    /// Completes the calls whose topic is in the snapshot, and records the errors of the others.
+    pub(super) fn refreshed(
+        &mut self,
+        snapshot: &ClusterSnapshot,
+        errors: &BTreeMap<Arc<str>, ErrorCode>,
+        rejected_until: Instant,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.0.retain(|id, call| {
+            if let Some(known) = snapshot.topics.get(&call.topic) {
+                effects.push(Effect::Partitions(*id, Ok(known.partitions.len())));
+                return false;
+            }
+            if let Some(&error) = errors.get(&call.topic) {
+                let is_rejected =
+                    error == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION || !error.is_retriable();
+                call.error = error;
+                call.rejected_until =
+                    is_rejected.then(|| call.rejected_until.unwrap_or(rejected_until));
+            }
+            true
+        });
+    }
+
+    /// Fails the calls whose deadline has passed. `outage`: why no broker responds, if none does.
+    pub(super) fn expire(
+        &mut self,
+        now: Instant,
+        outage: Option<&WireError>,
+        effects: &mut Vec<Effect>,
+    ) {
+        for (id, call) in self.0.extract_if(.., |_, call| call.deadline() <= now) {
+            let why = match outage {
+                Some(error) if call.error == ErrorCode::REQUEST_TIMED_OUT => {
+                    PartitionsUnknown::Unreachable(error.clone())
+                }
+                _ => PartitionsUnknown::Refused(call.error),
+            };
+            effects.push(Effect::Partitions(id, Err(why)));
+        }
+    }
+
+    pub(super) fn fail_all(&mut self, error: &WireError, effects: &mut Vec<Effect>) {
+        for id in std::mem::take(&mut self.0).into_keys() {
+            let why = PartitionsUnknown::Unreachable(error.clone());
+            effects.push(Effect::Partitions(id, Err(why)));
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.0.values().map(Call::deadline).min()
+    }
+}

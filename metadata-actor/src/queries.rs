@@ -1,0 +1,188 @@
+//! Questions of the application about offsets: each is answered as a whole, or with what is missing at its deadline.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+
+use super::failure::Failure;
+use crate::model::ListedOffset;
+
+/// One call of a handle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct QueryId(pub(crate) u64);
+
+/// What a question is answered with; `None` for a partition that has no such offset.
+pub(crate) type Listed = BTreeMap<TopicPartition, Option<ListedOffset>>;
+
+/// Why a question is not answered.
+#[derive(Debug, Clone)]
+pub enum OffsetsUnknown {
+    /// The last error of each of these partitions. Others may have failed for another reason.
+    Refused(Vec<TopicPartition>, ErrorCode),
+    /// No broker could be asked.
+    Unreachable(WireError),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Queries(BTreeMap<QueryId, Query>);
+
+#[derive(Debug)]
+struct Query {
+    until: Instant,
+    missing: BTreeMap<TopicPartition, Missing>,
+    found: Listed,
+}
+
+/// A partition whose offset is not known yet.
+#[derive(Debug, Default)]
+struct Missing {
+    /// Why the last Metadata response named no leader.
+    metadata: Option<ErrorCode>,
+    /// Why the last ListOffsets request failed.
+    lookup: Option<Failure>,
+    /// An earlier deadline, while the partition does not exist.
+    unknown_until: Option<Instant>,
+}
+
+impl Missing {
+    fn failure(&self) -> Option<Failure> {
+        self.metadata
+            .map(Failure::Code)
+            .or_else(|| self.lookup.clone())
+    }
+
+    fn code(&self) -> Option<ErrorCode> {
+        self.failure()
+            .map_or(Some(ErrorCode::REQUEST_TIMED_OUT), |failure| failure.code())
+    }
+
+    /// Updates the deadline after a response. Returns the error code if it is not retriable.
+    fn review(&mut self, unknown_until: Instant) -> Option<ErrorCode> {
+        let code = self.code();
+        let is_unknown = code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        self.unknown_until = is_unknown.then(|| self.unknown_until.unwrap_or(unknown_until));
+        code.filter(|code| !code.is_retriable())
+    }
+}
+
+/// What has become of a question.
+pub(super) type Ended = (QueryId, Result<Listed, OffsetsUnknown>);
+
+impl Queries {
+    pub(super) fn begin(
+        &mut self,
+        id: QueryId,
+        until: Instant,
+        partitions: impl Iterator<Item = TopicPartition>,
+    ) {
+        let query = Query {
+            until,
+            missing: partitions.map(|name| (name, Missing::default())).collect(),
+            found: Listed::new(),
+        };
+        self.0.insert(id, query);
+    }
+
+    /// One partition was answered. Returns what the question is answered with if it was the last one.
+    pub(super) fn found(
+        &mut self,
+        id: QueryId,
+        partition: &TopicPartition,
+        offset: Option<ListedOffset>,
+    ) -> Option<Ended> {
+        let query = self.0.get_mut(&id)?;
+        if let Some((partition, _)) = query.missing.remove_entry(partition) {
+            query.found.insert(partition, offset);
+        }
+        if !query.missing.is_empty() {
+            return None;
+        }
+        let query = self.0.remove(&id)?;
+        Some((id, Ok(query.found)))
+    }
+
+    /// ListOffsets failed for one partition. Ends the call if the error code is not retriable.
+    pub(super) fn failed(
+        &mut self,
+        id: QueryId,
+        partition: &TopicPartition,
+        failure: Failure,
+        unknown_until: Instant,
+    ) -> Option<Ended> {
+        let missing = self.0.get_mut(&id)?.missing.get_mut(partition)?;
+        missing.lookup = Some(failure);
+        let fatal = missing.review(unknown_until)?;
+        Some((id, Err(self.0.remove(&id)?.rejected(fatal))))
+    }
+
+    /// Records each partition's error in a Metadata response. Ends the calls that meet one that is not retriable.
+    pub(super) fn refreshed(
+        &mut self,
+        unknown_until: Instant,
+        error_of: impl Fn(&TopicPartition) -> Option<ErrorCode>,
+    ) -> Vec<Ended> {
+        let mut ended = Vec::new();
+        self.0.retain(|id, query| {
+            let mut fatal = None;
+            for (name, missing) in &mut query.missing {
+                missing.metadata = error_of(name);
+                fatal = fatal.or(missing.review(unknown_until));
+            }
+            ended.extend(fatal.map(|code| (*id, Err(query.rejected(code)))));
+            fatal.is_none()
+        });
+        ended
+    }
+
+    /// No broker can be reached: nothing will be answered.
+    pub(super) fn unreachable(&mut self, error: &WireError) -> Vec<Ended> {
+        let open = std::mem::take(&mut self.0).into_keys();
+        open.map(|id| (id, Err(OffsetsUnknown::Unreachable(error.clone()))))
+            .collect()
+    }
+
+    /// Ends the calls whose deadline has passed. `outage`: why no broker responds, if none does.
+    pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
+        let is_over = |query: &Query| query.deadline() <= now;
+        let over = self.0.extract_if(.., |_, query| is_over(query));
+        over.map(|(id, query)| (id, Err(query.reason(outage))))
+            .collect()
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.0.values().map(Query::deadline).min()
+    }
+}
+
+impl Query {
+    fn deadline(&self) -> Instant {
+        let unknown = self
+            .missing
+            .values()
+            .filter_map(|missing| missing.unknown_until);
+        unknown.fold(self.until, Instant::min)
+    }
+
+    /// Why the call reached its deadline.
+    fn reason(&self, outage: Option<&WireError>) -> OffsetsUnknown {
+        if self.deadline() < self.until {
+            return self.rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        }
+        let failure = self.missing.values().find_map(Missing::failure);
+        match failure.or_else(|| outage.cloned().map(Failure::Wire)) {
+            Some(Failure::Wire(error)) => OffsetsUnknown::Unreachable(error),
+            Some(Failure::Code(code)) => self.rejected(code),
+            None => self.rejected(ErrorCode::REQUEST_TIMED_OUT),
+        }
+    }
+
+    fn rejected(&self, code: ErrorCode) -> OffsetsUnknown {
+        let affected = self
+            .missing
+            .iter()
+            .filter(|(_, missing)| missing.code() == Some(code));
+        OffsetsUnknown::Refused(affected.map(|(name, _)| name.clone()).collect(), code)
+    }
+}
