@@ -51,8 +51,12 @@ pub use session_actor::FetchSamples;
 #[doc(hidden)]
 pub use buffer_actor::Policy;
 
-/// The examples of the README and of the guide to testing, compiled and run.
+/// The examples of the README and the guide, as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
+#[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
+#[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
+#[doc = include_str!("../../docs/guide/getting-started.md")]
+#[doc = include_str!("../../docs/guide/security.md")]
 #[doc = include_str!("../../docs/testing-actors.md")]
 struct Examples;

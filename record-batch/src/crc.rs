@@ -1,4 +1,4 @@
-//! Checksums of entries; why this crate: docs/decisions/crc.md.
+//! Checksums of entries; why this crate: docs/decisions/records.md.
 
 use crate::batch_header::{LEGACY_CRC_START, V2_CRC_START};
 

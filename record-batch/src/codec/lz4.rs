@@ -1,5 +1,5 @@
 //! The lz4 frame format as Kafka uses it, over the block decoder of `lz4_flex`; why not its frame decoder:
-//! docs/decisions/lz4.md.
+//! docs/decisions/records.md.
 
 use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;

@@ -1,5 +1,5 @@
 //! Counts the instructions of each stage under callgrind and holds them against `counts.toml`: more than 5 % over the record fails. With
-//! `UPDATE_COUNTS=1` in the environment it writes the record instead. See docs/decisions/instruction-counts.md.
+//! `UPDATE_COUNTS=1` in the environment it writes the record instead. See docs/decisions/testing.md.
 
 use std::path::Path;
 use std::process::ExitCode;
