@@ -39,6 +39,7 @@ mod helper;
 mod jars;
 mod metrics;
 mod node;
+mod older;
 mod ports;
 mod probe;
 mod process;
@@ -55,6 +56,7 @@ pub use control::Asked;
 pub use error::{Error, Result};
 pub use groups::{GroupDescription, GroupMember};
 pub use jars::Jars;
+pub use older::OlderRelease;
 pub use process::Process;
 pub use produce::{
     Codec, ExplicitRecord, Key, Outcome, Partitioning, Place, ProduceSpec, Produced,

@@ -13,7 +13,9 @@ use super::error::{Context, Error, Result, tail};
 use super::helper::{Helper, QUICK};
 use super::jars::Jars;
 use super::node::{Node, START_STOP};
+use super::older::{OlderRelease, start_zookeeper};
 use super::ports::Port;
+use super::process::Process;
 use super::properties::{Listener, NodeProperties, PLAIN};
 
 /// Any cluster id does: clusters never meet.
@@ -24,6 +26,7 @@ const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 #[must_use = "a cluster is there after `start`"]
 pub struct Builder {
     nodes: usize,
+    older: Option<OlderRelease>,
     properties: Vec<(Option<i32>, String, String)>,
     listeners: Vec<Listener>,
     advertised: Vec<(i32, String, String)>,
@@ -35,6 +38,12 @@ impl Builder {
     /// does, node 1 to see what a cluster without a controller does. Topics of the cluster itself have min(nodes, 3) replicas.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
+        self
+    }
+
+    /// Runs the brokers of an older release instead of 4.4.
+    pub fn older(mut self, release: OlderRelease) -> Self {
+        self.older = Some(release);
         self
     }
 
@@ -96,8 +105,16 @@ impl Builder {
             .collect::<Result<Vec<Node>>>()?;
         let bootstrap_servers = bootstrap_servers(&nodes);
         let helper = Helper::start(&jars, &bootstrap_servers, &run.path().join("helper.log"))?;
+        let broker_jars = self.older.map_or_else(Jars::fetch, OlderRelease::jars)?;
+        let zookeeper = self
+            .older
+            .is_some_and(OlderRelease::needs_zookeeper)
+            .then(|| start_zookeeper(&broker_jars, run.path(), controller_port.number()))
+            .transpose()?;
         let cluster = Cluster {
             nodes,
+            zookeeper,
+            broker_jars,
             helper,
             jars,
             listeners: self.listeners,
@@ -107,8 +124,10 @@ impl Builder {
             controller_port,
         };
         for node in &cluster.nodes {
-            cluster.format(node)?;
-            node.spawn(&cluster.jars, &cluster.jvm_options)?;
+            if cluster.zookeeper.is_none() {
+                cluster.format(node, self.older)?;
+            }
+            node.spawn(&cluster.broker_jars, &cluster.jvm_options)?;
         }
         for node in &cluster.nodes {
             cluster.await_ready(node)?;
@@ -165,6 +184,7 @@ impl Builder {
             nodes: self.nodes,
             data: &node.data,
             controller_port: controller_port.number(),
+            zookeeper: self.older.is_some_and(OlderRelease::needs_zookeeper),
             ports: &numbers,
             listeners: &self.listeners,
             advertised: &advertised,
@@ -189,6 +209,8 @@ impl Builder {
 pub struct Cluster {
     // in the order in which they go: processes before their files
     nodes: Vec<Node>,
+    zookeeper: Option<Process>,
+    pub(crate) broker_jars: Jars,
     pub(crate) helper: Helper,
     pub(crate) jars: Jars,
     listeners: Vec<Listener>,
@@ -204,6 +226,7 @@ impl Cluster {
     pub fn builder() -> Builder {
         Builder {
             nodes: 1,
+            older: None,
             properties: Vec::new(),
             listeners: Vec::new(),
             advertised: Vec::new(),
@@ -267,6 +290,7 @@ impl Cluster {
         self.nodes
             .iter()
             .filter_map(Node::pid)
+            .chain(self.zookeeper.as_ref().map(Process::pid))
             .chain([self.helper.pid()])
             .collect()
     }
@@ -285,7 +309,16 @@ impl Cluster {
         &self.jvm_options
     }
 
-    fn format(&self, node: &Node) -> Result<()> {
+    fn format(&self, node: &Node, older: Option<OlderRelease>) -> Result<()> {
+        if older.is_some() {
+            // The helper would write a metadata version that this broker does not know.
+            let file = node.properties.to_string_lossy();
+            let mut arguments = vec!["format", "-t", CLUSTER_ID, "-c", &file];
+            arguments.extend((node.id == 1).then_some("--standalone"));
+            let java = self.broker_jars.java();
+            self.run_tool(java, "kafka.tools.StorageTool", &arguments)?;
+            return Ok(());
+        }
         let arguments = json!({
             "cluster_id": CLUSTER_ID,
             "properties": node.properties,

@@ -40,7 +40,7 @@ impl Cluster {
     /// See above.
     pub fn start_node(&self, node: i32) -> Result<()> {
         let node = self.node(node)?;
-        node.spawn(&self.jars, self.jvm_options())?;
+        node.spawn(&self.broker_jars, self.jvm_options())?;
         self.await_ready(node)
     }
 

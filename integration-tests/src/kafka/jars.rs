@@ -41,8 +41,13 @@ impl Jars {
     ///
     /// As [`fetch`](Self::fetch).
     pub fn fetch_client_3_9() -> Result<Self> {
-        let client = dependencies(&Path::new(SOURCES).join("client-3.9.1/pom.xml"))?;
+        let client = dependencies("client-3.9.1/pom.xml", &[])?;
         Self::of(&classes(&kafka()?)?, client)
+    }
+
+    pub(crate) fn fetch_broker(version: &str) -> Result<Self> {
+        let broker = dependencies("older-broker/pom.xml", &[&format!("-Dkafka={version}")])?;
+        Self::of(&classes(&kafka()?)?, broker)
     }
 
     fn of(classes: &Path, folder: PathBuf) -> Result<Self> {
@@ -94,7 +99,7 @@ pub(crate) const JDK: &str = "a JDK of version 17 or newer (Debian: openjdk-17-j
 
 /// The folder with the jars of Apache Kafka 4.4.0.
 fn kafka() -> Result<PathBuf> {
-    dependencies(&Path::new(SOURCES).join("pom.xml"))
+    dependencies("pom.xml", &[])
 }
 
 /// The folder with the compiled helper.
@@ -106,16 +111,18 @@ fn classes(kafka: &Path) -> Result<PathBuf> {
 }
 
 /// The folder with the jars that a `pom.xml` names.
-fn dependencies(pom: &Path) -> Result<PathBuf> {
-    let name = format!("jars-{}", digest(&[pom.to_owned()])?);
-    cache::once(&name, |folder| copy_dependencies(pom, folder))
+fn dependencies(pom: &str, options: &[&str]) -> Result<PathBuf> {
+    let pom: &Path = &Path::new(SOURCES).join(pom);
+    let name = format!("jars-{}{}", digest(&[pom.to_owned()])?, options.concat());
+    cache::once(&name, |folder| copy_dependencies(pom, options, folder))
 }
 
-fn copy_dependencies(pom: &Path, folder: &Path) -> Result<()> {
+fn copy_dependencies(pom: &Path, options: &[&str], folder: &Path) -> Result<()> {
     let mut maven = Command::new("mvn");
     maven
         .args(["--quiet", "--batch-mode", "--file"])
         .arg(pom)
+        .args(options)
         .arg("dependency:copy-dependencies");
     maven.arg(format!("-DoutputDirectory={}", folder.display()));
     let output = run(

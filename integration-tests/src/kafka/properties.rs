@@ -18,6 +18,8 @@ pub(crate) struct NodeProperties<'a> {
     pub(crate) data: &'a Path,
     /// Where the controller, which is in node 1, listens.
     pub(crate) controller_port: u16,
+    /// ZooKeeper listens on `controller_port` instead.
+    pub(crate) zookeeper: bool,
     /// The plain listener's port, then those of `listeners`.
     pub(crate) ports: &'a [u16],
     pub(crate) listeners: &'a [Listener],
@@ -72,21 +74,30 @@ impl NodeProperties<'_> {
             listeners.push(format!("{CONTROLLER}://{controller}"));
         }
         let replication = self.nodes.min(3).to_string();
+        let id = self.id.to_string();
+        let roles = if self.is_controller() {
+            "broker,controller"
+        } else {
+            "broker"
+        };
+        let quorum: &[(&str, &str)] = if self.zookeeper {
+            &[
+                ("broker.id", &id),
+                ("zookeeper.connect", &controller),
+                ("zookeeper.connection.timeout.ms", "60000"),
+            ]
+        } else {
+            &[
+                ("process.roles", roles),
+                ("node.id", &id),
+                ("controller.quorum.bootstrap.servers", &controller),
+                ("controller.listener.names", CONTROLLER),
+            ]
+        };
         [
-            (
-                "process.roles",
-                if self.is_controller() {
-                    "broker,controller"
-                } else {
-                    "broker"
-                },
-            ),
-            ("node.id", &self.id.to_string()),
-            ("controller.quorum.bootstrap.servers", &controller),
-            ("listeners", &listeners.join(",")),
+            ("listeners", listeners.join(",").as_str()),
             ("advertised.listeners", &advertised.join(",")),
             ("listener.security.protocol.map", &protocols.join(",")),
-            ("controller.listener.names", CONTROLLER),
             ("inter.broker.listener.name", PLAIN),
             ("log.dirs", &self.data.display().to_string()),
             ("num.network.threads", "2"),
@@ -106,13 +117,15 @@ impl NodeProperties<'_> {
             ("group.initial.rebalance.delay.ms", "0"),
             ("log.cleaner.dedupe.buffer.size", "16777216"),
         ]
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .to_vec()
+        .iter()
+        .chain(quorum)
+        .map(|&(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
     }
 
     /// Node 1 is broker and controller, the others are brokers.
     pub(crate) fn is_controller(&self) -> bool {
-        self.id == 1
+        self.id == 1 && !self.zookeeper
     }
 }
 
@@ -130,6 +143,7 @@ mod tests {
             nodes: 2,
             data: Path::new("/data"),
             controller_port: 9093,
+            zookeeper: false,
             ports: &[9092, 9094],
             listeners: &listeners,
             advertised: &[("SECURE", "proxy:1")],

@@ -27,11 +27,19 @@ impl Cluster {
     ///
     /// [`Error::Tool`] with the end of its stderr if its status is not 0; [`Error::CommandTimeout`] after 5 minutes.
     pub fn tool(&self, class: &str, arguments: &[&str]) -> Result<String> {
+        self.run_tool(self.jars.java(), class, arguments)
+    }
+
+    pub(crate) fn run_tool(
+        &self,
+        mut java: Command,
+        class: &str,
+        arguments: &[&str],
+    ) -> Result<String> {
         static RUNS: AtomicU32 = AtomicU32::new(0);
         let run = RUNS.fetch_add(1, Ordering::Relaxed);
         let file = |kind| self.run.path().join(format!("tool-{run}.{kind}"));
         let (out, err) = (file("out"), file("err"));
-        let mut java: Command = self.jars.java();
         java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", class])
             .args(arguments);
         let name = || format!("{class} {}", arguments.join(" "));

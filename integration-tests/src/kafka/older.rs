@@ -1,0 +1,49 @@
+//! Brokers before Kafka 4.4. The Java client stays at 4.4.
+
+use std::fs;
+use std::path::Path;
+
+use super::error::{Context, Result};
+use super::jars::Jars;
+use super::process::Process;
+
+/// A release for [`Builder::older`](super::Builder::older).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum OlderRelease {
+    /// 2.1.1, with ZooKeeper.
+    V2_1,
+    /// 2.8.2, with ZooKeeper.
+    V2_8,
+    /// 3.9.1, with KRaft.
+    V3_9,
+}
+
+impl OlderRelease {
+    pub(crate) fn jars(self) -> Result<Jars> {
+        Jars::fetch_broker(match self {
+            Self::V2_1 => "2.1.1",
+            Self::V2_8 => "2.8.2",
+            Self::V3_9 => "3.9.1",
+        })
+    }
+
+    pub(crate) fn needs_zookeeper(self) -> bool {
+        self != Self::V3_9
+    }
+}
+
+/// Returns at once; the brokers retry until ZooKeeper is ready.
+pub(crate) fn start_zookeeper(jars: &Jars, run: &Path, port: u16) -> Result<Process> {
+    let (config, log) = (run.join("zookeeper.properties"), run.join("zookeeper.log"));
+    let data = run.display();
+    let text = format!(
+        "dataDir={data}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n"
+    );
+    fs::write(&config, text).context(|| format!("write {}", config.display()))?;
+    let mut java = jars.java();
+    java.arg("-Dzookeeper.jmx.log4j.disable=true")
+        .arg("org.apache.zookeeper.server.ZooKeeperServerMain")
+        .arg(config);
+    Process::spawn(&java, &log, &log)
+}

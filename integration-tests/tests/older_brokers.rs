@@ -1,0 +1,110 @@
+//! Codecs, transactions, classic groups and SASL on older brokers, and the errors for settings that they do not support.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use consumer_app::Consumer;
+use integration_tests::kafka::{Cluster, Codec, OlderRelease, Outcome, ProduceSpec, Transactions};
+use integration_tests::{Tally, read_to};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const LOGIN: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";"#;
+const STATIC_MEMBER: (&str, &str) = ("group.instance.id", "one");
+
+#[tokio::test]
+async fn kafka_3_9() -> Result<()> {
+    resumes(&check(OlderRelease::V3_9).await?, STATIC_MEMBER).await
+}
+
+#[tokio::test]
+async fn kafka_2_8() -> Result<()> {
+    resumes(&check(OlderRelease::V2_8).await?, STATIC_MEMBER).await
+}
+
+#[tokio::test]
+async fn kafka_2_1() -> Result<()> {
+    let kafka = check(OlderRelease::V2_1).await?;
+    let error = resumes(&kafka, STATIC_MEMBER).await.unwrap_err();
+    let advice = "requires Kafka 2.3 or later, remove the setting";
+    assert!(error.to_string().contains(advice), "{error}");
+    Ok(())
+}
+
+/// Starts a broker and checks what holds for every release.
+async fn check(release: OlderRelease) -> Result<Cluster> {
+    let kafka = Cluster::builder()
+        .older(release)
+        .listener("SASL", "SASL_PLAINTEXT")
+        .property("sasl.enabled.mechanisms", "PLAIN")
+        .property("listener.name.sasl.plain.sasl.jaas.config", LOGIN)
+        .start()?;
+    reads_committed_records_over_sasl(&kafka).await?;
+    for assignor in ["range", "cooperative-sticky"] {
+        resumes(&kafka, ("partition.assignment.strategy", assignor)).await?;
+    }
+    let result = resumes(&kafka, ("group.protocol", "consumer")).await;
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains("group.protocol=classic"), "{error}");
+    Ok(kafka)
+}
+
+async fn reads_committed_records_over_sasl(kafka: &Cluster) -> Result<()> {
+    use Codec::{Gzip, Lz4, Snappy, Zstd};
+    kafka.create_topic("codecs", 3, 1, &[])?;
+    let mut committed = Tally::default();
+    for codec in [Codec::None, Gzip, Snappy, Lz4, Zstd] {
+        let produced = kafka.produce(ProduceSpec {
+            topic: "codecs".into(),
+            records: 900,
+            codec,
+            transactions: Some(Transactions {
+                id: format!("{codec:?}"),
+                records_each: 300,
+                outcomes: vec![Outcome::Commit, Outcome::Abort],
+                leave_open: false,
+            }),
+            ..ProduceSpec::default()
+        })?;
+        committed.merge(&produced.committed);
+    }
+    let mut consumer = Consumer::builder()
+        .bootstrap_servers(&kafka.listener_address(1, "SASL")?.unwrap().to_string())
+        .set("security.protocol", "SASL_PLAINTEXT")
+        .set("sasl.mechanism", "PLAIN")
+        .set("sasl.jaas.config", &LOGIN.replace(r#" user_a="b""#, ""))
+        .set("isolation.level", "read_committed")
+        .set("auto.offset.reset", "earliest")
+        .build()
+        .await?;
+    let ends = kafka.end_offsets("codecs")?;
+    let read = read_to(&mut consumer, "codecs", &ends, |_, _| ()).await?;
+    assert_eq!(read.total, committed);
+    Ok(consumer.close(LIMIT).await?)
+}
+
+/// A second member continues where the first committed. The setting's value also names the topic and the group.
+async fn resumes(kafka: &Cluster, (key, value): (&str, &str)) -> Result<()> {
+    kafka.create_topic(value, 1, 1, &[])?;
+    kafka.produce(ProduceSpec {
+        topic: value.into(),
+        records: 10,
+        ..ProduceSpec::default()
+    })?;
+    for offset in 0..2 {
+        let mut consumer = Consumer::builder()
+            .bootstrap_servers(kafka.bootstrap_servers())
+            .group_id(value)
+            .set("auto.offset.reset", "earliest")
+            .set("max.poll.records", "1")
+            .set(key, value)
+            .build()
+            .await?;
+        consumer.subscribe([value]).await?;
+        let records = consumer.poll(LIMIT).await?;
+        let offsets: Vec<_> = records.iter().map(|record| record.offset()).collect();
+        assert_eq!(offsets, [offset], "{key}={value}");
+        consumer.commit().await?;
+        consumer.close(LIMIT).await?;
+    }
+    Ok(())
+}
