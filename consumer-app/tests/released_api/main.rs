@@ -3,15 +3,9 @@
 //! `v0_1.rs` uses the Rust API of every library crate and only has to compile; `generate.py` writes such a file for each release.
 //! cargo-semver-checks cannot do this, because it does not follow re-exports from other crates.
 
-#![cfg(all(
-    feature = "cli",
-    feature = "json",
-    feature = "metrics",
-    feature = "tls"
-))]
-
 use std::panic::{RefUnwindSafe, UnwindSafe};
 
+mod layers;
 mod names;
 #[rustfmt::skip]
 #[expect(unused, nonstandard_style, clippy::all, clippy::use_self, reason = "generated, and never run")]

@@ -1014,6 +1014,7 @@ fn Identity_1(v: Identity) { let v: session_actor::wire::connect::tls::Identity 
 trait Is_305: Sized + super::Auto + Debug {} impl Is_305 for Identity {}
 fn TlsOptions_1(v: TlsOptions) { let v: session_actor::wire::connect::tls::TlsOptions = v; match v { TlsOptions { trusted, identity, versions, cipher_suites, checks_names } => { let _: Vec<CertificateDer<'static>> = trusted; let _: Option<Identity> = identity; let _: Vec<consumer_app::connect::tls::TlsVersion> = versions; let _: Vec<String> = cipher_suites; let _: bool = checks_names; } } }
 trait Is_306: Sized + super::Auto + Debug {} impl Is_306 for TlsOptions {}
+fn TlsOptionsError_1(v: TlsOptionsError) { let v: session_actor::wire::connect::tls::TlsOptionsError = v; match v { TlsOptionsError::NothingTrusted => { } TlsOptionsError::CipherSuite { name } => { let _: String = name; } TlsOptionsError::NothingAllowed => { } TlsOptionsError::Identity(f0) => { let _: rustls::Error = f0; } _ => {} } }
 trait Is_307: Sized + Send + Sync + Unpin + Debug + Error + Display {} impl Is_307 for TlsOptionsError {}
 fn TlsConnect_1(v: TlsConnect) { let v: session_actor::wire::connect::tls::TlsConnect = v; match v { TlsConnect { .. } => { } } }
 fn new_14(a: Arc<(dyn Connect)>, b: TlsOptions) -> Result<TlsConnect, TlsOptionsError> { <TlsConnect>::new(a, b) }
@@ -1576,6 +1577,8 @@ fn FetchStats_1(v: FetchStats) { match v { FetchStats { .. } => { } } }
 fn counts_1(a: &FetchStats) -> FetchCounts { <FetchStats>::counts(a) }
 fn recent_1(a: &FetchStats, b: Instant) -> FetchSamples { <FetchStats>::recent(a, b) }
 trait Is_505: Sized + super::Auto + Debug + Default {} impl Is_505 for FetchStats {}
+fn TlsError_1(v: TlsError) { match v { TlsError::Certificate(f0) => { let _: rcgen::Error = f0; } TlsError::Listener(f0) => { let _: rustls::Error = f0; } _ => {} } }
+trait Is_506: Sized + Send + Sync + Unpin + Debug + Error + Display + From<rcgen::Error> + From<rustls::Error> {} impl Is_506 for TlsError {}
 fn Authority_1(v: Authority) { match v { Authority { .. } => { } } }
 fn new_29(a: &str) -> Result<Authority, TlsError> { <Authority>::new(a) }
 fn pem_1(a: &Authority) -> String { <Authority>::pem(a) }
@@ -1585,6 +1588,8 @@ fn Validity_1(v: Validity) { match v { Validity::Now => { } Validity::Over => { 
 trait Is_508: Sized + super::Auto + Debug + Clone + Copy + PartialEq + Eq {} impl Is_508 for Validity {}
 fn Certificate_1(v: Certificate) { match v { Certificate { certificate, key } => { let _: String = certificate; let _: String = key; } } }
 fn self_signed_1(a: &[&str]) -> Result<Certificate, TlsError> { <Certificate>::self_signed(a) }
+fn server_1(a: &Certificate) -> Result<Arc<ServerConfig>, TlsError> { <Certificate>::server(a) }
+fn mutual_server_1(a: &Certificate, b: &Authority) -> Result<Arc<ServerConfig>, TlsError> { <Certificate>::mutual_server(a, b) }
 trait Is_509: Sized + super::Auto + Debug + Clone {} impl Is_509 for Certificate {}
 fn CommittedOffset_2(v: test_broker::CommittedOffset) { match v { test_broker::CommittedOffset { offset, leader_epoch, metadata, .. } => { let _: i64 = offset; let _: i32 = leader_epoch; let _: String = metadata; } } }
 trait Is_510: Sized + super::Auto + Clone + Debug + PartialEq + Eq {} impl Is_510 for test_broker::CommittedOffset {}
@@ -1671,6 +1676,7 @@ fn max_request_bytes_1(a: Builder, b: usize) -> Builder { <Builder>::max_request
 fn connections_max_idle_2(a: Builder, b: Duration) -> Builder { <Builder>::connections_max_idle(a, b) }
 fn sasl_1<const N: usize>(a: Builder, b: [&str; N]) -> Builder { <Builder>::sasl::<N>(a, b) }
 fn connections_max_reauth_1(a: Builder, b: Duration) -> Builder { <Builder>::connections_max_reauth(a, b) }
+fn tls_1(a: Builder, b: Arc<ServerConfig>) -> Builder { <Builder>::tls(a, b) }
 fn seed_1(a: Builder, b: u64) -> Builder { <Builder>::seed(a, b) }
 fn clock_1(a: Builder, b: Clock) -> Builder { <Builder>::clock(a, b) }
 fn request_log_1(a: Builder, b: usize) -> Builder { <Builder>::request_log(a, b) }
@@ -1789,6 +1795,7 @@ use kafka_protocol::messages::{ApiKey};
 use kafka_protocol::protocol::{VersionRange};
 use record_batch::{AbortedTransaction, BatchError as _, BatchErrorKind, BatchHeader, Buffers, Compression, ControlType, DecodeOptions, DecodedBatch, Decoder, Entries, Entry, FreshBuffers, Headers as _, HeadersIter, OwnedRecord as _, Record, RecordCursor, RecordHeader as _, RecordProblem, Records as _, Scan, Tail, TimestampType as _, TopicPartition as _, TransactionFilter, Verdict, entries as _, produced as _, scan as _};
 use record_batch::produced::{assign_offsets as _, validate as _, write_crc as _};
+use rustls::{ServerConfig};
 use serde::de::{Deserialize};
 use serde::ser::{Serialize};
 use session_actor::{ClusterSnapshot, FetchCounts, FetchSamples as _, FetchStats, LaneNeighbours, LaneOptions, Located, NewLeader, PartitionLeader, PartitionTable, Replicas, SessionActor, SnapshotChanged, Topic, TopicMetadata, WatchTopics, fetch_session as _, machine as _, messages as _, wire as _};
