@@ -1,0 +1,33 @@
+# Shared by the scripts in this directory.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
+
+step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
+
+# need PROGRAM DEBIAN_PACKAGE
+need() {
+    command -v "$1" >/dev/null && return
+    step "$1 is missing: installing $2"
+    local sudo=
+    ((EUID == 0)) || sudo=sudo
+    $sudo apt-get update -qq
+    $sudo apt-get install -qq -y "$2"
+}
+
+# The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.
+quick=(
+    codecs::b018_b076_a_million_records_zstd records::b0 transactions::b0 gaps:: offsets::b103 quota::
+    leaders::b030 elections::b113 elections::b025 recreated::
+    commit_loop:: mixed::ours resume:: statics:: pattern::b153 wrong::what_is_wrong_with_a_group
+    by_each_mechanism not_trusted wants_a_certificate asks_again
+    oracle::b150
+)
+quick_suites=(--test={data_path,failures,groups,security,assignors})
+
+# --workspace keeps the features of `cargo test --workspace`, so its build is reused. These tests mostly wait, so four run at once.
+kafka_test() {
+    need javac default-jdk-headless
+    need mvn maven
+    RUST_TEST_THREADS=4 cargo test --workspace --features integration-tests/real-kafka --locked "$@"
+}
