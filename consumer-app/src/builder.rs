@@ -18,7 +18,7 @@ use crate::facade;
 use crate::group::{Membership, RebalanceListener, group_config};
 use crate::security::secured;
 
-/// Configures and starts a [`Consumer`]. What is wrong with the configuration is said by the method that starts it, all at once.
+/// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors together.
 #[derive(Default)]
 pub struct ConsumerBuilder {
     config: ConsumerConfig,
@@ -30,7 +30,7 @@ pub struct ConsumerBuilder {
 }
 
 impl ConsumerBuilder {
-    /// `bootstrap.servers`: `host:port`, several with commas between them.
+    /// `bootstrap.servers`: a comma-separated list of `host:port`.
     #[must_use]
     pub fn bootstrap_servers(self, servers: &str) -> Self {
         self.set("bootstrap.servers", servers)
@@ -50,63 +50,62 @@ impl ConsumerBuilder {
         self
     }
 
-    /// `client.id`: the name under which brokers log and limit this client's requests.
+    /// `client.id`: the name that brokers use in logs and quotas. Generated if unset.
     #[must_use]
     pub fn client_id(self, id: &str) -> Self {
         self.set("client.id", id)
     }
 
-    /// `auto.offset.reset`: where to begin in a partition without a valid position.
+    /// `auto.offset.reset`: where a partition without a valid position starts.
     #[must_use]
     pub fn auto_offset_reset(self, reset: OffsetReset) -> Self {
         self.set("auto.offset.reset", &reset.to_string())
     }
 
-    /// Any key of the Java client by its own name; see [`config`](crate::config).
+    /// Sets a key by its Java client name; see [`config`](crate::config).
     #[must_use]
     pub fn set(mut self, key: &str, value: &str) -> Self {
         self.errors.extend(self.config.set(key, value).err());
         self
     }
 
-    /// Takes over what is given in `config`, from a file or the environment; keys set before it and not given in it stay.
+    /// Applies the keys set in `config`, from a file or the environment. Other keys keep their values.
     #[must_use]
     pub fn config(mut self, config: &ConsumerConfig) -> Self {
         self.config = self.config.overridden_by(config);
         self
     }
 
-    /// Connects by other means than TCP: a pipe to a broker in the same process, or a simulated network. What `security.protocol` asks for
-    /// is done on these connections too.
+    /// Replaces TCP with another transport, such as an in-memory pipe or a simulated network. `security.protocol` still applies.
     #[must_use]
     pub fn connector(mut self, connector: Arc<dyn Connect>) -> Self {
         self.connector = Some(connector);
         self
     }
 
-    /// Where tokens come from if `sasl.mechanism` is `OAUTHBEARER`: what `sasl.login.callback.handler.class` names in Java.
+    /// Supplies tokens for `sasl.mechanism=OAUTHBEARER`, like Java's `sasl.login.callback.handler.class`.
     #[must_use]
     pub fn token_source(mut self, source: impl TokenSource + 'static) -> Self {
         self.tokens = Some(Arc::new(source));
         self
     }
 
-    /// Whom to call when the group gives or takes partitions.
+    /// Sets the listener for assigned, revoked and lost partitions.
     #[must_use]
     pub fn rebalance_listener(mut self, listener: impl RebalanceListener) -> Self {
         self.membership.listener = Some(Arc::new(listener));
         self
     }
 
-    /// Rules of one's own for dividing partitions, the preferred one first, in place of `partition.assignment.strategy`. All
-    /// members of the group must have one of them in common.
+    /// Replaces `partition.assignment.strategy` with custom assignors, in order of preference. All members must have one in
+    /// common.
     #[must_use]
     pub fn assignors(mut self, assignors: impl IntoIterator<Item = Arc<dyn Assignor>>) -> Self {
         self.membership.assignors = assignors.into_iter().collect();
         self
     }
 
-    /// What to do with nodes that lead buffered partitions. For labs that compare.
+    /// How to fetch from brokers with buffered partitions. For benchmarks.
     #[doc(hidden)]
     #[must_use]
     pub fn fetch_policy(mut self, policy: Policy) -> Self {
@@ -114,11 +113,11 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Checks the configuration and starts the actors on a thread of their own. Brokers are not contacted before something is
-    /// assigned: `poll` tells if none can be reached.
+    /// Validates the configuration and starts the actors on a dedicated thread. Does not connect: `poll` reports unreachable
+    /// brokers.
     ///
     /// # Errors
-    /// [`Error::Config`] with everything that is wrong; [`Error::Start`].
+    /// [`Error::Config`] with every problem found; [`Error::Start`].
     pub async fn build(self) -> Result<Consumer> {
         let plan = self.check()?;
         let (begun, started) = oneshot::channel();
@@ -146,7 +145,7 @@ impl ConsumerBuilder {
         started.await.map_err(|_| Error::Failed)?
     }
 
-    /// As [`build`](Self::build), with the actors in an arbiter of a service that runs actix.
+    /// Like [`build`](Self::build), but runs the actors in an actix service's arbiter.
     ///
     /// # Errors
     /// As [`build`](Self::build); [`Error::Start`] if the arbiter has stopped.
@@ -164,8 +163,7 @@ impl ConsumerBuilder {
         started.await.map_err(|_| Error::Failed)?
     }
 
-    /// As [`build`](Self::build), with the actors on the current thread, which must run a tokio `LocalSet`: for tests with a
-    /// paused clock and for simulation.
+    /// Like [`build`](Self::build), but runs the actors in the current tokio `LocalSet`, for paused-clock tests and simulations.
     ///
     /// # Errors
     /// [`Error::Config`].

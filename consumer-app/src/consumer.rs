@@ -34,8 +34,8 @@ const STREAM_WAIT: Duration = Duration::from_secs(60);
 
 /// A Kafka consumer.
 ///
-/// Fetching runs by itself, ahead of the application and within `buffer.memory`; [`poll`](Self::poll) gives what is there. All
-/// other methods are those of [`ConsumerHandle`], which can be called here as well.
+/// It prefetches in the background, within `buffer.memory`, and [`poll`](Self::poll) returns the buffered records. It
+/// dereferences to [`ConsumerHandle`] for all other operations.
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -62,7 +62,7 @@ pub struct Consumer {
 }
 
 impl Consumer {
-    /// Begins the configuration of a consumer.
+    /// Returns a builder with the default settings.
     pub fn builder() -> ConsumerBuilder {
         ConsumerBuilder::default()
     }
@@ -94,34 +94,36 @@ impl Consumer {
         self.handle.clone()
     }
 
-    /// Gives up to `max.poll.records` records, waiting up to `timeout` for the first. It returns early, and empty, when a
-    /// position moved without a record (transaction markers, compacted batches) or there is only the end of a partition to
-    /// report ([`Records::partition_eofs`]).
+    /// Returns up to `max.poll.records` records, waiting up to `timeout` for the first. Returns early and empty if a position
+    /// advanced without a record (transaction markers, compacted batches), or to report [`Records::partition_eofs`].
     ///
-    /// The future may be dropped at any await without losing a record, so it can stand in a `select!`; the next poll finds what
-    /// came meanwhile. It needs no particular runtime.
+    /// This method is cancel-safe: dropping it in `select!` loses no record. It works on any runtime.
     ///
-    /// When a poll begins, what the one before gave counts as processed: `enable.auto.commit` commits it from then on. What happens
-    /// to the group's assignment is dealt with here, the calls of a [`RebalanceListener`](crate::RebalanceListener) included. A
-    /// member that does not poll for `max.poll.interval.ms` is out of its group until it does.
+    /// Starting a poll marks the previous poll's records as processed for `enable.auto.commit`, unless
+    /// `enable.auto.offset.store=false`. Polls also apply rebalances and call the
+    /// [`RebalanceListener`](crate::RebalanceListener). A member that does not poll for `max.poll.interval.ms` loses its
+    /// partitions and rejoins at the next poll.
     ///
     /// # Errors
-    /// [`Error::NothingAssigned`], [`Error::Failed`] and a fatal [`Error::Group`] (a fenced static member, an invalid pattern, a broken
-    /// assignor, a broker that is too old) last until the application acts; polls repeat them with a backoff of up to 1 s.
+    /// [`Error::Closed`] after a close. [`Error::NothingAssigned`], [`Error::Failed`] and a fatal [`Error::Group`] (a fenced
+    /// static member, an invalid pattern, a broken assignor, an old broker) repeat, with a backoff of up to 1 s, until the
+    /// application acts.
     ///
-    /// Other errors leave the consumer retrying: [`Error::Group`] if the coordinator rejects the member, or if requests to it have failed
-    /// for `default.api.timeout.ms`; [`Error::Unreachable`] once no broker was reachable for `default.api.timeout.ms`;
-    /// [`Error::BrokerUnusable`] for one that is there and of no use;
-    /// [`Error::Partition`] and [`Error::CorruptBatch`] for what one partition meets, while the others go on; [`Error::MemoryHeld`] if
-    /// the application keeps all of `buffer.memory` in records that it was given. The consumer remains usable after each of them.
+    /// The consumer remains usable after other errors. It reports a retriable failure that lasts for `default.api.timeout.ms`,
+    /// and keeps retrying.
+    /// - [`Error::Group`]: the coordinator rejects the member, or requests to it fail.
+    /// - [`Error::Unreachable`], [`Error::BrokerUnusable`]: requests to all brokers, or to one, fail.
+    /// - [`Error::Partition`], [`Error::CorruptBatch`], [`Error::UnknownTopic`]: one partition or topic fails; the others
+    ///   continue.
+    /// - [`Error::MemoryHeld`]: records that the application holds use all of `buffer.memory`.
     pub async fn poll(&mut self, timeout: Duration) -> Result<Records> {
         self.check_pollable(timeout).await?;
         self.reader.poll(timeout).await
     }
 
-    /// Gives whole batches as they came, still compressed, for decoding on other threads: `max.poll.records` does not apply.
-    /// Waits and may be dropped as [`poll`](Self::poll). The position moves past what is given; if a batch then turns out to be
-    /// unreadable ([`PartitionBatches::decode`](crate::PartitionBatches::decode)), it goes back to it and the next poll says so.
+    /// Like [`poll`](Self::poll), but returns whole batches, still compressed, for decoding on other threads. `max.poll.records`
+    /// does not apply. The position advances past them; if [`PartitionBatches::decode`](crate::PartitionBatches::decode) fails,
+    /// it returns to that batch and the next poll reports the error.
     ///
     /// # Errors
     /// As [`poll`](Self::poll).
@@ -130,10 +132,13 @@ impl Consumer {
         self.reader.poll_batches(timeout).await
     }
 
-    /// The consumer as a stream of what its polls give, without the empty ones. Errors come as from [`poll`](Self::poll) and the stream
-    /// goes on; it ends when the consumer is closed, from a [`handle`](Self::handle) made before, or by a fault of its own
-    /// ([`Error::Failed`]). A record counts as processed when the next ones are asked for. Dropping the stream drops the consumer.
-    /// With `enable.partition.eof`, an item may hold [`partition_eofs`](Records::partition_eofs) and no record.
+    /// Converts the consumer into a stream of non-empty [`poll`](Self::poll) results. The stream continues after errors, and ends
+    /// after [`Error::Failed`] or a close through a [`handle`](Self::handle). Dropping it drops the consumer. With
+    /// `enable.partition.eof`, an item may hold only [`partition_eofs`](Records::partition_eofs).
+    ///
+    /// Requesting an item marks the previous one as processed, so **automatic commits can lose records that are processed
+    /// concurrently** (`buffer_unordered`, spawned tasks). In that case set `enable.auto.commit=false` and commit each item's
+    /// [`Records::next_offsets`] in stream order.
     ///
     /// ```no_run
     /// use consumer_app::Consumer;
@@ -183,21 +188,22 @@ impl Consumer {
         Err(Error::NothingAssigned)
     }
 
-    /// Leaves the group, ends the fetch sessions at the brokers, closes all connections, and stops every actor; what takes longer
-    /// than `timeout` is given up. What was given counts as processed, and is committed if `enable.auto.commit` is on; a
-    /// [`RebalanceListener`](crate::RebalanceListener) is called. A second call does nothing. Records that were given remain
+    /// Calls the [`RebalanceListener`](crate::RebalanceListener), leaves the group (unless the member is static), closes fetch
+    /// sessions and connections, and stops the actors, within `timeout`. A second call does nothing. Delivered records remain
     /// valid.
     ///
+    /// `enable.auto.commit` commits **all delivered records, processed or not**, unless `enable.auto.offset.store=false`.
+    ///
     /// # Errors
-    /// None: what could not be done in time is in the log.
+    /// None: failures are logged. To check the final commit, call [`commit`](ConsumerHandle::commit) first.
     pub async fn close(&mut self, timeout: Duration) -> Result<()> {
         self.close_with(timeout, LeaveOption::Default).await
     }
 
-    /// As [`close`](Self::close), saying whether to leave the group (KIP-1092).
+    /// Like [`close`](Self::close), but `option` decides whether to leave the group (KIP-1092).
     ///
     /// # Errors
-    /// As there.
+    /// None.
     pub async fn close_with(&mut self, timeout: Duration, option: LeaveOption) -> Result<()> {
         self.reader.process();
         self.handle.begin_close(timeout, option);
@@ -231,9 +237,10 @@ impl std::fmt::Debug for Consumer {
     }
 }
 
-/// Everything but polling, from any task or thread; cheap to clone. Its methods return futures that stand for themselves: what
-/// they ask for is sent when they are called and happens even if the future is dropped, in the order of the calls. A poll begins when what was
-/// called before it is done, waited for or not.
+/// A cheaply cloned handle for everything except polling, from any task or thread.
+///
+/// Operations start when called and take effect in call order, even if their futures are dropped. The futures do not borrow the
+/// handle. A poll waits for earlier calls to be applied.
 #[derive(Clone)]
 pub struct ConsumerHandle {
     pub(crate) ports: Ports,
@@ -248,14 +255,14 @@ impl std::fmt::Debug for ConsumerHandle {
 }
 
 impl ConsumerHandle {
-    /// The configuration that the consumer runs with.
+    /// The effective configuration.
     pub fn config(&self) -> &ConsumerConfig {
         &self.config
     }
 
-    /// Replaces the assignment. Partitions that stay keep position, pause and buffered records; new ones begin where the group of
-    /// `group.id` committed, or where `auto.offset.reset` says, unless a [`seek`](Self::seek) says otherwise. Nothing assigns
-    /// nothing.
+    /// Replaces the manual assignment; an empty list clears it. Retained partitions keep their position, pause state and buffered
+    /// records. Unless you [`seek`](Self::seek), new ones start at the committed offset of `group.id`, or else by
+    /// `auto.offset.reset`.
     ///
     /// # Errors
     /// [`Error::BlankTopic`], [`Error::Closed`], [`Error::MixedUse`] while there is a subscription.
@@ -275,8 +282,7 @@ impl ConsumerHandle {
         self.assign_from(partitions.map(|partition| (partition, start)).collect())
     }
 
-    /// As [`assign`](Self::assign), with the offset to begin at for each partition that is new, which spares the lookup of a
-    /// position that would not be used.
+    /// Like [`assign`](Self::assign), with a start offset for each new partition, which saves the offset lookup.
     ///
     /// # Errors
     /// As [`assign`](Self::assign), and [`Error::NegativeOffset`].
@@ -337,17 +343,17 @@ impl ConsumerHandle {
         async move { answer.await.map_err(|_| status.gone()) }
     }
 
-    /// The assigned partitions, in no order.
+    /// The assigned partitions, unordered.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         let states = self.ports.shared.all();
         states.iter().map(|state| state.name().clone()).collect()
     }
 
-    /// The partitions of a topic, whether assigned or not. A topic that does not exist is asked for a few times, since it may
-    /// just have been created; with `allow.auto.create.topics` the brokers may create it.
+    /// Returns the partitions of any topic. Retries a few times for an unknown topic, which may be new. With
+    /// `allow.auto.create.topics`, the broker may create it.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`] with what the brokers say, within `default.api.timeout.ms`; [`Error::Unreachable`].
+    /// [`Error::UnknownTopic`] with the broker's error, within `default.api.timeout.ms`; [`Error::Unreachable`].
     pub fn partitions_for(
         &self,
         topic: &str,
@@ -367,8 +373,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Stops giving and fetching records of assigned partitions. What is buffered of them is kept as long as memory allows, and
-    /// given after [`resume`](Self::resume) without being fetched again.
+    /// Stops fetching and delivering these partitions. Their buffered records are kept while memory allows, and delivered after
+    /// [`resume`](Self::resume) without another fetch.
     ///
     /// # Errors
     /// [`Error::NoPosition`] if one of them is not assigned; then none is paused.
@@ -382,7 +388,7 @@ impl ConsumerHandle {
         self.set_paused(partitions, true)
     }
 
-    /// Ends a [`pause`](Self::pause). Without effect on partitions that are not paused.
+    /// Reverses [`pause`](Self::pause). Ignores partitions that are not paused.
     ///
     /// # Errors
     /// As [`pause`](Self::pause).
@@ -412,15 +418,14 @@ impl ConsumerHandle {
         async move { Ok(done.await?.map_err(NoPosition::from)?) }
     }
 
-    /// The paused partitions, in no order.
+    /// The paused partitions, unordered.
     pub fn paused(&self) -> Vec<TopicPartition> {
         let states = self.ports.shared.all();
         let paused = states.iter().filter(|state| state.is_paused());
         paused.map(|state| state.name().clone()).collect()
     }
 
-    /// What the consumer did so far and what it holds. Costs a message to each of its actors, and nothing else: nothing is counted
-    /// for the sake of being asked.
+    /// Returns a snapshot of the metrics. Its only cost is at most one message per actor.
     ///
     /// # Errors
     /// [`Error::Closed`].
@@ -448,11 +453,11 @@ impl ConsumerHandle {
         }
     }
 
-    /// Closes the consumer from any task; see [`Consumer::close`]. What the last poll gave does not count as processed: its
-    /// records may still be worked on. A poll that is going on calls the rebalance listener.
+    /// Like [`Consumer::close`], from any task, but does not mark the last poll's records as processed: they may still be in use.
+    /// A poll in progress calls the rebalance listener.
     ///
     /// # Errors
-    /// As there.
+    /// None.
     pub fn close(
         &self,
         timeout: Duration,

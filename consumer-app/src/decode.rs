@@ -10,9 +10,9 @@ use crate::records::Record;
 /// The part of a record that could not be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Field {
-    /// Its key.
+    /// The key.
     Key,
-    /// Its value.
+    /// The value.
     Value,
 }
 
@@ -25,9 +25,9 @@ impl fmt::Display for Field {
     }
 }
 
-/// A key or value is not what it was taken for. The record was given all the same, and the position is behind it: its bytes are
-/// still in [`Record::key`] and [`Record::value`], for a dead-letter topic or the like. (Java's deserializers run within `poll`,
-/// which throws `RecordDeserializationException` until the application seeks.)
+/// A key or value could not be decoded. The position is already past the record, and [`Record::key`] and [`Record::value`] still
+/// return its bytes, for example for a dead-letter topic. (Java's `poll` instead throws `RecordDeserializationException` until
+/// the application seeks.)
 #[derive(Debug, thiserror::Error)]
 #[error("{partition} at offset {offset}: its {field} cannot be decoded: {source}")]
 pub struct NotDecodable {
@@ -35,9 +35,9 @@ pub struct NotDecodable {
     pub partition: TopicPartition,
     /// The record's offset.
     pub offset: i64,
-    /// Which part of it.
+    /// The field that failed.
     pub field: Field,
-    /// What is wrong with it.
+    /// The decoder's error.
     pub source: Box<dyn StdError + Send + Sync>,
 }
 
@@ -61,7 +61,7 @@ impl<'a> Record<'a> {
     /// The key as JSON; `None` is null. `T` may borrow from the record.
     ///
     /// # Errors
-    /// It is not the JSON of a `T`.
+    /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn key_json<T: serde::Deserialize<'a>>(&self) -> Result<Option<T>, NotDecodable> {
         self.decode(Field::Key, serde_json::from_slice)
@@ -90,16 +90,16 @@ impl<'a> Record<'a> {
     /// ```
     ///
     /// # Errors
-    /// It is not the JSON of a `T`.
+    /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
     pub fn value_json<T: serde::Deserialize<'a>>(&self) -> Result<Option<T>, NotDecodable> {
         self.decode(Field::Value, serde_json::from_slice)
     }
 
-    /// A key or value, unless it is null, through a decoder of one's own: Avro, Protobuf, an id.
+    /// Applies a custom decoder, such as Avro or Protobuf, to a non-null key or value.
     ///
     /// # Errors
-    /// What the decoder says, with the record's place.
+    /// The decoder's error, with the partition and offset.
     pub fn decode<T, E>(
         &self,
         field: Field,

@@ -1,8 +1,55 @@
-//! A Kafka consumer of actors: the facade a service uses, and the command line.
+//! An async Kafka consumer with bounded prefetching, both group protocols, TLS and SASL.
 //!
-//! [`Consumer`] is what a service holds. It runs on any async runtime; the actors that fetch for it live on a thread of their
-//! own ([`ConsumerBuilder::build`]), in an arbiter of the service ([`ConsumerBuilder::spawn_in`]) or in a `LocalSet`
-//! ([`ConsumerBuilder::spawn_local`]).
+//! This loop processes every record at least once:
+//!
+//! ```no_run
+//! use std::time::Duration;
+//! use consumer_app::{Consumer, OffsetReset};
+//!
+//! #[tokio::main]
+//! async fn main() -> consumer_app::Result<()> {
+//!     let mut consumer = Consumer::builder()
+//!         .bootstrap_servers("localhost:9092")
+//!         .group_id("billing")
+//!         .auto_offset_reset(OffsetReset::Earliest)
+//!         .set("enable.auto.commit", "false")
+//!         .build()
+//!         .await?;
+//!     let result = consume(&mut consumer).await;
+//!     consumer.close(Duration::from_secs(10)).await?; // leave the group, also after an error
+//!     result
+//! }
+//!
+//! async fn consume(consumer: &mut Consumer) -> consumer_app::Result<()> {
+//!     consumer.subscribe(["orders"]).await?;
+//!     loop {
+//!         for record in &consumer.poll(Duration::from_millis(500)).await? {
+//!             println!("{} at {}: {:?}", record.topic_partition(), record.offset(), record.value());
+//!         }
+//!         consumer.commit().await?;
+//!     }
+//! }
+//! ```
+//!
+//! - [`ConsumerBuilder`] takes the Java client's [configuration keys](config).
+//! - [`Consumer`] polls for [`Records`] on any async runtime. Its actors run on a [dedicated thread](ConsumerBuilder::build), in
+//!   an [actix arbiter](ConsumerBuilder::spawn_in) or in a [`LocalSet`](ConsumerBuilder::spawn_local).
+//! - [`ConsumerHandle`] subscribes, commits, seeks, pauses and reads [`Metrics`] from any task.
+//! - [`RebalanceListener`] reacts to assignment changes.
+//! - [`Error::is_retriable`] identifies failures that a retry may resolve.
+//!
+//! The user guide is in the repository's `docs/guide`; start with `delivery-guarantees.md`.
+//!
+//! # Features
+//!
+//! All are on by default. A service should set `default-features = false` and omit `cli`.
+//!
+//! | feature | adds |
+//! |---|---|
+//! | `tls` | `security.protocol=SSL` and `SASL_SSL` |
+//! | `json` | `Record::key_json` and `Record::value_json` |
+//! | `metrics` | `MetricsExporter`, for the `metrics` crate |
+//! | `cli` | the command-line tool, which depends on clap and the test broker |
 
 pub mod config;
 

@@ -10,9 +10,9 @@ use crate::consumer::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {
-    /// Asks the brokers for offsets. The partitions need not be assigned, and nothing is moved. `None` for a partition that has no
-    /// such offset: no record so new, no record at all, nothing in tiered storage. Goes over a connection of its own, so it never
-    /// waits for a fetch; leaders that move or are away are asked again, no longer than `default.api.timeout.ms` in all.
+    /// Looks up offsets of any partitions, without changing positions. `None` means no such offset: no record that recent, an
+    /// empty log, or nothing in tiered storage. Uses a separate connection, so it never waits for a fetch. Retries moved or
+    /// unavailable leaders for up to `default.api.timeout.ms`.
     ///
     /// ```no_run
     /// # async fn example(consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -28,7 +28,7 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::OffsetsUnknown`] with the partitions and what the brokers say; [`Error::Unreachable`]; [`Error::BlankTopic`].
+    /// [`Error::OffsetsUnknown`] with the partitions and the broker's error; [`Error::Unreachable`]; [`Error::BlankTopic`].
     pub fn list_offsets<I>(
         &self,
         wanted: I,
@@ -55,10 +55,10 @@ impl ConsumerHandle {
         }
     }
 
-    /// The first offset of each partition; Java's `beginningOffsets`. See [`list_offsets`](Self::list_offsets).
+    /// The first offset of each partition; Java's `beginningOffsets`.
     ///
     /// # Errors
-    /// As there.
+    /// As [`list_offsets`](Self::list_offsets).
     pub fn beginning_offsets<'a, I>(
         &self,
         partitions: I,
@@ -69,11 +69,10 @@ impl ConsumerHandle {
         self.ends(partitions, OffsetSpec::Earliest)
     }
 
-    /// The end of each partition: its high watermark or, with `isolation.level=read_committed`, its last stable offset; Java's
-    /// `endOffsets`. See [`list_offsets`](Self::list_offsets).
+    /// Each partition's high watermark, or last stable offset with `isolation.level=read_committed`; Java's `endOffsets`.
     ///
     /// # Errors
-    /// As there.
+    /// As [`list_offsets`](Self::list_offsets).
     pub fn end_offsets<'a, I>(
         &self,
         partitions: I,
@@ -106,11 +105,10 @@ impl ConsumerHandle {
         }
     }
 
-    /// Of each partition the first record that is not older than a time, in milliseconds since 1970; `None` if there is none;
-    /// Java's `offsetsForTimes`. See [`list_offsets`](Self::list_offsets).
+    /// Finds each partition's first record, if any, at or after a Unix time in milliseconds; Java's `offsetsForTimes`.
     ///
     /// # Errors
-    /// As there, and [`Error::NegativeTimestamp`].
+    /// As [`list_offsets`](Self::list_offsets), and [`Error::NegativeTimestamp`].
     pub fn offsets_for_times<I>(
         &self,
         times: I,

@@ -12,15 +12,14 @@ use crate::consumer::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {
-    /// The next offset that the application will be given of a partition; `None` if it is not assigned or its position is still
-    /// being looked up. No message, no waiting.
+    /// The next offset to deliver; `None` if the consumer does not own the partition or is looking up its position. Reads local
+    /// state.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.ports.shared.owned(partition)?.offsets().given
     }
 
-    /// Where a partition ended when a broker last answered a fetch of it: its high watermark or, with
-    /// `isolation.level=read_committed`, its last stable offset. `None` if it is not assigned or no broker has answered since it
-    /// was. No message, no waiting.
+    /// The high watermark in the latest Fetch response, or the last stable offset with `isolation.level=read_committed`. `None`
+    /// until the partition is assigned and fetched. Reads local state.
     pub fn known_end(&self, partition: &TopicPartition) -> Option<i64> {
         let state = self.ports.shared.get(partition)?;
         let end = match self.config.isolation_level() {
@@ -40,15 +39,15 @@ impl ConsumerHandle {
             .is_at_end(self.config.read_limit())
     }
 
-    /// How many offsets are left to read of a partition: from its position to the end that a broker told last, see
-    /// [`known_end`](Self::known_end); Java's `currentLag`. `None` while either is not known. No message, no waiting.
+    /// Offsets from the position to the [`known_end`](Self::known_end); Java's `currentLag`. `None` while either is unknown.
+    /// Reads local state.
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {
         let (end, position) = (self.known_end(partition)?, self.position(partition)?);
         // what is not committed yet may have been given before, and is behind the end now (F067)
         Some(u64::try_from(end.saturating_sub(position)).unwrap_or(0))
     }
 
-    /// As [`position`](Self::position), waiting for a position that is being looked up, no longer than `default.api.timeout.ms`.
+    /// Like [`position`](Self::position), but waits up to `default.api.timeout.ms` for the lookup.
     ///
     /// # Errors
     /// [`Error::NoPosition`].
@@ -65,7 +64,7 @@ impl ConsumerHandle {
         async move { Ok(found.await??) }
     }
 
-    /// Sets the position of an assigned partition. No poll that begins after this has completed gives a record of before it.
+    /// Sets the position of an assigned partition. Later polls continue from `offset`.
     ///
     /// # Errors
     /// [`Error::NegativeOffset`]; [`Error::NoPosition`] if the partition is not assigned.
@@ -77,11 +76,10 @@ impl ConsumerHandle {
         self.seek_offset(partition, offset, SeekTo::Offset(offset))
     }
 
-    /// As [`seek`](Self::seek), for applications that store their offsets themselves: `leader_epoch` is that of the record before
-    /// `offset` ([`Record::leader_epoch`](crate::Record::leader_epoch)), stored along with it. If the log was truncated below `offset`
-    /// since, which takes the election of a leader without all of it, that is found out before a record is given: the partition goes on
-    /// where the logs part, or, if `auto.offset.reset` is `none`, a poll fails with
-    /// [`PartitionError::LogTruncated`](crate::PartitionError::LogTruncated) (KIP-320).
+    /// Like [`seek`](Self::seek), for externally stored offsets. Pass the [`leader_epoch`](crate::Record::leader_epoch) of the
+    /// record before `offset`. If an unclean leader election has truncated the log below `offset`, the consumer detects it before
+    /// delivering a record (KIP-320). It continues at the divergence offset or, with `auto.offset.reset=none`, `poll` returns
+    /// [`PartitionError::LogTruncated`](crate::PartitionError::LogTruncated).
     ///
     /// # Errors
     /// As [`seek`](Self::seek).
@@ -95,9 +93,9 @@ impl ConsumerHandle {
         self.seek_offset(partition, offset, to)
     }
 
-    /// As [`seek_with_epoch`](Self::seek_with_epoch), to an offset as [`committed`](Self::committed) gives it or as the application
-    /// stored it; without a leader epoch it is a plain [`seek`](Self::seek). The metadata is the application's: as in the Java client
-    /// nothing is done with it, and a later [`commit`](Self::commit) does not repeat it.
+    /// Like [`seek_with_epoch`](Self::seek_with_epoch), for an offset from [`committed`](Self::committed) or your own store;
+    /// without a leader epoch, like [`seek`](Self::seek). As in Java, the metadata is ignored, and a later
+    /// [`commit`](Self::commit) does not include it.
     ///
     /// ```no_run
     /// # async fn example(consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -144,7 +142,7 @@ impl ConsumerHandle {
         async move { Ok(sent?.await?.map_err(NoPosition::from)?) }
     }
 
-    /// Sets the position to the first offset of the log, and tells which that is.
+    /// Seeks to the log start offset and returns it.
     ///
     /// # Errors
     /// [`Error::NoPosition`] if the partition is not assigned or the offset was not found within `default.api.timeout.ms`.
@@ -155,8 +153,7 @@ impl ConsumerHandle {
         self.seek_to(partition, ResetTo::Earliest)
     }
 
-    /// Sets the position to the end of the log as it is now, and tells which offset that is: a record produced after this has
-    /// completed is given.
+    /// Seeks to the current end offset and returns it. Records produced after this completes are delivered.
     ///
     /// # Errors
     /// As [`seek_to_beginning`](Self::seek_to_beginning).

@@ -11,7 +11,7 @@ use record_batch::{DecodedBatch, Headers, OwnedRecord, RecordCursor, TimestampTy
 
 use crate::reader::{HeldToken, Polled};
 
-/// A record, as a view into the batch that it came in. `Copy`: it allocates nothing and owns nothing.
+/// A record that borrows from its batch. It is `Copy` and does not allocate.
 #[derive(Clone, Copy)]
 pub struct Record<'a> {
     state: &'a PartitionState,
@@ -20,12 +20,12 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// Its topic.
+    /// The topic.
     pub fn topic(&self) -> &'a str {
         self.state.name().topic()
     }
 
-    /// Its partition's index.
+    /// The partition index.
     pub fn partition(&self) -> i32 {
         self.state.name().partition()
     }
@@ -40,17 +40,17 @@ impl<'a> Record<'a> {
         std::ptr::eq(self.state, state)
     }
 
-    /// Its offset in the partition.
+    /// The offset in the partition.
     pub fn offset(&self) -> i64 {
         self.inner.offset()
     }
 
-    /// Milliseconds since 1970 UTC, -1 if it has none; see [`timestamp_type`](Self::timestamp_type).
+    /// Unix time in milliseconds, or -1 if absent; see [`timestamp_type`](Self::timestamp_type).
     pub fn timestamp(&self) -> i64 {
         self.inner.timestamp()
     }
 
-    /// Who set the time: the producer, or the broker when it appended the record.
+    /// Whether the producer or the broker set the timestamp.
     pub fn timestamp_type(&self) -> TimestampType {
         self.inner.timestamp_type()
     }
@@ -60,28 +60,28 @@ impl<'a> Record<'a> {
         self.inner.leader_epoch()
     }
 
-    /// Its key; `None` is null, which an empty key is not.
+    /// The key; `None` is null, as distinct from empty.
     pub fn key(&self) -> Option<&'a [u8]> {
         self.inner.key()
     }
 
-    /// Its value; `None` is null (a tombstone in a compacted topic), which an empty value is not.
+    /// The value; `None` is null (a tombstone in a compacted topic), as distinct from empty.
     pub fn value(&self) -> Option<&'a [u8]> {
         self.inner.value()
     }
 
-    /// Its headers, parsed as they are iterated: in their order, repeated names kept.
+    /// The headers, parsed lazily, in order and including duplicate names.
     pub fn headers(&self) -> Headers<'a> {
         self.inner.headers()
     }
 
-    /// The record by itself, copied: it keeps nothing else in memory.
+    /// Copies the record, so that it does not retain its batch.
     pub fn to_owned(self) -> OwnedRecord {
         self.inner.to_owned()
     }
 
-    /// The value as shared bytes, without a copy. They keep the batch's buffer in memory, which counts against `buffer.memory`
-    /// as long as they live: for a record that is kept for long, [`to_owned`](Self::to_owned) is the better way.
+    /// The value as shared bytes, without a copy. They retain the batch's buffer, which counts against `buffer.memory`; prefer
+    /// [`to_owned`](Self::to_owned) for long-lived records.
     pub fn value_bytes(&self) -> Option<Bytes> {
         self.batch.bytes_of(self.inner.value()?)
     }
@@ -126,10 +126,10 @@ pub(crate) struct Mark {
     bytes: usize,
 }
 
-/// The records of one poll. Owned: it may outlive the consumer, move to other threads, and be iterated again. Its buffers count
-/// against `buffer.memory` until it is dropped.
+/// The records of one poll, grouped by partition and in offset order.
 ///
-/// Records of one partition come in the order of their offsets; partitions follow one another.
+/// They can outlive the consumer, move to other threads and be iterated repeatedly. They count against `buffer.memory` until
+/// dropped.
 #[derive(Debug, Clone, Default)]
 pub struct Records {
     chunks: Vec<Chunk>,
@@ -193,13 +193,12 @@ impl Records {
         !self.next_offsets.is_empty()
     }
 
-    /// How many records.
+    /// The record count.
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there are none. A poll that waited in vain gives none, and so may one that stepped over offsets without a
-    /// record (transaction markers, compacted batches).
+    /// Whether there are no records, as after a poll that timed out or only skipped transaction markers or compacted batches.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
@@ -209,9 +208,8 @@ impl Records {
         RecordsIter::over(&self.chunks)
     }
 
-    /// For each partition whose position this poll moved, the offset that follows what it gave (KIP-1094): what to commit when these records are
-    /// processed. A partition that gave none is in it if its position moved past transaction markers or compacted offsets. One that did not move is
-    /// not: records that an earlier poll gave of it may still be in work elsewhere.
+    /// The offsets to commit once these records are processed (KIP-1094). Includes each partition that this poll advanced, even
+    /// if only past transaction markers or compacted offsets. Omits the others, whose earlier records may still be in progress.
     pub fn next_offsets(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let moved = self.next_offsets.iter();
         moved
@@ -246,7 +244,7 @@ impl Records {
         &self.eofs
     }
 
-    /// The records by partition, for work on several threads.
+    /// Splits the records by partition, for parallel work.
     pub fn by_partition(self) -> impl Iterator<Item = PartitionRecords> {
         let mut partitions: Vec<PartitionRecords> = Vec::new();
         for chunk in self.chunks {
@@ -354,17 +352,17 @@ pub struct PartitionRecords {
 }
 
 impl PartitionRecords {
-    /// Which partition.
+    /// The partition.
     pub const fn topic_partition(&self) -> &TopicPartition {
         &self.partition
     }
 
-    /// Its records, in the order of their offsets.
+    /// The records in offset order.
     pub fn iter(&self) -> RecordsIter<'_> {
         RecordsIter::over(&self.chunks)
     }
 
-    /// How many.
+    /// The record count.
     pub fn len(&self) -> usize {
         self.chunks.iter().map(Chunk::len).sum()
     }

@@ -10,8 +10,7 @@ use crate::consumer::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {
-    /// All topics that this client may see, by name; Java's `listTopics`. Asks a broker each time, no longer than
-    /// `default.api.timeout.ms`.
+    /// Requests all topics that the client may describe, within `default.api.timeout.ms`; Java's `listTopics`. Not cached.
     ///
     /// # Errors
     /// [`Error::Unreachable`].

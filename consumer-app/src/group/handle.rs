@@ -23,12 +23,11 @@ use crate::error::{Error, Result};
 use crate::status::Mode;
 
 impl ConsumerHandle {
-    /// Reads these topics from now on, as a member of the group: the members of the group divide their partitions, and each
-    /// partition starts where the group committed, or where `auto.offset.reset` says. Replaces a former subscription; the group
-    /// is rebalanced as polls go on.
+    /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty list unsubscribes. The
+    /// rebalance proceeds as you poll. Each partition starts at its committed offset, or else by `auto.offset.reset`.
     ///
     /// # Errors
-    /// [`Error::Group`] without `group.id`; [`Error::BlankTopic`]; [`Error::MixedUse`] while partitions are assigned by hand.
+    /// [`Error::Group`] without `group.id`; [`Error::BlankTopic`]; [`Error::MixedUse`] if there is a manual assignment.
     pub fn subscribe<I>(
         &self,
         topics: I,
@@ -55,12 +54,12 @@ impl ConsumerHandle {
         async move { sent?.await }
     }
 
-    /// As [`subscribe`](Self::subscribe), to all topics whose whole name matches a pattern, those included that are created
-    /// later. With `group.protocol=consumer` the brokers evaluate it (RE2 syntax), else this client does, every
+    /// Like [`subscribe`](Self::subscribe), for all current and future topics whose whole name matches. With
+    /// `group.protocol=consumer` the broker evaluates the pattern (RE2 syntax); otherwise the client does, every
     /// `metadata.max.age.ms`.
     ///
     /// # Errors
-    /// As [`subscribe`](Self::subscribe); [`Error::Group`] for what is no pattern, told by `poll` where the brokers evaluate it.
+    /// As [`subscribe`](Self::subscribe); [`Error::Group`] for an invalid pattern (from `poll`, if the broker evaluates it).
     pub fn subscribe_pattern(
         &self,
         pattern: &str,
@@ -87,9 +86,8 @@ impl ConsumerHandle {
         Ok(async move { Ok(answer.await??) })
     }
 
-    /// Gives everything up: leaves the group if there is a subscription, commits what was processed before if
-    /// `enable.auto.commit` is on, and has nothing assigned any more. A [`RebalanceListener`](crate::RebalanceListener) is called by the next poll; if
-    /// none comes within 5 s, the group is left before.
+    /// Clears the subscription or assignment. A member commits processed records if `enable.auto.commit` is on, then leaves the
+    /// group. It waits up to 5 s for the next poll to call the [`RebalanceListener`](crate::RebalanceListener).
     ///
     /// # Errors
     /// [`Error::Closed`].
@@ -104,7 +102,7 @@ impl ConsumerHandle {
             })
     }
 
-    /// What was subscribed to; `None` if nothing.
+    /// The current subscription, if any.
     pub fn subscription(&self) -> Option<Subscription> {
         self.ports.status.subscription()
     }
@@ -124,11 +122,10 @@ impl ConsumerHandle {
         self.send_commit(None)
     }
 
-    /// Commits these offsets, each the next one to read. An offset alone will do: `offsets` takes anything from which
-    /// [`OffsetAndMetadata`] can be made.
+    /// Commits these offsets, each the next one to read, as an `i64` or anything else that converts to [`OffsetAndMetadata`].
     ///
     /// # Errors
-    /// As [`commit`](Self::commit), and [`Error::NegativeOffset`].
+    /// As [`commit`](Self::commit); [`Error::NegativeOffset`]; [`GroupError::NotAssigned`] for a released partition.
     pub fn commit_offsets<I, O>(
         &self,
         offsets: I,
@@ -188,10 +185,10 @@ impl ConsumerHandle {
         }
     }
 
-    /// What the group committed of these; `None` for those of which it committed nothing.
+    /// Returns the group's committed offset, if any, for each partition.
     ///
     /// # Errors
-    /// [`Error::Group`]: without `group.id`, or if the coordinator refuses or does not answer within `default.api.timeout.ms`.
+    /// [`Error::Group`] without `group.id`, if the coordinator rejects the request, or after `default.api.timeout.ms`.
     pub fn committed<'a, I>(
         &self,
         partitions: I,
@@ -205,7 +202,7 @@ impl ConsumerHandle {
         self.fetch_committed(Some(partitions.into_iter().cloned().collect()))
     }
 
-    /// All that the group committed, whatever the topic.
+    /// Returns the committed offsets of all topics.
     ///
     /// # Errors
     /// As [`committed`](Self::committed).
@@ -233,8 +230,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Who this member is in its group, for transactional producers that commit for it (KIP-447): as of the last poll, so that brokers refuse what is
-    /// committed of records whose partitions have gone to another member since.
+    /// The member's identity, for transactional producers that commit its offsets (KIP-447). It dates from the last poll, so
+    /// brokers reject commits for partitions reassigned since.
     ///
     /// # Errors
     /// [`Error::Group`] without `group.id`.
@@ -247,8 +244,7 @@ impl ConsumerHandle {
         async move { asked?.await }
     }
 
-    /// Has the group rebalanced, for a reason that brokers log (KIP-568, KIP-800). Without effect with
-    /// `group.protocol=consumer`, where the coordinator decides.
+    /// Triggers a rebalance; the broker logs `reason` (KIP-568, KIP-800). Has no effect with `group.protocol=consumer`.
     ///
     /// # Errors
     /// [`Error::Group`] without `group.id`.

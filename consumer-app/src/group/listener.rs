@@ -11,12 +11,11 @@ use kafka_types::TopicPartition;
 use crate::consumer::ConsumerHandle;
 use crate::error::Result;
 
-/// Hears of partitions that come and go; set by [`ConsumerBuilder::rebalance_listener`](crate::ConsumerBuilder::rebalance_listener).
+/// Callbacks for assignment changes; see [`ConsumerBuilder::rebalance_listener`](crate::ConsumerBuilder::rebalance_listener).
 ///
-/// It is called from inside [`poll`](crate::Consumer::poll) and [`close`](crate::Consumer::close): after the last record of the
-/// old assignment was given and before the first of the new one. The poll waits for it, also beyond its timeout, as in Java. A
-/// poll that is dropped meanwhile loses nothing: the next one continues the same call. Each call may take `max.poll.interval.ms`; after that
-/// the member is out of its group, as in Java.
+/// They run inside [`poll`](crate::Consumer::poll) and [`close`](crate::Consumer::close), between the last record of the old
+/// assignment and the first of the new one. As in Java, the poll waits for them beyond its timeout, and a call that exceeds
+/// `max.poll.interval.ms` removes the member from the group. If the poll is dropped, the next one continues the same call.
 ///
 /// ```
 /// use consumer_app::{RebalanceContext, RebalanceListener, TopicPartition};
@@ -33,7 +32,7 @@ use crate::error::Result;
 /// }
 /// ```
 pub trait RebalanceListener: Send + Sync + 'static {
-    /// These are new to this member; none at a rebalance that brings none. Their positions may be set here.
+    /// Called with the newly assigned partitions, possibly none. You can seek them here.
     fn assigned(
         &self,
         context: &RebalanceContext,
@@ -43,7 +42,10 @@ pub trait RebalanceListener: Send + Sync + 'static {
         async {}
     }
 
-    /// These go to another member after this. No record of them is given any more; what was given may still be committed.
+    /// Called before these partitions are released. No more of their records are delivered, but you can still commit.
+    ///
+    /// `close` calls it too. A [`commit`](RebalanceContext::commit) then covers **the whole last batch, even if its processing
+    /// failed**. To avoid that, [store offsets](ConsumerHandle::store_offset) or seek back before closing.
     fn revoked(
         &self,
         context: &RebalanceContext,
@@ -53,8 +55,8 @@ pub trait RebalanceListener: Send + Sync + 'static {
         async {}
     }
 
-    /// These may be read by another member already: this one was out of the group for too long. Nothing of them can be committed.
-    /// Does what [`revoked`](Self::revoked) does unless it is said otherwise.
+    /// Called after removal from the group. Another member may already own these partitions, so commits fail. Calls
+    /// [`revoked`](Self::revoked) by default.
     fn lost(
         &self,
         context: &RebalanceContext,
@@ -64,7 +66,7 @@ pub trait RebalanceListener: Send + Sync + 'static {
     }
 }
 
-/// What a [`RebalanceListener`] can do.
+/// The operations available to a [`RebalanceListener`].
 #[derive(Debug, Clone)]
 pub struct RebalanceContext {
     handle: ConsumerHandle,
@@ -80,12 +82,12 @@ impl RebalanceContext {
         }
     }
 
-    /// The partitions that are assigned now, in no order.
+    /// The assigned partitions, unordered.
     pub fn assignment(&self) -> Vec<TopicPartition> {
         self.handle.assignment()
     }
 
-    /// The next offset that the application would be given, also of a partition that goes; `None` if it is still looked up.
+    /// The next offset to deliver, also for a partition being revoked; `None` during its lookup.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         let going = self.going.iter().find(|state| state.name() == partition);
         match going {
@@ -94,10 +96,10 @@ impl RebalanceContext {
         }
     }
 
-    /// As [`ConsumerHandle::commit`], those that go included.
+    /// As [`ConsumerHandle::commit`], including partitions being revoked.
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn commit(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
         self.handle.commit()
     }
@@ -105,7 +107,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::commit_offsets`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn commit_offsets(
         &self,
         offsets: Offsets,
@@ -116,7 +118,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::committed`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn committed<'a, I>(
         &self,
         partitions: I,
@@ -133,7 +135,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::seek`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn seek(
         &self,
         partition: &TopicPartition,
@@ -145,7 +147,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::seek_with_epoch`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn seek_with_epoch(
         &self,
         partition: &TopicPartition,
@@ -158,7 +160,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::seek_with_metadata`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn seek_with_metadata(
         &self,
         partition: &TopicPartition,
@@ -170,7 +172,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::seek_to_beginning`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn seek_to_beginning(
         &self,
         partition: &TopicPartition,
@@ -181,7 +183,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::seek_to_end`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn seek_to_end(
         &self,
         partition: &TopicPartition,
@@ -192,7 +194,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::pause`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn pause<'a, I>(
         &self,
         partitions: I,
@@ -206,7 +208,7 @@ impl RebalanceContext {
     /// As [`ConsumerHandle::resume`].
     ///
     /// # Errors
-    /// As there.
+    /// As that method.
     pub fn resume<'a, I>(
         &self,
         partitions: I,

@@ -33,8 +33,8 @@ impl ConsumerHandle {
         self.store_record(record).map(drop)
     }
 
-    /// As [`store_offset`](Self::store_offset), where the record is no longer at hand. `next_offset` is the next offset to read: the
-    /// offset of the last processed record plus one.
+    /// Like [`store_offset`](Self::store_offset), without the record. `next_offset` is the offset of the last processed record
+    /// plus one.
     ///
     /// # Errors
     /// As [`store_offset`](Self::store_offset), and [`Error::NegativeOffset`].

@@ -21,20 +21,19 @@ struct Inner {
     lost: Samples,
 }
 
-/// How the application polls, over the last minute.
+/// Poll timing over the last minute.
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct PollMetrics {
-    /// Since the last poll began; `None` before the first.
+    /// Time since the last poll began, if any.
     pub since_last: Option<Duration>,
-    /// From the beginning of a poll to that of the next, milliseconds.
+    /// Milliseconds between the starts of consecutive polls.
     pub time_between: Sampled,
-    /// The share of that time that was spent in the poll, 0 to 1: near 1 the consumer waits for records, near 0 it is the
-    /// application that takes the time.
+    /// The fraction of that time spent in `poll`: near 1 when waiting for records, near 0 when processing is the bottleneck.
     pub idle_ratio: Sampled,
 }
 
-/// How long calls of the rebalance listener took, milliseconds, over the last minute.
+/// Rebalance listener latency over the last minute, in milliseconds.
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct ListenerMetrics {

@@ -11,15 +11,15 @@ use crate::consumer::ConsumerHandle;
 const METADATA: Metadata<'static> =
     Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
 
-/// Hands readings of a consumer to the recorder of the [`metrics`](https://docs.rs/metrics/0.24) crate.
+/// Exports snapshots to the recorder of the [`metrics`](https://docs.rs/metrics/0.24) crate.
 ///
-/// A name there is `kafka.<group>.<name>`, tags are labels. Of what is not known any more, such as the lag of a partition that
-/// another member owns now, the gauge becomes NaN: a recorder keeps what it was last told, and that would be a lag for ever.
+/// Names are `kafka.<group>.<name>`, and tags become labels. A recorder keeps a gauge's last value, so stale gauges, such as the
+/// lag of a revoked partition, are set to NaN.
 ///
-/// A counter goes on by what was counted since the last reading, so a consumer that takes the place of another goes on with its counters. One
-/// exporter serves one consumer, as long as that lives; when it is dropped, its gauges become NaN.
+/// Counters increase by the difference between snapshots, so a replacement consumer continues them. Use one exporter for the
+/// lifetime of each consumer.
 ///
-/// [`ConsumerHandle::export_metrics`] does it again and again.
+/// [`ConsumerHandle::export_metrics`] exports periodically.
 #[derive(Default)]
 pub struct MetricsExporter {
     /// Those that had a value the last time.
@@ -38,7 +38,7 @@ impl std::fmt::Debug for MetricsExporter {
 }
 
 impl MetricsExporter {
-    /// Tells the recorder what each metric means, and in what it is counted. Once, after the recorder was installed.
+    /// Registers each metric's description and unit. Call it once, after installing the recorder.
     pub fn describe() {
         with_recorder(|recorder| {
             for definition in definitions() {
@@ -53,7 +53,7 @@ impl MetricsExporter {
         });
     }
 
-    /// Hands a reading to the recorder.
+    /// Exports one snapshot.
     pub fn record(&mut self, metrics: &Metrics) {
         let former = std::mem::take(&mut self.gauges);
         let counted = std::mem::take(&mut self.counted);
@@ -87,7 +87,7 @@ impl MetricsExporter {
 }
 
 impl Drop for MetricsExporter {
-    /// Nothing is known any more.
+    /// Sets this exporter's gauges to NaN.
     fn drop(&mut self) {
         for gauge in self.gauges.values() {
             gauge.set(f64::NAN);
@@ -96,8 +96,8 @@ impl Drop for MetricsExporter {
 }
 
 impl ConsumerHandle {
-    /// Hands a reading to the recorder of the `metrics` crate at once and then `every` so often, until the consumer is closed. To
-    /// be spawned; needs a tokio runtime with time. See [`MetricsExporter`].
+    /// Exports a snapshot now and at the interval `every`, until the consumer closes. Spawn it on a tokio runtime with timers
+    /// enabled. See [`MetricsExporter`].
     pub fn export_metrics(
         &self,
         every: Duration,

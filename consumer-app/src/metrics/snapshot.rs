@@ -14,79 +14,78 @@ use session_actor::{FetchSamples, FetchStats};
 
 use super::application::{ApplicationStats, ListenerMetrics, PollMetrics};
 
-/// A reading of a consumer's counters: typed fields here, and all of it under the Java client's names by
-/// [`iter`](Self::iter). Totals count since the consumer was made; what is *recent* is of the last 30 to 60 s, as in Java.
+/// A snapshot of a consumer's metrics; [`iter`](Self::iter) yields them under the Java client's names. Totals cover the
+/// consumer's lifetime, and *recent* values the last 30 to 60 s, as in Java.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Metrics {
-    /// `client.id`, which may be empty.
+    /// `client.id`, configured or generated.
     pub client_id: Arc<str>,
-    /// Fetch requests sent, those that only keep a session alive included.
+    /// Fetch requests sent, including session keep-alives.
     pub fetch_requests: u64,
     /// Requests that only kept a session alive.
     pub session_touches: u64,
     /// Fetch responses that were read.
     pub fetch_responses: u64,
-    /// Responses that brought records.
+    /// Responses with records.
     pub data_bearing_responses: u64,
-    /// Bytes of all fetch responses as they came over the wire.
+    /// Wire bytes of all Fetch responses.
     pub bytes_received: u64,
-    /// What recent responses were like.
+    /// Statistics of recent responses.
     pub fetch: FetchSamples,
-    /// Fetch sessions that had to start over: evicted by the broker, or lost with their connection.
+    /// Fetch sessions evicted by the broker or lost with their connection.
     pub sessions_lost: u64,
     /// Connections made for fetching.
     pub fetch_connections: u64,
-    /// Bytes of `buffer.memory` in use: reserved, buffered, or alive in the application's hands.
+    /// Bytes of `buffer.memory` that are reserved, buffered or held by the application.
     pub memory_used: u64,
     /// Bytes of `buffer.memory`.
     pub memory_limit: u64,
-    /// Bytes of it that the application keeps: of whole replies, where it keeps an uncompressed record of one.
+    /// Bytes held by the application. An uncompressed record retains its whole response.
     pub memory_kept: u64,
-    /// For how long a request or a reply waited for memory: the consumer holds all that it may.
+    /// Time that requests or responses waited because `buffer.memory` was full.
     pub budget_depleted: Duration,
-    /// For how long a node's session was at rest since one of its partitions was at its read-ahead credit.
+    /// Time that a fetch session was idle because a partition had reached its prefetch limit.
     pub credit_depleted: Duration,
-    /// Partitions that were fetchable for `2 * fetch.max.wait.ms + request.timeout.ms` or longer and had no request: a fault of this
-    /// client, which a warning names. 0 is what it should be.
+    /// Fetchable partitions without a request for `2 * fetch.max.wait.ms + request.timeout.ms`. Any value but 0 is a client bug,
+    /// and logs a warning.
     pub unasked_partitions: usize,
-    /// Messages delivered to the mailboxes of buffer, planner and sessions.
+    /// Messages delivered to the buffer, planner and session actors.
     pub messages: u64,
-    /// Replies that waited too long for memory and were thrown away.
+    /// Responses discarded after waiting too long for memory.
     pub discarded_replies: u64,
-    /// Completed fetches of paused partitions that were dropped for the sake of others.
+    /// Completed fetches of paused partitions dropped to free memory.
     pub paused_fetches_dropped: u64,
-    /// Replies that were read although the budget was full.
+    /// Responses read although `buffer.memory` was full.
     pub overdrawn_replies: u64,
     /// What was delivered, by topic. A topic is removed one minute after its last partition is unassigned; it still counts in the
     /// consumer's totals.
     pub topics: BTreeMap<Arc<str>, ConsumedCounts>,
-    /// How far the application is in what is assigned.
+    /// Progress in each assigned partition.
     pub partitions: BTreeMap<TopicPartition, PartitionMetrics>,
-    /// How the application polls.
+    /// Poll timing.
     pub polls: PollMetrics,
-    /// How long its rebalance listener takes.
+    /// Rebalance listener latency.
     pub listener: ListenerMetrics,
-    /// What the coordinator did; `None` without `group.id`.
+    /// Group metrics; `None` without `group.id`.
     pub group: Option<GroupCounts>,
     /// The sum over the topics that were removed from `topics`.
     expired: Portion,
 }
 
-/// How far the application is in an assigned partition.
+/// Progress in an assigned partition.
 #[derive(Debug, Clone, Copy, Default)]
 #[non_exhaustive]
 pub struct PartitionMetrics {
-    /// Records between the position and the end that a reader of this isolation level can reach; never below 0. `None` before a
-    /// broker told the end, or while the position is being looked up.
+    /// Offsets from the position to the log end for this isolation level, at least 0. `None` while either is unknown.
     pub lag: Option<i64>,
-    /// Records between the beginning of the log and the position; never below 0. `None` as for the lag.
+    /// Offsets from the log start to the position, at least 0. `None` while either is unknown.
     pub lead: Option<i64>,
-    /// The node id of the follower that is read from in place of the leader, if one is (KIP-392).
+    /// The id of the follower that serves fetches, if any (KIP-392).
     pub preferred_read_replica: Option<i32>,
-    /// The lag after recent polls that gave something.
+    /// The lag after recent non-empty polls.
     pub recent_lag: Sampled,
-    /// The lead after recent polls and answers.
+    /// The lead after recent polls and responses.
     pub recent_lead: Sampled,
 }
 
@@ -111,7 +110,7 @@ impl PartitionMetrics {
         }
     }
 
-    /// The largest lag of the last minute, the present one included.
+    /// The maximum lag of the last minute, including now.
     pub fn lag_max(&self) -> Option<f64> {
         let present = self.lag.map(|lag| lag as f64);
         present
@@ -120,7 +119,7 @@ impl PartitionMetrics {
             .reduce(f64::max)
     }
 
-    /// The smallest lead of the last minute, the present one included.
+    /// The minimum lead of the last minute, including now.
     pub fn lead_min(&self) -> Option<f64> {
         let present = self.lead.map(|lead| lead as f64);
         present
@@ -198,25 +197,24 @@ impl Metrics {
         totals.chain([&self.expired]).map(of).sum()
     }
 
-    /// Records that the application was given.
+    /// Records delivered.
     pub fn records_consumed(&self) -> u64 {
         self.total(|total| total.records)
     }
 
-    /// Bytes of those records, decompressed.
+    /// Decompressed bytes delivered.
     pub fn bytes_consumed(&self) -> u64 {
         self.total(|total| total.bytes)
     }
 
-    /// Bytes that came over the wire for each byte of batches that the application used; 1 is a consumer that fetches nothing
-    /// twice and nothing in vain. `None` before the first. Both are counted as they were sent, compressed or not; what is
-    /// buffered counts as fetched already.
+    /// Bytes received, including those still buffered, per byte of batches consumed, both before decompression. A ratio of 1
+    /// means no wasted fetches. `None` until a batch is consumed.
     pub fn fetched_per_byte_consumed(&self) -> Option<f64> {
         let used = self.total(|total| total.fetched_bytes) as f64;
         (used > 0.0).then(|| self.bytes_received as f64 / used)
     }
 
-    /// Messages between the actors for each response that brought records; `None` before the first.
+    /// Actor messages per response with records; `None` before the first.
     pub fn messages_per_response(&self) -> Option<f64> {
         let responses = self.data_bearing_responses;
         (responses > 0).then(|| self.messages as f64 / responses as f64)

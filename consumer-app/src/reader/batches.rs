@@ -14,8 +14,7 @@ use crate::error::Error;
 use crate::metrics::application::clock;
 use crate::records::{PartitionRecords, Records};
 
-/// What one [`poll_batches`](crate::Consumer::poll_batches) gives: whole batches as the broker stored them, still compressed if
-/// they were.
+/// The result of [`poll_batches`](crate::Consumer::poll_batches): whole batches as stored by the broker, not decompressed.
 #[derive(Debug, Default)]
 pub struct Batches {
     partitions: Vec<PartitionBatches>,
@@ -32,7 +31,7 @@ impl Batches {
         self.partitions.is_empty()
     }
 
-    /// Bytes of all batches as they came, before decompression.
+    /// Total bytes before decompression.
     pub fn bytes(&self) -> usize {
         self.partitions.iter().map(PartitionBatches::bytes).sum()
     }
@@ -42,7 +41,7 @@ impl Batches {
         &self.eofs
     }
 
-    /// The batches of each partition, for as many threads as there are.
+    /// Splits the batches by partition, for parallel decoding.
     pub fn into_partitions(self) -> impl Iterator<Item = PartitionBatches> {
         self.partitions.into_iter()
     }
@@ -54,7 +53,7 @@ impl Polled for Batches {
     }
 }
 
-/// Batches of one partition. `Send + 'static`: to be decoded anywhere, also after the consumer is gone.
+/// Batches of one partition. `Send + 'static`: they can be decoded on any thread and outlive the consumer.
 pub struct PartitionBatches {
     part: Box<Part>,
     options: DecodeOptions,
@@ -91,26 +90,26 @@ impl PartitionBatches {
         }
     }
 
-    /// Which partition.
+    /// The partition.
     pub fn topic_partition(&self) -> &TopicPartition {
         self.part.state().name()
     }
 
-    /// Bytes as they came, before decompression.
+    /// Bytes before decompression.
     pub fn bytes(&self) -> usize {
         self.part.bytes_left()
     }
 
-    /// The offset that follows all of them.
+    /// The offset after the last batch.
     pub fn next_offset(&self) -> i64 {
         self.part.next()
     }
 
-    /// Checks, decompresses and opens all batches. What it makes counts against `buffer.memory` until it is dropped.
+    /// Validates and decompresses all batches. The result counts against `buffer.memory` until dropped.
     ///
     /// # Errors
-    /// A batch cannot be read; the error has the records before it. The consumer's next poll says so as well, its position at that
-    /// batch, until the application seeks.
+    /// A batch is corrupt; the error holds the records before it. The position returns to that batch, and polls report it until
+    /// you seek.
     pub fn decode(mut self) -> Result<PartitionRecords, DecodeFailed> {
         let name = self.topic_partition().clone();
         let mut records = Records::default();
@@ -159,13 +158,13 @@ impl fmt::Debug for PartitionBatches {
     }
 }
 
-/// A batch that cannot be read, and what came before it.
+/// A corrupt batch, with the records before it.
 #[derive(Debug, thiserror::Error)]
 #[error("{source}")]
 pub struct DecodeFailed {
-    /// The good records before it.
+    /// The valid records before it.
     pub decoded: PartitionRecords,
-    /// Which batch, why, and where to seek to.
+    /// The batch, the cause and the offset to seek to.
     pub source: Box<Error>,
 }
 
