@@ -29,10 +29,9 @@ pub use partitions::PartitionOffsets;
 /// Bytes that an in-memory connection holds in each direction before the writer waits.
 const PIPE: usize = 64 * 1024;
 
-/// A Kafka cluster of one or several nodes in this process.
+/// An in-process Kafka cluster of one or more nodes.
 ///
-/// Cloning gives another handle of the same cluster. It stops when it is [shut down](Self::shutdown), or when the last
-/// handle is dropped.
+/// Clones share the cluster. It stops on [`shutdown`](Self::shutdown) or when the last clone is dropped.
 ///
 /// ```
 /// use test_broker::TestBroker;
@@ -65,7 +64,7 @@ impl Drop for Owner {
 }
 
 impl TestBroker {
-    /// Settings, and then a start: on TCP or without a network.
+    /// Returns a builder with the default settings.
     pub fn builder() -> Builder {
         Builder::default()
     }
@@ -88,7 +87,7 @@ impl TestBroker {
         server::serve(self.shared(), node, listener);
     }
 
-    /// `bootstrap.servers` of the cluster: the addresses of all nodes, as clients are told them.
+    /// The advertised addresses of all nodes, for `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> String {
         let cluster = self.shared().cluster();
         let nodes = cluster.nodes.values();
@@ -101,7 +100,7 @@ impl TestBroker {
         self.shared().cluster().nodes.keys().copied().collect()
     }
 
-    /// The node that clients are told to find at this address.
+    /// The node that advertises this address.
     pub fn node_at(&self, host: &str, port: u16) -> Option<i32> {
         let cluster = self.shared().cluster();
         let mut nodes = cluster.nodes.values();
@@ -136,8 +135,7 @@ impl TestBroker {
         Ok(client)
     }
 
-    /// Serves what a listener accepts as connections of a node, until the node is killed: a simulated network, a port of
-    /// one's own. A node may have several.
+    /// Serves a listener's connections as `node` until the node is killed. A node may have several listeners.
     ///
     /// # Errors
     /// [`Error::NodeDown`] if the node was killed, [`Error::UnknownNode`].
@@ -147,23 +145,22 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Closes all listeners and connections and waits until they are closed. State and data remain readable by the
-    /// handle.
+    /// Closes all listeners and connections and waits for them. State and data remain readable.
     pub async fn shutdown(&self) {
         self.shared().shutdown().await;
     }
 
-    /// Makes something go wrong.
+    /// Activates a fault.
     pub fn inject(&self, fault: Fault) -> FaultId {
         self.shared().cluster().faults.inject(fault)
     }
 
-    /// Ends a fault. Requests that it has hit already are not affected.
+    /// Removes a fault. Requests that it has already hit are unaffected.
     pub fn remove_fault(&self, fault: FaultId) {
         self.shared().cluster().faults.remove(fault);
     }
 
-    /// Ends all faults.
+    /// Removes all faults.
     pub fn clear_faults(&self) {
         self.shared().cluster().faults.clear();
     }

@@ -20,9 +20,9 @@ use crate::topic_config::TopicConfig;
 /// Requests that the request log keeps by default.
 const DEFAULT_REQUEST_LOG: usize = 100_000;
 
-/// Settings of a [`TestBroker`], and what it starts with.
+/// Configures a [`TestBroker`] and its initial topics.
 ///
-/// Nothing is checked before [`start`](Self::start).
+/// [`start`](Self::start) validates the settings.
 #[derive(Clone, Debug)]
 #[must_use = "a builder does nothing until it is started"]
 pub struct Builder {
@@ -90,20 +90,20 @@ impl Builder {
         self
     }
 
-    /// Where clients are told to find a node, in place of the address it listens on. A broker without listeners of its
-    /// own says `node-1:9092`, `node-2:9092`, and so on.
+    /// A node's advertised address, instead of its listening address. In-memory nodes default to `node-1:9092`, `node-2:9092`,
+    /// and so on.
     pub fn advertised(mut self, node: i32, host: impl Into<String>, port: u16) -> Self {
         self.advertised.insert(node, (host.into(), port));
         self
     }
 
-    /// The port of node 1; the others take the ports behind it. Free ports by default.
+    /// The port of node 1; other nodes use the next ports. Free ports by default.
     pub fn port(mut self, port: u16) -> Self {
         self.first_port = port;
         self
     }
 
-    /// A topic to begin with, with the replication factor of [`replication_factor`](Self::replication_factor).
+    /// Creates a topic at startup, with the default [`replication_factor`](Self::replication_factor).
     pub fn topic(mut self, name: impl Into<String>, partitions: i32) -> Self {
         self.topics.push(NewTopic {
             name: name.into(),
@@ -121,7 +121,7 @@ impl Builder {
         self
     }
 
-    /// `num.partitions` of topics for which nobody says it; 1 by default.
+    /// `num.partitions`: the default partition count; 1 if unset.
     pub fn default_partitions(mut self, partitions: i32) -> Self {
         self.settings.default_partitions = partitions;
         self
@@ -133,7 +133,7 @@ impl Builder {
         self
     }
 
-    /// The cache of fetch sessions of each node.
+    /// Each node's fetch session cache.
     pub fn session_cache(mut self, config: SessionCacheConfig) -> Self {
         self.settings.session_cache = config;
         self
@@ -155,35 +155,32 @@ impl Builder {
         self
     }
 
-    /// Does not offer an API at all.
+    /// Disables an API.
     pub fn without_api(mut self, api: ApiKey) -> Self {
         self.settings.versions.remove(api);
         self
     }
 
-    /// `group.initial.rebalance.delay.ms`: how long the first rebalance of an empty classic group waits for more members
-    /// than the first one. 0 by default, so that tests need not wait; Kafka's default is 3 s.
+    /// `group.initial.rebalance.delay.ms`: how long an empty classic group's first rebalance waits for more members. 0 by
+    /// default, to keep tests fast; Kafka's default is 3 s.
     pub fn group_initial_rebalance_delay(mut self, delay: Duration) -> Self {
         self.settings.groups.initial_rebalance_delay = delay;
         self
     }
 
-    /// `group.min.session.timeout.ms` and `group.max.session.timeout.ms`: the sessions that members of a classic group
-    /// may ask for. 6 s to 30 minutes by default.
+    /// `group.min.session.timeout.ms` and `group.max.session.timeout.ms` for classic groups; 6 s to 30 minutes by default.
     pub fn group_session_timeouts(mut self, allowed: RangeInclusive<Duration>) -> Self {
         self.settings.groups.session_timeouts = allowed;
         self
     }
 
-    /// `group.consumer.session.timeout.ms`: after how long without a heartbeat a member of a group of KIP-848 is out; 45 s
-    /// by default.
+    /// `group.consumer.session.timeout.ms`: the session timeout of KIP-848 members; 45 s by default.
     pub fn group_consumer_session_timeout(mut self, timeout: Duration) -> Self {
         self.settings.groups.consumer_session_timeout = timeout;
         self
     }
 
-    /// `group.consumer.heartbeat.interval.ms`: how often members of groups of KIP-848 are told to send heartbeats; 5 s by
-    /// default.
+    /// `group.consumer.heartbeat.interval.ms`: the heartbeat interval of KIP-848 members; 5 s by default.
     pub fn group_consumer_heartbeat_interval(mut self, interval: Duration) -> Self {
         self.settings.groups.heartbeat_interval = interval;
         self
@@ -201,57 +198,55 @@ impl Builder {
         self
     }
 
-    /// `connections.max.idle.ms`, 10 minutes by default: a connection on which no request comes, or no byte of an answer
-    /// can be written, for so long is closed.
+    /// `connections.max.idle.ms`: closes a connection after this long without a request or write progress; 10 minutes by default.
     pub fn connections_max_idle(mut self, idle: Duration) -> Self {
         self.settings.max_idle = idle;
         self
     }
 
-    /// Wants to know on all connections who the client is, by one of these mechanisms (`sasl.enabled.mechanisms`): PLAIN,
-    /// SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER. [`TestBroker::set_user`] and [`TestBroker::accept_token`] make clients known.
+    /// Requires SASL authentication with one of these mechanisms (`sasl.enabled.mechanisms`): PLAIN, SCRAM-SHA-256,
+    /// SCRAM-SHA-512, OAUTHBEARER. Add credentials with [`TestBroker::set_user`] and [`TestBroker::accept_token`].
     pub fn sasl<const N: usize>(mut self, mechanisms: [&str; N]) -> Self {
         self.settings.sasl.mechanisms = mechanisms.map(str::to_owned).to_vec();
         self
     }
 
-    /// `connections.max.reauth.ms`: for how long a client is taken for who it was. A request after that closes the connection
-    /// (KIP-368). For as long as the connection lasts by default.
+    /// `connections.max.reauth.ms`: the SASL session lifetime, unlimited by default. A request on an expired session closes the
+    /// connection (KIP-368).
     pub fn connections_max_reauth(mut self, lifetime: Duration) -> Self {
         self.settings.sasl.max_reauth = Some(lifetime);
         self
     }
 
-    /// Speaks TLS on all connections, whatever they run over; [`tls`](crate::tls) makes certificates.
+    /// Requires TLS on every transport; [`tls`](crate::tls) generates certificates.
     #[cfg(feature = "tls")]
     pub fn tls(mut self, config: std::sync::Arc<rustls::ServerConfig>) -> Self {
         self.settings.tls = Some(config);
         self
     }
 
-    /// Seed of all that is random: ids of topics and sessions. The same seed and the same requests give the same ids.
-    /// 0 by default.
+    /// The seed for topic and session ids; 0 by default. The same seed and requests produce the same ids.
     pub fn seed(mut self, seed: u64) -> Self {
         self.settings.seed = seed;
         self
     }
 
-    /// The clock from which records get the timestamps that they do not bring; that of the system by default.
+    /// The clock for default record timestamps; the system clock by default.
     pub fn clock(mut self, clock: Clock) -> Self {
         self.settings.clock = clock;
         self
     }
 
-    /// How many requests the request log keeps, the last ones; 100,000 by default, 0 for none.
+    /// How many recent requests the log keeps; 100,000 by default, 0 for none.
     pub fn request_log(mut self, capacity: usize) -> Self {
         self.settings.request_log_capacity = capacity;
         self
     }
 
-    /// Starts the broker on TCP, at 127.0.0.1. To be called within a tokio runtime, on which its tasks run.
+    /// Starts the broker on TCP at 127.0.0.1, in the current tokio runtime.
     ///
     /// # Errors
-    /// [`Error::Setting`] or [`Error::Topic`] for what makes no sense, [`Error::Bind`] if a port is taken.
+    /// [`Error::Setting`] or [`Error::Topic`] for invalid settings; [`Error::Bind`] if a port is in use.
     pub async fn start(mut self) -> Result<TestBroker, Error> {
         self.name_nodes()?;
         let mut listeners = Vec::new();
@@ -278,11 +273,11 @@ impl Builder {
         Ok(broker)
     }
 
-    /// Starts the broker without listeners: it is reached by [`TestBroker::connect`], and by what is given to
-    /// [`TestBroker::serve`]. To be called within a tokio runtime, on which its tasks run.
+    /// Starts the broker without listeners, in the current tokio runtime. Reach it through [`TestBroker::connect`] or
+    /// [`TestBroker::serve`].
     ///
     /// # Errors
-    /// [`Error::Setting`] or [`Error::Topic`] for what makes no sense.
+    /// [`Error::Setting`] or [`Error::Topic`] for invalid settings.
     pub fn start_in_memory(mut self) -> Result<TestBroker, Error> {
         self.name_nodes()?;
         self.launch()

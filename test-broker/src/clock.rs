@@ -4,9 +4,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::Instant;
 
-/// The clock from which records without a timestamp, and topics of LogAppendTime, get theirs.
+/// The source of default record timestamps and of LogAppendTime.
 ///
-/// Nothing else in the broker reads it: waiting goes by tokio's time.
+/// Timeouts use tokio's clock instead.
 ///
 /// ```
 /// use test_broker::{Clock, TestBroker};
@@ -18,12 +18,12 @@ use tokio::time::Instant;
 pub struct Clock(Arc<dyn Fn() -> i64 + Send + Sync>);
 
 impl Clock {
-    /// A clock that gives what `now` gives: ms since the epoch.
+    /// A clock that calls `now` for Unix time in milliseconds.
     pub fn new(now: impl Fn() -> i64 + Send + Sync + 'static) -> Self {
         Self(Arc::new(now))
     }
 
-    /// The clock of the system; the default.
+    /// The system clock; the default.
     pub fn system() -> Self {
         Self::new(|| {
             let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -31,7 +31,7 @@ impl Clock {
         })
     }
 
-    /// A clock that shows `epoch_ms` now and goes on with tokio's time, paused or not. To be called within a runtime.
+    /// A clock that starts at `epoch_ms` and follows tokio's time, even when paused. Requires a runtime.
     pub fn starting_at(epoch_ms: i64) -> Self {
         let start = Instant::now();
         Self::new(move || epoch_ms.saturating_add(millis(start.elapsed())))

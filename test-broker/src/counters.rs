@@ -1,16 +1,16 @@
-/// What one node counted since the broker was started, and what it has now.
+/// A node's totals since startup, and its current gauges.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeCounters {
-    /// Requests taken in, of all APIs.
+    /// Requests received, of all APIs.
     pub requests: u64,
-    /// Fetch requests among them.
+    /// Fetch requests received.
     pub fetch_requests: u64,
-    /// Fetch answers with at least one byte of records.
+    /// Fetch responses with record data.
     pub fetches_with_records: u64,
-    /// Bytes of records in Fetch answers.
+    /// Record bytes in Fetch responses.
     pub record_bytes_sent: u64,
-    /// Bytes of all answers, their length fields included.
+    /// Bytes of all responses, including length prefixes.
     pub bytes_sent: u64,
     /// Connections accepted.
     pub connections_accepted: u64,
@@ -18,7 +18,7 @@ pub struct NodeCounters {
     pub connections_open: u64,
     /// Incremental fetch sessions now (NumIncrementalFetchSessions).
     pub fetch_sessions: usize,
-    /// Their partitions, as counted when each was last touched (NumIncrementalFetchPartitionsCached).
+    /// Their partitions, as of each session's last use (NumIncrementalFetchPartitionsCached).
     pub cached_partitions: usize,
     /// Sessions evicted to make room (IncrementalFetchSessionEvictionsPerSec, the count).
     pub sessions_evicted: u64,

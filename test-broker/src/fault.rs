@@ -13,11 +13,10 @@ use kafka_protocol::messages::ApiKey;
 pub(crate) use armed::Faults;
 pub(crate) use plan::{Ending, ForcedError, Moment, Plan};
 
-/// Something that goes wrong, given to [`TestBroker::inject`](crate::TestBroker::inject).
+/// A failure for [`TestBroker::inject`](crate::TestBroker::inject).
 ///
-/// By itself a fault hits every request; [`on`](Self::on), [`node`](Self::node), [`topic`](Self::topic) and
-/// [`partition`](Self::partition) narrow it down, [`times`](Self::times) limits it. Of several faults that fit, all
-/// act, in the order in which they were injected.
+/// A fault hits every request unless restricted by [`on`](Self::on), [`node`](Self::node), [`topic`](Self::topic),
+/// [`partition`](Self::partition) or [`times`](Self::times). All matching faults apply, in injection order.
 ///
 /// ```
 /// use std::time::Duration;
@@ -83,66 +82,64 @@ impl Fault {
         }
     }
 
-    /// The request is taken in this much later; with [`after_applying`](Self::after_applying) the answer leaves this
-    /// much later. What follows on the same connection waits too.
+    /// Delays the request or, with [`after_applying`](Self::after_applying), its response. Later requests on the connection wait
+    /// too.
     pub fn delay(delay: Duration) -> Self {
         Self::new(Action::Delay(delay))
     }
 
-    /// The request is never answered, nor is anything that follows on its connection, which stays open.
+    /// Never responds to this or any later request on the connection, which stays open.
     pub fn silence() -> Self {
         Self::new(Action::Silence)
     }
 
-    /// The connection is closed without an answer.
+    /// Closes the connection without a response.
     pub fn close() -> Self {
         Self::new(Action::Close)
     }
 
-    /// The request is refused with an error code; [`ResponseError::Unknown`] carries codes that have no name.
+    /// Returns an error code; use [`ResponseError::Unknown`] for unnamed codes.
     ///
-    /// Narrowed down to a topic or partition, the code stands there and the rest of the request is served. Else it
-    /// stands at the top of answers that have such a field (Fetch from version 7, ApiVersions, InitProducerId, Metadata
-    /// from version 13), and at every topic or partition of the others.
+    /// If restricted to a topic or partition, only that entry fails. Otherwise it sets the top-level error code where one exists
+    /// (Fetch v7+, ApiVersions, InitProducerId, Metadata v13+), or else that of every topic or partition.
     pub fn error(error: ResponseError) -> Self {
         Self::new(Action::Error(error))
     }
 
-    /// The answer carries `throttle_time_ms`, and the connection is not read for that long (KIP-219). A Fetch answer is
-    /// empty, as a real broker's is.
+    /// Sets `throttle_time_ms` and mutes the connection for that long (KIP-219). A Fetch response is empty, as in Kafka.
     pub fn throttle(time: Duration) -> Self {
         Self::new(Action::Throttle(time))
     }
 
-    /// The first `bytes` bytes of the answer are sent, its length field included, then the connection is closed.
-    /// Answers that are not longer are left alone and do not count.
+    /// Sends the first `bytes` bytes of the response, including the length prefix, then disconnects. Responses that fit are
+    /// unaffected and do not count as hits.
     pub fn truncate(bytes: usize) -> Self {
         Self::new(Action::Truncate(bytes))
     }
 
-    /// The byte at `at` of the answer is XORed with `mask`; its length field is bytes 0 to 3, the correlation id bytes
-    /// 4 to 7. Answers that are not so long are left alone and do not count.
+    /// XORs byte `at` of the response with `mask`. Bytes 0 to 3 are the length, 4 to 7 the correlation id. Shorter responses are
+    /// unaffected and do not count as hits.
     pub fn flip(at: usize, mask: u8) -> Self {
         Self::new(Action::Flip { at, mask })
     }
 
-    /// The byte at `at` of a partition's records in a Fetch answer is XORed with `mask`. Byte 61 is the first of the
-    /// records of a v2 batch, under its CRC. Answers without so many bytes of records are left alone and do not count.
+    /// XORs byte `at` of a partition's records in a Fetch response with `mask`. A v2 batch's first record starts at byte 61,
+    /// covered by the CRC. Shorter data is unaffected and does not count as a hit.
     pub fn flip_records(at: usize, mask: u8) -> Self {
         Self::new(Action::FlipRecords { at, mask }).on(ApiKey::Fetch)
     }
 
-    /// A Fetch of a partition is answered at once with these bytes in place of its records, whatever they are.
+    /// Responds to a Fetch immediately, with arbitrary bytes as the partition's records.
     pub fn records(records: impl Into<Bytes>) -> Self {
         Self::new(Action::Records(records.into())).on(ApiKey::Fetch)
     }
 
-    /// The request is answered with this body; length and header of the answer are put before it.
+    /// Responds with this body, after a valid length prefix and header.
     pub fn answer_body(body: impl Into<Bytes>) -> Self {
         Self::new(Action::Body(body.into()))
     }
 
-    /// The request is answered with these bytes and nothing else, not even a length.
+    /// Responds with exactly these bytes, adding no length prefix.
     pub fn answer_raw(bytes: impl Into<Bytes>) -> Self {
         Self::new(Action::Raw(bytes.into()))
     }
@@ -159,31 +156,31 @@ impl Fault {
         self
     }
 
-    /// Only requests that concern this topic. A Fetch concerns all partitions of its session, named or not.
+    /// Only requests for this topic. A Fetch covers all partitions of its session, listed or not.
     pub fn topic(mut self, topic: &str) -> Self {
         self.topic = Some(Arc::from(topic));
         self
     }
 
-    /// Only requests that concern this partition.
+    /// Only requests for this partition.
     pub fn partition(mut self, topic: &str, partition: i32) -> Self {
         self.partition = Some(partition);
         self.topic(topic)
     }
 
-    /// Only this many requests; until it is removed, if it is not called.
+    /// Only this many requests; unlimited by default.
     pub fn times(mut self, times: u32) -> Self {
         self.times = Some(times);
         self
     }
 
-    /// The request is applied first: the records are appended, the topic is created, the session is changed.
+    /// Applies the request before the fault: appends the records, creates the topic or updates the session.
     pub fn after_applying(mut self) -> Self {
         self.after_applying = true;
         self
     }
 }
 
-/// Names an injected fault.
+/// Identifies an injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FaultId(u64);

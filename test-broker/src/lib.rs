@@ -1,13 +1,12 @@
-//! A Kafka broker in a process: the embedded default of the quickstart and the mock of every test.
+//! An in-process Kafka broker with fault injection, for tests and the quickstart.
 //!
-//! It answers as Apache Kafka 4.4 does, request by request: limits and long polls of Fetch, incremental fetch sessions
-//! with their cache and evictions (KIP-227), leader epochs (KIP-320), topic ids (KIP-516), idempotent producers,
-//! read_committed, followers that serve consumers (KIP-392). So what works against it works against a real broker, and
-//! it does on command what a real one does once a month: see [`Fault`].
+//! It follows Apache Kafka 4.4: Fetch limits and long polls, incremental fetch sessions and their eviction (KIP-227), leader
+//! epochs (KIP-320), topic ids (KIP-516), idempotent producers, `read_committed` and follower fetching (KIP-392). [`Fault`]
+//! reproduces rare failures on demand.
 //!
-//! # Testing a service with it
+//! # Testing a service
 //!
-//! Start a broker, give its address to the code under test, and look at what was asked:
+//! Start a broker, pass its address to the code under test, and inspect the requests:
 //!
 //! ```
 //! use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
@@ -28,16 +27,15 @@
 //! }
 //! ```
 //!
-//! Consumers that are assigned their partitions, and producers of any kind, work against it: the Java client and
-//! librdkafka too. So do consumer groups of the classic protocol and of KIP-848,
-//! with the members and commits that [`TestBroker::group`] and [`TestBroker::committed`] show. Transactions are not served, and ApiVersions
-//! says so; [`TestBroker::append_raw`] puts transactions into a log as they would stand there.
+//! It serves producers, manually assigned consumers, and classic and KIP-848 groups, including Java and librdkafka clients.
+//! [`TestBroker::group`] and [`TestBroker::committed`] show members and commits. The transaction APIs are neither supported nor
+//! advertised, but [`TestBroker::append_raw`] can write transactional batches to a log.
 //!
-//! # Without a network, and with time under control
+//! # In-memory connections and paused time
 //!
-//! The broker is single-threaded-friendly: it runs as tasks of the tokio runtime in which it is started, waits by
-//! tokio's time only, and takes its randomness from a [seed](Builder::seed). In a runtime with paused time a long poll
-//! of 30 s takes no time, and takes exactly 30 s:
+//! The broker runs on the current tokio runtime, which may be single-threaded. It uses only tokio's timers and
+//! [seeded](Builder::seed) randomness. With paused time, a 30 s long poll completes immediately and advances the clock by exactly
+//! 30 s:
 //!
 //! ```
 //! # use test_broker::TestBroker;
@@ -50,28 +48,27 @@
 //! # }
 //! ```
 //!
-//! [`TestBroker::serve`] takes connections from any [`Listener`], such as that of a simulated network.
+//! [`TestBroker::serve`] accepts connections from any [`Listener`], such as a simulated network.
 //!
-//! # What differs from a real broker
+//! # Differences from Kafka
 //!
-//! - Replicas share one log, with its leader epochs, and are in sync at once; [`TestBroker::hold_high_watermark`] and
-//!   [`TestBroker::hold_follower`] hold them back.
-//! - A log has no segments, lives in memory, and is kept until a test deletes from it.
-//! - Timestamps far from the broker's time are accepted; a batch whose records are not numbered in order is refused
-//!   where Kafka numbers them anew.
-//! - CreateTopics tells the configurations that were set, not all that a topic has.
-//! - Offsets of a group are kept as long as the group's topics are; there are no transactional commits.
-//! - A group of KIP-848 is assigned at once and its patterns are looked up at once, where Kafka batches assignments for a
-//!   second (`group.consumer.assignment.interval.ms`) and looks patterns up every ten minutes; patterns are those of crate
-//!   `regex`, which like Kafka's RE2J has no look-around; members of the two protocols do not mix in one group
-//!   (`group.consumer.migration.policy` = `disabled`). Which member gets which partitions from the assignor `uniform` is its
-//!   own choice, as evenly and with as few moves as Kafka's.
-//! - Error messages are in words of its own. Error codes are Kafka's.
+//! - Replicas share one log and its leader epochs, and are always in sync. [`TestBroker::hold_high_watermark`] and
+//!   [`TestBroker::hold_follower`] simulate lag.
+//! - Logs are in memory, without segments or automatic retention.
+//! - Timestamps far from the broker's time are accepted. A batch with out-of-order offsets is rejected; Kafka renumbers it.
+//! - CreateTopics returns only the configs that were set.
+//! - Committed offsets last as long as their topics. There are no transactional commits.
+//! - KIP-848 assignments and patterns are evaluated immediately. Kafka batches assignments for a second
+//!   (`group.consumer.assignment.interval.ms`) and refreshes patterns every ten minutes.
+//! - Patterns use the `regex` crate which, like Kafka's RE2J, has no look-around.
+//! - A group cannot mix the two protocols (`group.consumer.migration.policy=disabled`).
+//! - The `uniform` assignor is as balanced and sticky as Kafka's, but may choose different partitions.
+//! - Error codes match Kafka's; error messages differ.
 //!
-//! # Clients that cannot be trusted
+//! # Malformed requests
 //!
-//! Whatever a client sends, the process lives: frames have a limit, no declared count or length is believed before it is
-//! held against the bytes that are there, and what cannot be understood closes the connection.
+//! Frame sizes are limited, and declared counts and lengths are validated against the available bytes. A malformed request closes
+//! its connection and does not crash the process.
 
 mod api;
 mod broker;

@@ -3,9 +3,9 @@ use std::io;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Where connections of a node come from: TCP, a simulated network, whatever gives streams of bytes.
+/// A source of connections for [`TestBroker::serve`](crate::TestBroker::serve): TCP or any other byte stream.
 ///
-/// [`TestBroker::serve`](crate::TestBroker::serve) takes one. A simulated network needs a few lines:
+/// For a simulated network:
 ///
 /// ```
 /// use std::io;

@@ -7,9 +7,9 @@ pub use batch_builder::BatchBuilder;
 
 use bytes::Bytes;
 
-/// A record to be produced.
+/// A record to produce.
 ///
-/// Whatever turns into bytes is a value; a pair is a key and a value.
+/// Converts from a value or a `(key, value)` pair of [`IntoBytes`].
 ///
 /// ```
 /// use test_broker::ProducerRecord;
@@ -68,14 +68,14 @@ impl ProducerRecord {
         self
     }
 
-    /// Sets the time in ms since the epoch; that of the batch, or of the broker's clock, by default.
+    /// Sets the Unix time in milliseconds; defaults to the batch's or the broker's time.
     pub fn timestamp(mut self, timestamp: i64) -> Self {
         self.timestamp = Some(timestamp);
         self
     }
 }
 
-/// What can be a key, a value, or the name or value of a header.
+/// A type usable as a key, value, header name or header value.
 pub trait IntoBytes {
     /// The bytes.
     fn into_bytes(self) -> Bytes;

@@ -6,30 +6,30 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 use record_batch::TopicPartition;
 
-/// A request that a node took in.
+/// A request that a node received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RequestRecord {
     /// The node.
     pub node: i32,
-    /// The connection, numbered from 0 over all nodes in the order in which they were accepted.
+    /// The connection, numbered from 0 across all nodes in accept order.
     pub connection: u64,
-    /// Which API.
+    /// The API.
     pub api_key: ApiKey,
-    /// Its version.
+    /// The API version.
     pub api_version: i16,
-    /// The client's number for the request.
+    /// The correlation id.
     pub correlation_id: i32,
-    /// What the client calls itself: `client.id`.
+    /// `client.id`.
     pub client_id: Option<String>,
-    /// When it was taken in, by tokio's time since the broker was started.
+    /// The arrival time since broker startup, on tokio's clock.
     pub time: Duration,
-    /// What it asked for.
+    /// The decoded request.
     pub summary: RequestSummary,
 }
 
 impl RequestRecord {
-    /// What a Fetch request asked for.
+    /// The summary, if this is a Fetch.
     pub fn fetch(&self) -> Option<&FetchSummary> {
         match &self.summary {
             RequestSummary::Fetch(fetch) => Some(fetch),
@@ -38,7 +38,7 @@ impl RequestRecord {
     }
 }
 
-/// What a request asked for, decoded.
+/// The main fields of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RequestSummary {
@@ -55,17 +55,17 @@ pub enum RequestSummary {
     ListOffsets {
         /// 0 read_uncommitted, 1 read_committed.
         isolation_level: i8,
-        /// The partitions, with the current leader epoch (-1 unchecked) and the timestamp asked for.
+        /// Each partition, its current leader epoch (-1 unchecked) and the requested timestamp.
         partitions: Vec<(TopicPartition, i32, i64)>,
     },
     /// OffsetForLeaderEpoch.
     OffsetForLeaderEpoch {
-        /// The partitions, with the current leader epoch (-1 unchecked) and the epoch asked for.
+        /// Each partition, its current leader epoch (-1 unchecked) and the requested epoch.
         partitions: Vec<(TopicPartition, i32, i32)>,
     },
     /// Metadata.
     Metadata {
-        /// The topics, or their ids where they are asked for by id; `None` for all.
+        /// The requested topic names or ids; `None` for all.
         topics: Option<Vec<String>>,
         /// Whether topics that do not exist may be created.
         allow_auto_topic_creation: bool,
@@ -74,20 +74,20 @@ pub enum RequestSummary {
     FindCoordinator {
         /// 0 group, 1 transaction, 2 share group.
         key_type: i8,
-        /// The groups asked for.
+        /// The requested groups.
         keys: Vec<String>,
     },
     /// JoinGroup.
     JoinGroup {
         /// The group.
         group: String,
-        /// The member's id; empty for one that has none yet.
+        /// The member id; empty until one is assigned.
         member: String,
         /// `group.instance.id` of a static member (KIP-345).
         instance: Option<String>,
-        /// The names of the protocols it could use, the best first.
+        /// The supported protocols, in order of preference.
         protocols: Vec<String>,
-        /// Why it joins (KIP-800).
+        /// The join reason (KIP-800).
         reason: Option<String>,
     },
     /// SyncGroup.
@@ -98,7 +98,7 @@ pub enum RequestSummary {
         member: String,
         /// The generation.
         generation: i32,
-        /// How many members it assigns something to; 0 if it is not the leader.
+        /// The number of member assignments; 0 unless sent by the leader.
         assigns: usize,
     },
     /// Heartbeat.
@@ -117,56 +117,56 @@ pub enum RequestSummary {
         /// The ids of the members that leave; empty for those named by their instance ids.
         members: Vec<String>,
     },
-    /// ConsumerGroupHeartbeat (KIP-848). What is `None` is said to be as before.
+    /// ConsumerGroupHeartbeat (KIP-848). `None` means unchanged.
     ConsumerGroupHeartbeat {
         /// The group.
         group: String,
         /// The member's id.
         member: String,
-        /// The member epoch: 0 joins, -1 leaves, -2 leaves for a while (static members).
+        /// The member epoch: 0 joins, -1 leaves, -2 leaves temporarily (static members).
         epoch: i32,
         /// `group.instance.id` of a static member (KIP-345).
         instance: Option<String>,
-        /// The topics that it subscribes to.
+        /// The subscribed topics.
         topics: Option<Vec<String>>,
-        /// The pattern of topics that it subscribes to.
+        /// The subscribed pattern.
         regex: Option<String>,
-        /// The assignor that it asks for.
+        /// The requested assignor.
         assignor: Option<String>,
-        /// The partitions that it owns; where a topic id is unknown, the topic is that id.
+        /// The owned partitions. An unknown topic id appears as the topic name.
         owned: Option<Vec<TopicPartition>>,
     },
     /// OffsetCommit.
     OffsetCommit {
         /// The group.
         group: String,
-        /// The member's id; empty for a consumer that does not take part in the group.
+        /// The member id; empty for a non-member.
         member: String,
-        /// Generation or member epoch; -1 for a consumer that does not take part in the group.
+        /// Generation or member epoch; -1 for a non-member.
         generation: i32,
         /// The partitions and their offsets.
         offsets: Vec<(TopicPartition, i64)>,
     },
     /// OffsetFetch.
     OffsetFetch {
-        /// The groups asked for.
+        /// The requested groups.
         groups: Vec<String>,
-        /// Whether offsets of transactions that are still open are to be waited for (KIP-447).
+        /// Whether to wait for pending transactional commits (KIP-447).
         require_stable: bool,
     },
     /// Another API.
     Other,
 }
 
-/// What a Fetch request asked for.
+/// The main fields of a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchSummary {
     /// The session (KIP-227), 0 for none.
     pub session_id: i32,
-    /// 0 asks for a new session, -1 for none, larger ones are incremental.
+    /// 0 creates a session, -1 uses none, positive epochs are incremental.
     pub session_epoch: i32,
-    /// The partitions that the request names, in its order; those of its session that it does not name are not here.
+    /// The partitions listed in the request, in order, without the rest of its session.
     pub partitions: Vec<FetchPartitionSummary>,
     /// The partitions that leave the session.
     pub forgotten: Vec<TopicPartition>,
@@ -174,7 +174,7 @@ pub struct FetchSummary {
     pub max_wait_ms: i32,
     /// `fetch.min.bytes`.
     pub min_bytes: i32,
-    /// The most bytes of the answer.
+    /// The response size limit.
     pub max_bytes: i32,
     /// 0 read_uncommitted, 1 read_committed.
     pub isolation_level: i8,
@@ -182,15 +182,15 @@ pub struct FetchSummary {
     pub rack: String,
 }
 
-/// A partition that a Fetch request names.
+/// A partition listed in a Fetch request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FetchPartitionSummary {
-    /// The partition; where the request names a topic id that is unknown, the topic is that id.
+    /// The partition. An unknown topic id appears as the topic name.
     pub partition: TopicPartition,
-    /// The offset asked for.
+    /// The requested offset.
     pub fetch_offset: i64,
-    /// The most bytes of this partition.
+    /// The partition's size limit.
     pub max_bytes: i32,
     /// The leader epoch that the client knows, -1 for none.
     pub current_leader_epoch: i32,

@@ -35,13 +35,13 @@ use shard::Shard;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SessionCacheConfig {
-    /// `max.incremental.fetch.session.cache.slots`, 1000 by default. Divided evenly over the shards, the remainder is
-    /// lost: with 8 shards fewer than 8 slots means that no session is ever granted.
+    /// `max.incremental.fetch.session.cache.slots`, 1000 by default. Divided among the shards, rounding down: with fewer slots
+    /// than shards, no session is created.
     pub slots: usize,
-    /// Number of shards, 8 by default, 1 to 1024. New sessions go round robin over them.
+    /// Number of shards, filled round-robin: 1 to 1024, 8 by default.
     pub shards: u32,
-    /// A session that was not used for longer than this may be evicted by any newcomer, and one that was *created*
-    /// longer ago by a larger newcomer. 120 s by default.
+    /// Any new session may evict one that has been idle for longer than this, or a smaller one that was *created* longer ago. 120
+    /// s by default.
     pub min_eviction_age: Duration,
 }
 

@@ -1,4 +1,4 @@
-//! Encrypted listeners, and the certificates for them: made when they are needed, valid for the test alone.
+//! TLS listeners and throwaway certificates for tests.
 //!
 //! ```
 //! use test_broker::TestBroker;
@@ -25,19 +25,19 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 
-/// Why a certificate or a listener cannot be made.
+/// Certificate or listener creation failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsError {
-    /// A name that no certificate can have, as a rule.
+    /// Generation failed, usually for an invalid name.
     #[error("the certificate cannot be made: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// The listener's settings contradict each other.
+    /// The listener's settings are inconsistent.
     #[error("the listener cannot be made: {0}")]
     Listener(#[from] rustls::Error),
 }
 
-/// Signs certificates.
+/// A certificate authority (CA).
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -47,21 +47,21 @@ pub struct Authority {
 pub enum Validity {
     /// From 1975 to 4096.
     Now,
-    /// In the year 2001.
+    /// Expired: valid only in 2001.
     Over,
 }
 
-/// A certificate and its key, as PEM texts.
+/// A certificate and its key, in PEM.
 #[derive(Debug, Clone)]
 pub struct Certificate {
     /// The certificate.
     pub certificate: String,
-    /// Its key, not encrypted (PKCS#8).
+    /// The unencrypted PKCS#8 key.
     pub key: String,
 }
 
 impl Authority {
-    /// An authority of its own, that nobody knows who is not given its [`pem`](Self::pem).
+    /// Creates a private CA. Add its [`pem`](Self::pem) to the client's trust store.
     ///
     /// # Errors
     /// [`TlsError::Certificate`].
@@ -72,15 +72,15 @@ impl Authority {
         Ok(Self { issuer })
     }
 
-    /// Its own certificate, as PEM text.
+    /// The CA certificate in PEM.
     pub fn pem(&self) -> String {
         self.issuer.pem()
     }
 
-    /// A certificate for these names and addresses, for either side of a connection.
+    /// Issues a server or client certificate for these names and addresses.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`] for what is no name.
+    /// [`TlsError::Certificate`] for an invalid name.
     pub fn issue(&self, names: &[&str], validity: Validity) -> Result<Certificate, TlsError> {
         let names: Vec<_> = names.iter().map(ToString::to_string).collect();
         let mut params = CertificateParams::new(names)?;
@@ -105,10 +105,10 @@ fn named(name: &str) -> CertificateParams {
 }
 
 impl Certificate {
-    /// A certificate that is signed by itself and calls itself an authority, as `openssl req -x509` makes them.
+    /// A self-signed certificate with the CA flag, as `openssl req -x509` creates.
     ///
     /// # Errors
-    /// [`TlsError::Certificate`] for what is no name.
+    /// [`TlsError::Certificate`] for an invalid name.
     pub fn self_signed(names: &[&str]) -> Result<Self, TlsError> {
         let names: Vec<_> = names.iter().map(ToString::to_string).collect();
         let mut params = CertificateParams::new(names)?;
@@ -120,10 +120,10 @@ impl Certificate {
         })
     }
 
-    /// A listener with this certificate, which asks clients for none.
+    /// A server configuration without client authentication.
     ///
     /// # Errors
-    /// [`TlsError::Listener`] if certificate and key do not belong together.
+    /// [`TlsError::Listener`] if the certificate and key do not match.
     pub fn server(&self) -> Result<Arc<ServerConfig>, TlsError> {
         let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()?
@@ -132,10 +132,10 @@ impl Certificate {
         Ok(Arc::new(config.with_single_cert(chain, key)?))
     }
 
-    /// A listener with this certificate, which wants one of clients that `authority` has signed (`ssl.client.auth` = `required`).
+    /// An mTLS server configuration that requires client certificates signed by `authority` (`ssl.client.auth=required`).
     ///
     /// # Errors
-    /// [`TlsError::Listener`] if certificate and key do not belong together.
+    /// [`TlsError::Listener`] if the certificate and key do not match.
     pub fn mutual_server(&self, authority: &Authority) -> Result<Arc<ServerConfig>, TlsError> {
         let provider = Arc::new(default_provider());
         let mut roots = RootCertStore::empty();

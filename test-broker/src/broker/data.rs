@@ -7,8 +7,7 @@ use crate::log::{AppendError, ProduceLimits};
 use crate::records::{BatchBuilder, ProducerRecord};
 
 impl TestBroker {
-    /// Appends records to a partition as one batch, not compressed. Records without a timestamp get the broker's time.
-    /// The offset of the first one.
+    /// Appends one uncompressed batch and returns its base offset. Timestamps default to the broker's clock.
     ///
     /// ```
     /// use test_broker::{ProducerRecord, TestBroker};
@@ -23,7 +22,7 @@ impl TestBroker {
     /// ```
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] if there is no record or too much of it.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] if the batch is empty or too large.
     pub fn produce<R: Into<ProducerRecord>>(
         &self,
         topic: &str,
@@ -33,7 +32,7 @@ impl TestBroker {
         self.produce_compressed(topic, partition, Compression::None, records)
     }
 
-    /// Appends records to a partition as one compressed batch. The offset of the first one.
+    /// Appends one compressed batch and returns its base offset.
     ///
     /// # Errors
     /// As [`produce`](Self::produce).
@@ -51,11 +50,11 @@ impl TestBroker {
         self.append(topic, partition, &batch.build())
     }
 
-    /// Appends a batch as a producer would: it is checked, and offsets and leader epoch are given to it. The offset of
-    /// its first record, which for a batch that an idempotent producer sent before is the one it has.
+    /// Validates and appends a batch as Produce does, assigning its offsets and leader epoch. Returns its base offset, or the
+    /// original one for an idempotent producer's duplicate.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for what a broker refuses.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for a rejected batch.
     pub fn append(&self, topic: &str, partition: i32, batch: &Bytes) -> Result<i64, Error> {
         let mut cluster = self.shared().cluster();
         find(&mut cluster, topic, partition)?;
@@ -74,9 +73,9 @@ impl TestBroker {
         })
     }
 
-    /// Appends entries as they are, with the offsets, epochs and checksums that they carry: compacted batches with gaps,
-    /// transactions and their markers, messages of magic 0 and 1, batches with a wrong CRC. What cannot stand in a log,
-    /// such as offsets that go backwards, can be given to clients by [`Fault::records`](crate::Fault::records).
+    /// Appends entries with their offsets, epochs and checksums unchanged: compacted batches, transactions and markers, magic 0
+    /// and 1 messages, or batches with a bad CRC. For data that a log cannot hold, such as decreasing offsets, use
+    /// [`Fault::records`](crate::Fault::records).
     ///
     /// ```
     /// use test_broker::{BatchBuilder, TestBroker};
@@ -95,8 +94,7 @@ impl TestBroker {
     /// ```
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] if the bytes are not whole entries with
-    /// rising offsets.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::Append`] for partial entries or non-increasing offsets.
     pub fn append_raw(&self, topic: &str, partition: i32, entries: &Bytes) -> Result<(), Error> {
         let mut cluster = self.shared().cluster();
         change(&mut cluster, topic, partition, |found, decoder| {
@@ -105,8 +103,8 @@ impl TestBroker {
         })
     }
 
-    /// Cuts the end of a log off, so that it ends at `offset`, as an unclean election does. A batch that contains the
-    /// offset goes too. The leader and its epoch stay; see [`move_leader`](Self::move_leader).
+    /// Truncates a log to `offset`, as an unclean election does, including the batch that contains it. The leader and epoch are
+    /// unchanged; see [`move_leader`](Self::move_leader).
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -123,10 +121,10 @@ impl TestBroker {
         })
     }
 
-    /// Moves the start of a log up to `offset`, as retention and DeleteRecords do.
+    /// Advances the log start to `offset`, as retention and DeleteRecords do.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] behind the high watermark.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] above the high watermark.
     pub fn delete_records(&self, topic: &str, partition: i32, offset: i64) -> Result<(), Error> {
         let mut cluster = self.shared().cluster();
         change(&mut cluster, topic, partition, |found, _| {
@@ -135,9 +133,8 @@ impl TestBroker {
         })
     }
 
-    /// Compacts a log as the cleaner does: the last record of each key stays, and all without a key. Batches keep their
-    /// offsets, so that gaps remain; one without records goes, unless it is the last of an idempotent producer, which
-    /// stays empty. Transactions are left alone. The number of records removed.
+    /// Compacts a log and returns the number of records removed. Keeps each key's last record, keyless records and transactions.
+    /// Offsets are preserved, leaving gaps. Empty batches are removed, except an idempotent producer's last.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -148,7 +145,7 @@ impl TestBroker {
         })
     }
 
-    /// Removes whole batches, named by their base offsets, from the middle of a log: a gap. How many were there.
+    /// Removes the batches with these base offsets, leaving gaps. Returns the number removed.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].

@@ -8,15 +8,15 @@ use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::groups::{Committed, GroupDescription};
 
-/// What a group has committed for a partition.
+/// A group's committed offset for a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CommittedOffset {
     /// The next offset to read.
     pub offset: i64,
-    /// The epoch of the last record read; -1 if it was not told (KIP-320).
+    /// The leader epoch of the last record read, or -1 (KIP-320).
     pub leader_epoch: i32,
-    /// What the consumer wrote to it.
+    /// The commit's metadata.
     pub metadata: String,
 }
 
@@ -31,7 +31,7 @@ impl From<&Committed> for CommittedOffset {
 }
 
 impl TestBroker {
-    /// What a group has committed for a partition; `None` if nothing.
+    /// A group's committed offset for a partition, if any.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -50,7 +50,7 @@ impl TestBroker {
         group.offsets.get(topic, partition).map(Into::into)
     }
 
-    /// All that a group has committed.
+    /// A group's committed offsets.
     pub fn committed_offsets(&self, group: &str) -> BTreeMap<TopicPartition, CommittedOffset> {
         let cluster = self.cluster_by_now();
         let group = cluster.groups.get(group).into_iter();
@@ -63,7 +63,7 @@ impl TestBroker {
         all.collect()
     }
 
-    /// Commits an offset for a group, whoever is in it. It need not be in the log.
+    /// Commits an offset regardless of group membership. It may be out of range.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -89,15 +89,14 @@ impl TestBroker {
 
     /// The node that coordinates a group; `None` if no node is up.
     ///
-    /// By itself it is the one that Kafka's rule gives (hash of the group's id over 50 partitions of `__consumer_offsets`,
-    /// which are spread over the nodes). If that one is killed, the next takes its groups over and keeps them.
+    /// By default, as in Kafka, the group id hashes to one of 50 `__consumer_offsets` partitions spread over the nodes. If that
+    /// node is killed, the next one takes over its groups and keeps them.
     pub fn coordinator(&self, group: &str) -> Option<i32> {
         self.shared().cluster().groups.coordinators.of(group)
     }
 
-    /// Moves a group's coordinator to another node. As in Kafka the group does not move alone: all groups of its
-    /// partition of `__consumer_offsets` do. The old coordinator answers NOT_COORDINATOR from now on, also to requests
-    /// that wait, and sessions begin anew.
+    /// Moves the coordinator of this group and, as in Kafka, of all groups in its `__consumer_offsets` partition. The old
+    /// coordinator returns NOT_COORDINATOR, also to pending requests, and session timers restart.
     ///
     /// # Errors
     /// [`Error::UnknownNode`], [`Error::NodeDown`].
@@ -109,15 +108,15 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Has a group's coordinator answer COORDINATOR_LOAD_IN_PROGRESS, as it does for a while after it moved, until it is
-    /// told otherwise, moved, or killed. It does so for all groups of the partition of `__consumer_offsets`.
+    /// Makes the coordinator return COORDINATOR_LOAD_IN_PROGRESS, as after a failover, until it is reset, moved or killed.
+    /// Affects all groups in the same `__consumer_offsets` partition.
     pub fn set_coordinator_loading(&self, group: &str, loading: bool) {
         let now = self.shared().now();
         let mut cluster = self.shared().cluster();
         cluster.groups.set_loading(group, loading, now);
     }
 
-    /// The ids of all groups, of members or of committed offsets alone.
+    /// The ids of all groups, including those with only offsets.
     pub fn groups(&self) -> Vec<String> {
         let cluster = self.cluster_by_now();
         let groups = cluster.groups.iter();
@@ -143,7 +142,7 @@ impl TestBroker {
         Some(found.describe(&cluster.topics))
     }
 
-    /// Waits until a group is there and fulfils a condition: a test that waits for a rebalance needs no sleep.
+    /// Waits until a group exists and meets a condition, such as a completed rebalance.
     pub async fn wait_for_group(
         &self,
         group: &str,
@@ -164,8 +163,7 @@ impl TestBroker {
         }
     }
 
-    /// Takes a member out of a group as if its session had run out: it learns of it with its next request. Whether it
-    /// was in it.
+    /// Removes a member as if its session had expired; its next request fails. Returns whether it was a member.
     pub fn expel_member(&self, group: &str, member_id: &str) -> bool {
         let now = self.shared().now();
         let mut cluster = self.cluster_by_now();

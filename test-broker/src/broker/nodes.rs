@@ -4,9 +4,8 @@ use crate::error::Error;
 use crate::shared::Phase;
 
 impl TestBroker {
-    /// Kills a node: its listeners are closed, its connections cut, its fetch sessions lost. Partitions that it led go to
-    /// an in-sync replica on another node, or have no leader; the epoch rises. Groups that it coordinated go to another
-    /// node. Killing a dead node does nothing.
+    /// Kills a node, dropping its listeners, connections and fetch sessions. Partitions that it led get a new epoch and move to
+    /// an in-sync replica, or have no leader. Its groups move to another node. Does nothing if the node is down.
     ///
     /// # Errors
     /// [`Error::UnknownNode`].
@@ -23,11 +22,11 @@ impl TestBroker {
         Ok(())
     }
 
-    /// Brings a killed node back, on the port that it had. It leads again what no other node could; that is a new epoch.
-    /// Listeners that were given to [`serve`](Self::serve) have to be given again. Restarting a live node does nothing.
+    /// Restarts a killed node on the same port. It leads its leaderless partitions again, with a new epoch. Pass custom listeners
+    /// to [`serve`](Self::serve) again. Does nothing if the node is up.
     ///
     /// # Errors
-    /// [`Error::UnknownNode`]; [`Error::Bind`] if something else has taken the port.
+    /// [`Error::UnknownNode`]; [`Error::Bind`] if the port is in use.
     pub async fn restart_node(&self, node: i32) -> Result<(), Error> {
         let tasks = self.shared().node(node);
         let tasks = tasks.ok_or_else(|| self.unknown_node(node))?;
@@ -47,9 +46,8 @@ impl TestBroker {
         Ok(())
     }
 
-    /// From now on clients are told to find a node at this address: what a changed `advertised.listeners` does, or a broker that was moved.
-    /// Connections stay. Whether somebody listens there is another matter: see [`serve`](Self::serve) and [`node_at`](Self::node_at).
-    /// Several nodes may have one address.
+    /// Changes a node's advertised address (`advertised.listeners`). Keeps existing connections and does not listen on the new
+    /// address; see [`serve`](Self::serve) and [`node_at`](Self::node_at). Nodes may share an address.
     ///
     /// # Errors
     /// [`Error::UnknownNode`].
@@ -64,8 +62,8 @@ impl TestBroker {
         Err(self.unknown_node(node))
     }
 
-    /// Freezes a node, as SIGSTOP does: connections are accepted, requests are read, nothing is answered, and nobody
-    /// takes its partitions over.
+    /// Freezes a node, like SIGSTOP: it accepts connections and reads requests, but never responds. Its partitions do not fail
+    /// over.
     ///
     /// # Errors
     /// [`Error::UnknownNode`]; [`Error::NodeDown`].
@@ -73,7 +71,7 @@ impl TestBroker {
         self.set_phase(node, Phase::Frozen)
     }
 
-    /// Lets a frozen node go on: it answers what has waited.
+    /// Resumes a frozen node, which serves its pending requests.
     ///
     /// # Errors
     /// [`Error::UnknownNode`]; [`Error::NodeDown`].

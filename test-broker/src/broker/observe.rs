@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::request_log::RequestRecord;
 
 impl TestBroker {
-    /// The requests that were taken in, oldest first.
+    /// The requests received, oldest first.
     pub fn requests(&self) -> Vec<RequestRecord> {
         self.shared().cluster().requests.records().to_vec()
     }
@@ -20,12 +20,12 @@ impl TestBroker {
             .collect()
     }
 
-    /// Forgets the requests so far.
+    /// Clears the request log.
     pub fn clear_requests(&self) {
         self.shared().cluster().requests.clear();
     }
 
-    /// Waits until the requests fulfil a condition: a test that waits for something to have been asked needs no sleep.
+    /// Waits until the request log meets a condition.
     ///
     /// ```
     /// use test_broker::{ApiKey, TestBroker};
@@ -50,7 +50,7 @@ impl TestBroker {
         }
     }
 
-    /// What a node counted.
+    /// One node's counters.
     ///
     /// # Errors
     /// [`Error::UnknownNode`].
@@ -64,7 +64,7 @@ impl TestBroker {
         counted.ok_or_else(|| self.unknown_node(node))
     }
 
-    /// What all nodes counted together.
+    /// The sum of all nodes' counters.
     pub fn counters(&self) -> NodeCounters {
         let cluster = self.shared().cluster();
         let mut sum = NodeCounters::default();

@@ -1,22 +1,22 @@
 use super::{TestBroker, change, find, out_of_range};
 use crate::error::Error;
 
-/// Where a partition begins and ends.
+/// A partition's start and end offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionOffsets {
     /// The first offset.
     pub log_start_offset: i64,
-    /// Where read_committed ends.
+    /// The end for `read_committed`.
     pub last_stable_offset: i64,
-    /// Where read_uncommitted ends.
+    /// The end for `read_uncommitted`.
     pub high_watermark: i64,
     /// The next offset to be written.
     pub log_end_offset: i64,
 }
 
 impl TestBroker {
-    /// Where a partition begins and ends.
+    /// A partition's start and end offsets.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -32,7 +32,7 @@ impl TestBroker {
         })
     }
 
-    /// The leader of a partition and its epoch; no leader in an election.
+    /// A partition's leader (`None` during an election) and epoch.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -43,9 +43,8 @@ impl TestBroker {
         })
     }
 
-    /// Makes another node the leader, with a new epoch. A node without a replica takes the place of the old leader,
-    /// which answers NOT_LEADER_OR_FOLLOWER from then on; among replicas the old leader becomes a follower, which
-    /// consumers may still read from (KIP-392). The leader itself only gets a new epoch.
+    /// Makes `node` the leader, with a new epoch even if it already leads. If it is a replica, the old leader becomes a follower
+    /// and can still serve fetches (KIP-392). Otherwise it replaces the old leader, which returns NOT_LEADER_OR_FOLLOWER.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::UnknownNode`]; [`Error::NodeDown`].
@@ -58,8 +57,8 @@ impl TestBroker {
         })
     }
 
-    /// Takes the leader away: LEADER_NOT_AVAILABLE in metadata, NOT_LEADER_OR_FOLLOWER from every node, until
-    /// [`move_leader`](Self::move_leader) makes one.
+    /// Removes the leader until [`move_leader`](Self::move_leader). Metadata reports LEADER_NOT_AVAILABLE, and every node returns
+    /// NOT_LEADER_OR_FOLLOWER.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -71,7 +70,7 @@ impl TestBroker {
         })
     }
 
-    /// Raises the leader epoch, as if the leader had been elected again; the new epoch.
+    /// Increments the leader epoch, as a re-election does, and returns it.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -83,8 +82,8 @@ impl TestBroker {
         })
     }
 
-    /// Keeps the high watermark where it is while records are appended, as followers that do not keep up would;
-    /// releasing it moves it to the end. Producers do not wait for it.
+    /// Holds the high watermark during appends, as lagging followers would. Releasing it moves it to the log end. Producers do
+    /// not wait for it.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
@@ -101,11 +100,10 @@ impl TestBroker {
         })
     }
 
-    /// Holds a follower back: its log ends at `end`. `None` lets it catch up, as does becoming the leader.
+    /// Holds a follower's log end at `end`. It catches up on `None` or when it becomes the leader.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] for an end that the log does
-    /// not have.
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`]; [`Error::OffsetOutOfRange`] if `end` is outside the log.
     pub fn hold_follower(
         &self,
         topic: &str,

@@ -6,16 +6,15 @@ use crate::error::Error;
 use crate::topic_config::TopicConfig;
 
 impl TestBroker {
-    /// Creates a topic, with the default replication factor.
+    /// Creates a topic with the default replication factor.
     ///
     /// # Errors
-    /// [`Error::Topic`] if it exists, or if name or number are not allowed.
+    /// [`Error::Topic`] if it exists, or the name or count is invalid.
     pub fn create_topic(&self, name: &str, partitions: i32) -> Result<(), Error> {
         self.create_topic_with(name, partitions, [])
     }
 
-    /// Creates a topic with configurations, by the names of Kafka. `message.timestamp.type` and `max.message.bytes` have
-    /// an effect.
+    /// Creates a topic with Kafka topic configs. Only `message.timestamp.type` and `max.message.bytes` take effect.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -27,7 +26,7 @@ impl TestBroker {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Topic`] if it exists, or if something is not allowed.
+    /// [`Error::Topic`] if it exists or an argument is invalid.
     pub fn create_topic_with<'a>(
         &self,
         name: &str,
@@ -67,7 +66,7 @@ impl TestBroker {
         })
     }
 
-    /// Deletes a topic and creates it again: without data, with another topic id, with epochs from 0.
+    /// Deletes and recreates a topic: empty, with a new topic id and epochs from 0.
     ///
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::Topic`].
@@ -91,10 +90,10 @@ impl TestBroker {
         created.map_err(|error| topic_error(name, error))
     }
 
-    /// Gives a topic more partitions.
+    /// Grows a topic to `total` partitions.
     ///
     /// # Errors
-    /// [`Error::UnknownTopic`]; [`Error::Topic`] if it has as many already.
+    /// [`Error::UnknownTopic`]; [`Error::Topic`] unless the count increases.
     pub fn add_partitions(&self, name: &str, total: i32) -> Result<(), Error> {
         let mut cluster = self.shared().cluster();
         if cluster.topics.get(name).is_none() {

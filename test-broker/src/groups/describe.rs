@@ -9,21 +9,21 @@ use super::consumer::ConsumerGroup;
 use super::{Group, Membership};
 use crate::cluster::Topics;
 
-/// A group as it stands.
+/// A snapshot of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupDescription {
-    /// Which protocol its members use.
+    /// The group protocol.
     pub protocol: GroupProtocol,
-    /// Its state.
+    /// The state.
     pub state: GroupState,
-    /// The generation of a classic group, the group epoch of one of KIP-848.
+    /// The generation (classic) or group epoch (KIP-848).
     pub generation: i32,
-    /// Who assigns: the protocol that the members agreed on, or the assignor of the broker; `None` without members.
+    /// The assignor selected by the members or the broker; `None` without members.
     pub assignor: Option<String>,
-    /// The member that assigns; `None` in a group of KIP-848.
+    /// The group leader; `None` under KIP-848.
     pub leader: Option<String>,
-    /// The members, in the order in which they came.
+    /// The members in join order.
     pub members: Vec<GroupMember>,
 }
 
@@ -31,16 +31,15 @@ pub struct GroupDescription {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
-    /// Its id.
+    /// The member id.
     pub member_id: String,
     /// `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<String>,
-    /// What the client calls itself: `client.id`.
+    /// `client.id`.
     pub client_id: String,
     /// Its member epoch (KIP-848); the generation in a classic group.
     pub epoch: i32,
-    /// What it has been assigned, in order. A classic group's leader may assign what is not in the layout of consumers,
-    /// which is not shown.
+    /// The assigned partitions, sorted. Omits classic assignments that are not in the consumer protocol's format.
     pub assignment: Vec<TopicPartition>,
 }
 
@@ -48,7 +47,7 @@ pub struct GroupMember {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupProtocol {
-    /// Members join, and one of them assigns.
+    /// The group leader assigns.
     Classic,
     /// The broker assigns (KIP-848).
     Consumer,
@@ -58,17 +57,17 @@ pub enum GroupProtocol {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupState {
-    /// It has no members.
+    /// No members.
     Empty,
-    /// Members of a classic group are asked to join again.
+    /// Waiting for members to rejoin (classic).
     PreparingRebalance,
-    /// The leader of a classic group is to assign.
+    /// Waiting for the leader's assignment (classic).
     CompletingRebalance,
-    /// All have what they are to have.
+    /// All members have their assignments.
     Stable,
-    /// Something changed since the broker last assigned (KIP-848).
+    /// The target assignment is out of date (KIP-848).
     Assigning,
-    /// Members do not have all they are to have, or more (KIP-848).
+    /// Members are converging on the target assignment (KIP-848).
     Reconciling,
 }
 

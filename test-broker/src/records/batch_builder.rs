@@ -8,7 +8,7 @@ const LOG_APPEND_TIME: i16 = 0b0000_1000;
 const TRANSACTIONAL: i16 = 0b0001_0000;
 const CONTROL: i16 = 0b0010_0000;
 
-/// Builds one record batch of format v2, as a producer or a log cleaner would write it, or as neither would.
+/// Builds a v2 record batch: as produced, as compacted, or deliberately invalid.
 ///
 /// ```
 /// use record_batch::Compression;
@@ -59,7 +59,7 @@ impl Default for BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// A batch without records at base offset 0, not compressed, of no producer, with timestamps of CreateTime.
+    /// An empty, uncompressed CreateTime batch at base offset 0, without a producer id.
     pub fn new() -> Self {
         Self::default()
     }
@@ -84,7 +84,7 @@ impl BatchBuilder {
         batch
     }
 
-    /// The offset that the deltas of the records count from.
+    /// The base for the records' offset deltas.
     pub fn base_offset(mut self, offset: i64) -> Self {
         self.base_offset = offset;
         self
@@ -96,7 +96,7 @@ impl BatchBuilder {
         self
     }
 
-    /// The codec; snappy in the framing of the Java producer.
+    /// The codec. Snappy uses the Java producer's framing.
     pub fn compression(mut self, codec: Compression) -> Self {
         self.compression = codec;
         self
@@ -108,46 +108,45 @@ impl BatchBuilder {
         self
     }
 
-    /// Marks it as a part of a transaction of its producer.
+    /// Marks the batch as transactional.
     pub fn transactional(mut self) -> Self {
         self.attributes |= TRANSACTIONAL;
         self
     }
 
-    /// The time in ms of records that have none of their own; 0 by default.
+    /// The default record timestamp in milliseconds; 0 if unset.
     pub fn timestamp(mut self, timestamp: i64) -> Self {
         self.timestamp = timestamp;
         self
     }
 
-    /// Makes it a batch of LogAppendTime: all records have this time in ms, whatever their own.
+    /// Uses LogAppendTime: this time, in milliseconds, overrides all record timestamps.
     pub fn log_append_time(mut self, timestamp: i64) -> Self {
         self.attributes |= LOG_APPEND_TIME;
         self.log_append_time = Some(timestamp);
         self
     }
 
-    /// Adds a record one offset behind the last one.
+    /// Adds a record at the next offset.
     pub fn record(self, record: impl Into<ProducerRecord>) -> Self {
         let last = self.records.last();
         let delta = last.map_or(0, |(delta, _)| delta.saturating_add(1));
         self.record_at(delta, record)
     }
 
-    /// Adds a record `offset_delta` behind the base offset.
+    /// Adds a record at the base offset plus `offset_delta`.
     pub fn record_at(mut self, offset_delta: i32, record: impl Into<ProducerRecord>) -> Self {
         self.records.push((offset_delta, record.into()));
         self
     }
 
-    /// The last offset of the batch less its base offset; that of the last record by default. Compaction keeps it when
-    /// it removes records.
+    /// The last offset minus the base offset, which compaction preserves. Defaults to the last record's delta.
     pub fn last_offset_delta(mut self, delta: i32) -> Self {
         self.last_offset_delta = Some(delta);
         self
     }
 
-    /// What the batch claims to be the number of its records, to make a claim that is wrong.
+    /// Overrides the declared record count, to build an invalid batch.
     pub fn record_count(mut self, count: i32) -> Self {
         self.record_count = Some(count);
         self
@@ -158,10 +157,10 @@ impl BatchBuilder {
         self.records.len()
     }
 
-    /// The bytes of the batch, with the right CRC.
+    /// Encodes the batch with a valid CRC.
     ///
     /// # Panics
-    /// If its records take more than 2 GiB, which no batch can have.
+    /// If the records exceed the format's 2 GiB limit.
     pub fn build(&self) -> Bytes {
         let times = self.records.iter().map(|(_, record)| self.time_of(record));
         let base_timestamp = times.clone().next().unwrap_or(self.timestamp);
