@@ -1,7 +1,6 @@
-//! Streams to brokers.
+//! Transports for broker connections.
 //!
-//! Everything above takes any [`Stream`], so TCP, TLS, a simulated network and a pipe to a broker in the same process are
-//! alike to it.
+//! The client works over any [`Stream`]: TCP, TLS, a simulated network or an in-memory pipe.
 
 mod adaptive;
 mod authenticated;
@@ -23,20 +22,20 @@ use std::pin::Pin;
 use super::sasl::Credentials;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// What a connection runs over.
+/// A bidirectional byte stream.
 pub trait AsyncReadWrite: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send + ?Sized> AsyncReadWrite for T {}
 
-/// A connected stream of whatever kind.
+/// A boxed, connected stream.
 pub type Stream = Box<dyn AsyncReadWrite>;
 
-/// What [`Connect::connect`] returns. Runs on the thread of the consumer's actors.
+/// The future of [`Connect::connect`]. Runs on the actors' thread.
 pub type ConnectFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + 'a>>;
 
-/// Makes streams to brokers.
+/// Opens streams to brokers.
 ///
-/// A pipe to a broker in the same process:
+/// A pipe to an in-process broker:
 ///
 /// ```
 /// use kafka_wire::connect::{Connect, ConnectFuture, Stream};
@@ -52,12 +51,10 @@ pub type ConnectFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Stream>> + '
 /// }
 /// ```
 pub trait Connect: Send + Sync {
-    /// Connects to a broker by the name or address that the configuration or the metadata gives. Names are resolved anew each
-    /// time, since brokers move.
+    /// Connects to a configured or advertised address. Resolve the name on every call, since brokers move.
     ///
     /// # Errors
-    ///
-    /// Whatever kept the connection from being made, in words that tell the user what to check. A panic is taken for one.
+    /// The cause, with a message that says what to check. A panic is treated as an error.
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a>;
 
     /// Like [`connect`](Self::connect), for a stream that a [`FrameReader`](super::frame::FrameReader) reads directly. A large
@@ -77,7 +74,7 @@ pub trait Connect: Send + Sync {
         None
     }
 
-    /// Who this client is on these connections: it says so on each before anything else is asked. `None` where nobody wants to know.
+    /// The SASL credentials that authenticate each new connection; `None` without SASL.
     fn credentials(&self) -> Option<&Credentials> {
         None
     }

@@ -1,14 +1,14 @@
-//! What goes over a broker connection: frames, requests and responses, and the checks that make what arrives safe to read.
+//! The Kafka wire protocol: connections, framing, requests and response validation.
 //!
-//! | module | what it is |
+//! | module | purpose |
 //! |---|---|
-//! | [`connect`] | streams to brokers: TCP, or whatever else implements [`Connect`](connect::Connect) |
-//! | [`frame`] | whole frames in and out of a stream |
-//! | [`connection`] | an opened connection: stream, versions agreed on, correlation ids |
-//! | [`sasl`] | who this client is to the brokers, and how it proves it |
-//! | [`control`] | a client for everything but fetching: metadata, offsets, groups |
+//! | [`connect`] | transports: TCP, TLS or a custom [`Connect`](connect::Connect) |
+//! | [`frame`] | reading and writing frames |
+//! | [`connection`] | an open connection: stream, negotiated versions, correlation ids |
+//! | [`sasl`] | authentication |
+//! | [`control`] | a client for metadata, offset and group requests |
 //! | [`fetch`] | Fetch requests and responses, without an allocation per partition |
-//! | [`guard`] | the check before the crate `kafka-protocol` decodes anything |
+//! | [`guard`] | validation before the `kafka-protocol` crate decodes a response |
 
 pub mod connect;
 pub mod connection;

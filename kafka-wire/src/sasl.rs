@@ -1,6 +1,6 @@
-//! Authentication (SASL): what is said on a new connection before anything but ApiVersions may be asked (KIP-43, KIP-152).
+//! SASL authentication, which precedes every request except ApiVersions (KIP-43, KIP-152).
 //!
-//! A mechanism is a pure machine, an `Exchange`: the broker's words in, ours out. What carries them is in `authenticate`.
+//! Each mechanism is a pure state machine; [`Authenticator`] performs the I/O.
 
 mod authenticate;
 mod credentials;
@@ -17,22 +17,22 @@ pub use error::AuthenticationError;
 
 use std::fmt;
 
-/// A way to authenticate, by the name that brokers know it by (`sasl.mechanism`).
+/// A SASL mechanism (`sasl.mechanism`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Mechanism {
-    /// Name and password as they are (RFC 4616).
+    /// Cleartext username and password (RFC 4616).
     Plain,
-    /// Proof of the password without telling it (RFC 5802, RFC 7677).
+    /// Challenge-response with SHA-256 (RFC 5802, RFC 7677).
     ScramSha256,
-    /// The same with a longer hash.
+    /// Challenge-response with SHA-512.
     ScramSha512,
-    /// A token (RFC 7628, KIP-255).
+    /// A bearer token (RFC 7628, KIP-255).
     OAuthBearer,
 }
 
 impl Mechanism {
-    /// Its name.
+    /// The SASL name.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {

@@ -3,15 +3,14 @@ use std::sync::Arc;
 use super::{Connect, ConnectFuture, SetupHistory};
 use crate::sasl::Credentials;
 
-/// The connections of another connector, to brokers that want to know who we are (`security.protocol` = `SASL_SSL` or
-/// `SASL_PLAINTEXT`).
+/// Adds SASL authentication to another connector (`security.protocol=SASL_SSL` or `SASL_PLAINTEXT`).
 pub struct Authenticated {
     below: Arc<dyn Connect>,
     credentials: Credentials,
 }
 
 impl Authenticated {
-    /// Each connection of `below` is authenticated with these when it is opened.
+    /// Authenticates each new connection of `below` with `credentials`.
     pub fn new(below: Arc<dyn Connect>, credentials: Credentials) -> Self {
         Self { below, credentials }
     }

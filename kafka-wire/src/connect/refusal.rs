@@ -2,14 +2,14 @@
 
 use std::io;
 
-/// Why a connection is refused for what one side is, has or lacks: a certificate, a version of TLS. It travels inside of an
-/// [`io::Error`], so that any [`Connect`](super::Connect) can say it; trying again does not cure it, so the user is told at once.
+/// A non-retriable connection failure, such as a rejected certificate or TLS version, which the consumer reports immediately. Any
+/// [`Connect`](super::Connect) can return it inside an [`io::Error`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Refusal(String);
 
 impl Refusal {
-    /// `reason` says what is wrong, and what to do about it.
+    /// Creates the error. `reason` gives the cause and the remedy.
     pub fn error(reason: impl Into<String>) -> io::Error {
         io::Error::new(io::ErrorKind::PermissionDenied, Self(reason.into()))
     }

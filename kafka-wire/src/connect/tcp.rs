@@ -19,16 +19,16 @@ const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_interval(Duration::from_secs(5))
     .with_retries(3);
 
-/// Settings of TCP connections, named as the Java client's keys.
+/// TCP settings, named after the Java client's keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TcpOptions {
     /// `send.buffer.bytes`, 131,072 by default; `None` (-1) leaves it to the operating system.
     pub send_buffer_bytes: Option<u32>,
     /// `receive.buffer.bytes`, left to the operating system by default: Java's 64 KiB cap a 100 ms link near 1 MB/s.
     pub receive_buffer_bytes: Option<u32>,
-    /// `socket.connection.setup.timeout.ms`, 10 s by default: how long one address may take to answer.
+    /// `socket.connection.setup.timeout.ms`, 10 s by default: the connect timeout per address.
     pub setup_timeout: Duration,
-    /// `socket.connection.setup.timeout.max.ms`, 30 s by default: the timeout doubles with each failure in a row up to this.
+    /// `socket.connection.setup.timeout.max.ms`, 30 s by default: consecutive failures double the timeout up to this.
     pub setup_timeout_max: Duration,
 }
 
@@ -43,16 +43,15 @@ impl Default for TcpOptions {
     }
 }
 
-/// What [`Resolve::resolve`] returns.
+/// The future of [`Resolve::resolve`].
 pub type ResolveFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'a>>;
 
-/// Turns a name into addresses.
+/// A host name resolver.
 pub trait Resolve: Send + Sync {
-    /// All addresses of a host, in the order in which they are to be tried.
+    /// Returns all addresses of a host, in the order to try them.
     ///
     /// # Errors
-    ///
-    /// The resolver's, if it does not know the name or cannot be reached.
+    /// The name is unknown or the resolver is unreachable.
     fn resolve<'a>(&'a self, host: &'a str, port: u16) -> ResolveFuture<'a>;
 }
 
@@ -65,10 +64,9 @@ impl Resolve for SystemResolver {
     }
 }
 
-/// Connects over TCP: resolves the name at every attempt and tries every address it has (`client.dns.lookup` =
-/// `use_all_dns_ips`), without Nagle's delay and with keep-alive, as the Java client does. It asks after 20 s, where the operating system
-/// would after two hours: a machine that is gone without a word is noticed within 35 s, also by who may wait for an answer for longer,
-/// as JoinGroup does (`max.poll.interval.ms`).
+/// Connects over TCP. Like the Java client, it resolves the name on every attempt, tries every address
+/// (`client.dns.lookup=use_all_dns_ips`) and enables `TCP_NODELAY` and keep-alive. Probes start after 20 s instead of the usual
+/// two hours, so a dead host is detected within 35 s, even while JoinGroup waits for `max.poll.interval.ms`.
 ///
 /// An address that fails, or that accepts the connection and then does not respond as a broker, is tried last next time.
 pub struct TcpConnect {
@@ -80,12 +78,12 @@ pub struct TcpConnect {
 }
 
 impl TcpConnect {
-    /// Resolves names as the operating system does.
+    /// Uses the system resolver.
     pub fn new(options: TcpOptions) -> Self {
         Self::with_resolver(options, Box::new(SystemResolver))
     }
 
-    /// Resolves names in another way.
+    /// Uses a custom resolver.
     pub fn with_resolver(options: TcpOptions, resolver: Box<dyn Resolve>) -> Self {
         Self {
             options,

@@ -1,4 +1,4 @@
-//! TLS around whatever else makes connections (`security.protocol` = `SSL` or `SASL_SSL`).
+//! TLS over any connector (`security.protocol=SSL` or `SASL_SSL`).
 
 mod explain;
 mod stream;
@@ -42,38 +42,38 @@ impl TlsVersion {
     }
 }
 
-/// Who this client is to brokers that ask for a certificate.
+/// A client certificate and key, for mTLS.
 #[derive(Debug)]
 pub struct Identity {
-    /// Its own certificate first, then those that lead to one that the brokers trust.
+    /// The client certificate, followed by any intermediate CAs.
     pub chain: Vec<CertificateDer<'static>>,
-    /// The key of the first.
+    /// The client's private key.
     pub key: PrivateKeyDer<'static>,
 }
 
-/// What TLS goes by, each named by the key of the Java client that it comes from.
+/// TLS settings, with the corresponding Java client keys.
 #[derive(Debug)]
 pub struct TlsOptions {
-    /// `ssl.truststore.*`: certificates of authorities, or of brokers themselves.
+    /// `ssl.truststore.*`: trusted CA or broker certificates.
     pub trusted: Vec<CertificateDer<'static>>,
     /// `ssl.keystore.*`.
     pub identity: Option<Identity>,
     /// `ssl.enabled.protocols`.
     pub versions: Vec<TlsVersion>,
-    /// `ssl.cipher.suites`, by their IANA names, as Java has them; empty for all that are good.
+    /// `ssl.cipher.suites`, by IANA name as in Java; empty for all supported suites.
     pub cipher_suites: Vec<String>,
-    /// `ssl.endpoint.identification.algorithm`: whether a broker's certificate must be for the name or address that we connect to.
+    /// `ssl.endpoint.identification.algorithm`: whether to verify the broker's host name or IP address.
     pub checks_names: bool,
 }
 
-/// Why no connection can be made with these [`TlsOptions`].
+/// Invalid [`TlsOptions`].
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TlsOptionsError {
-    /// Nothing among what is to be trusted is a certificate that can be used.
+    /// The trust store has no usable certificate.
     #[error("there is no certificate that could be trusted")]
     NothingTrusted,
-    /// No such suite, or not a good one.
+    /// An unknown or unsupported cipher suite.
     #[error(
         "{name} is not one of the cipher suites that are offered: {}",
         offered()
@@ -82,26 +82,28 @@ pub enum TlsOptionsError {
         /// The name as given.
         name: String,
     },
-    /// The suites and versions that are allowed exclude each other, or there are none.
+    /// No enabled cipher suite matches an enabled TLS version.
     #[error("no cipher suite that is allowed belongs to a version of TLS that is allowed")]
     NothingAllowed,
-    /// Key and certificates do not go together, or the key is of a kind that is not known.
+    /// The key does not match the certificate, or its type is unsupported.
     #[error("the key and the certificate cannot be used together: {0}")]
     Identity(rustls::Error),
 }
 
-/// Puts TLS around the connections of another connector.
+/// Adds TLS to another connector.
 ///
-/// The name that a broker's certificate is checked against is the one that the configuration or the metadata gives, never one looked up
-/// from an address. An address is checked against the addresses in the certificate, and not sent as a name (RFC 6066, section 3).
+/// Certificates are verified against the configured or advertised host, without reverse DNS. An IP address is matched against the
+/// certificate's addresses and is not sent as SNI (RFC 6066, section 3).
 pub struct TlsConnect {
     below: Arc<dyn Connect>,
     connector: TlsConnector,
 }
 
 impl TlsConnect {
+    /// Wraps `below`.
+    ///
     /// # Errors
-    /// What cannot be used of the options.
+    /// The options are invalid.
     pub fn new(below: Arc<dyn Connect>, options: TlsOptions) -> Result<Self, TlsOptionsError> {
         let config = Arc::new(client_config(options)?);
         Ok(Self {

@@ -30,8 +30,8 @@ const HANDSHAKE: VersionRange = VersionRange { min: 1, max: 1 };
 /// taken for another one's (KAFKA-9854). No exchange is as long as that there were not enough of them.
 const FIRST_ID: i32 = i32::MAX - 7;
 
-/// Says who we are on one connection: when it is opened, and anew before the broker stops to believe it (KIP-368). Nothing else may be
-/// under way on the connection meanwhile.
+/// Authenticates a new connection, and re-authenticates before its session expires (KIP-368). No other request may be in flight
+/// meanwhile.
 pub struct Authenticator {
     peer: Peer,
     credentials: Credentials,
@@ -68,12 +68,12 @@ impl Authenticator {
         })
     }
 
-    /// Queues the first request. Its answer is the next frame, and [`finish`](Self::finish) is what reads it.
+    /// Queues the first request. [`finish`](Self::finish) reads the next frame as its response.
     pub fn begin<W: AsyncWrite + Unpin>(&self, writer: &mut FrameWriter<W>) {
         writer.queue().extend_from_slice(&self.handshake);
     }
 
-    /// Goes on to the end. Returns when to do it again; `None` if the broker takes our word for as long as the connection lasts.
+    /// Completes the exchange. Returns when to re-authenticate, or `None` if the session does not expire.
     pub async fn finish<R, W>(
         &self,
         reader: &mut FrameReader<R>,

@@ -6,16 +6,16 @@ use std::sync::Arc;
 
 use super::Mechanism;
 
-/// Who this client is to the brokers, and by which mechanism it says so. Never shown in `Debug`.
+/// A SASL mechanism and its credentials. `Debug` omits secrets.
 #[derive(Clone)]
 pub enum Credentials {
-    /// PLAIN. To be used on encrypted connections only, since the password is told.
+    /// PLAIN. Sends the password in cleartext, so use it only over TLS.
     Plain(Login),
     /// SCRAM-SHA-256.
     ScramSha256(Login),
     /// SCRAM-SHA-512.
     ScramSha512(Login),
-    /// OAUTHBEARER, with a token that is asked for at each new connection.
+    /// OAUTHBEARER. Requests a token for each authentication.
     OAuthBearer(Arc<dyn TokenSource>),
 }
 
@@ -37,10 +37,9 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// A name and its password.
+/// A username and password.
 ///
-/// Both are sent as their bytes are: RFC 5802 wants them prepared (SASLprep), and Kafka's brokers and Java client do not do it, so a
-/// password that is prepared would be another one to them.
+/// For compatibility with Kafka's brokers and Java client, neither is normalized with SASLprep, although RFC 5802 requires it.
 #[derive(Clone)]
 pub struct Login {
     name: String,
@@ -73,7 +72,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// `None` for what cannot be a token: RFC 6750 allows letters, digits and `-._~+/=`.
+    /// `None` for an invalid token: RFC 6750 allows letters, digits and `-._~+/=`.
     pub fn new(value: &str) -> Option<Self> {
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~+/=".contains(&byte);
         (!value.is_empty() && value.bytes().all(is_allowed)).then(|| Self {
@@ -82,8 +81,8 @@ impl Token {
         })
     }
 
-    /// The same with an extension that the broker's plug-in knows (KIP-342). `None` for a name that is not made of letters or is `auth`,
-    /// and for a value with characters that are not printable ASCII or white space.
+    /// Adds a SASL extension (KIP-342). Returns `None` unless the name is alphabetic and not `auth`, and the value is printable
+    /// ASCII or whitespace.
     pub fn with_extension(mut self, name: &str, value: &str) -> Option<Self> {
         let is_name = !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphabetic());
         let is_value = |byte: u8| matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n');
@@ -110,12 +109,12 @@ impl fmt::Debug for Token {
     }
 }
 
-/// What [`TokenSource::token`] returns: a token that is valid now, or why there is none.
+/// The future of [`TokenSource::token`]: a valid token or an error message.
 pub type TokenFuture<'a> = Pin<Box<dyn Future<Output = Result<Token, String>> + Send + 'a>>;
 
-/// Where tokens come from.
+/// Supplies OAUTHBEARER tokens.
 pub trait TokenSource: Send + Sync {
-    /// A token that is valid now. Asked at each new connection, on the thread of the consumer's actors, and given up when the connection
-    /// takes too long (`socket.connection.setup.timeout.ms`).
+    /// Returns a currently valid token. Called on the actors' thread for each authentication and re-authentication. Cancelled if
+    /// connection setup exceeds `socket.connection.setup.timeout.ms`.
     fn token(&self) -> TokenFuture<'_>;
 }
