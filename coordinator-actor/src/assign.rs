@@ -1,7 +1,7 @@
-//! Who reads what: the assignors of the classic protocol, and what members tell each other through the coordinator.
+//! Partition assignors and the embedded consumer protocol of classic groups.
 //!
-//! Each member of a classic group joins with a [`Subscription`] per assignor that it supports; the broker picks one name that all support, the
-//! leader's [`Assignor`] of that name divides the partitions, and each member is sent its [`Assignment`].
+//! Each member joins with one [`Subscription`] per supported assignor. The broker selects an [`Assignor`] that all support, the
+//! group leader runs it, and each member receives its [`Assignment`].
 //!
 //! ```
 //! use coordinator_actor::assign::{Assignor, Member, PartitionMetadata, RoundRobin, Subscription, TopicsMetadata};
@@ -45,13 +45,12 @@ pub use round_robin::RoundRobin;
 pub use sticky::Sticky;
 pub use topics::{PartitionMetadata, TopicsMetadata};
 
-/// How a group passes from one assignment to the next. A later one is the higher.
+/// How a group moves between assignments. `Eager` orders before `Cooperative`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RebalanceProtocol {
-    /// Every member gives up all its partitions before it joins.
+    /// Every member revokes all its partitions before it joins.
     Eager,
-    /// A member keeps its partitions while it joins and gives up those that another is to have afterwards, which takes a second rebalance
-    /// (KIP-429).
+    /// Members keep their partitions while joining, then revoke those that move. A second rebalance assigns them (KIP-429).
     Cooperative,
 }
 
@@ -59,11 +58,11 @@ pub enum RebalanceProtocol {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Member {
-    /// The id that the coordinator gave it.
+    /// The id assigned by the coordinator.
     pub id: String,
     /// The `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<String>,
-    /// What it joined with.
+    /// Its subscription.
     pub subscription: Subscription,
 }
 
@@ -77,7 +76,7 @@ impl Member {
         }
     }
 
-    /// The same as a static member (KIP-345).
+    /// Makes it a static member (KIP-345).
     #[must_use]
     pub fn with_instance_id(mut self, instance_id: impl Into<String>) -> Self {
         self.instance_id = Some(instance_id.into());
@@ -85,24 +84,23 @@ impl Member {
     }
 }
 
-/// Divides the partitions among the members of a group: Java's `ConsumerPartitionAssignor`. Implement it for a rule of your own; all members
-/// have to configure one of this name.
+/// A partition assignment strategy; Java's `ConsumerPartitionAssignor`. All members must configure an assignor of the same name.
 ///
-/// An assignor keeps nothing between rebalances: what was owned before comes with the subscriptions.
+/// Assignors are stateless: the subscriptions carry previous ownership.
 pub trait Assignor: fmt::Debug + Send + Sync + 'static {
-    /// What the group agrees on, as in `partition.assignment.strategy`.
+    /// The protocol name, as in `partition.assignment.strategy`.
     fn name(&self) -> &str;
 
-    /// The ways to rebalance that its assignments are safe for. An assignor that names [`Cooperative`](RebalanceProtocol::Cooperative) gives no
-    /// partition to a member while another one owns it.
+    /// The supported rebalance protocols. A [`Cooperative`](RebalanceProtocol::Cooperative) assignor must not assign a partition
+    /// that another member still owns.
     fn supported_protocols(&self) -> &[RebalanceProtocol] {
         &[RebalanceProtocol::Eager]
     }
 
-    /// What this member sends with its subscription for the eyes of the leader's assignor.
+    /// Data for the leader's assignor, sent with this member's subscription.
     ///
-    /// `owned` is what the member was last assigned, also when it was given up since; `generation` is when, and -1 before the first time;
-    /// `topics` are what it subscribes to.
+    /// `owned` is the last assignment, even if since revoked, and `generation` is its generation (-1 before the first). `topics`
+    /// are the subscribed topics.
     fn user_data(
         &self,
         owned: &[TopicPartition],
@@ -113,16 +111,15 @@ pub trait Assignor: fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    /// The partitions of each member, in the order of `group`. A topic that is not in `cluster` has no partitions to give.
+    /// Returns each member's partitions, in the order of `group`. Topics missing from `cluster` have none.
     fn assign(&self, cluster: &TopicsMetadata, group: &[Member]) -> Vec<Vec<TopicPartition>>;
 }
 
-/// How a member with these assignors rebalances: the highest protocol that all of them support. So Java's default of `range` and
-/// `cooperative-sticky` is eager, and the way from the one to the other is two rolling restarts (KIP-429).
+/// The highest protocol that all these assignors support. Java's default, `range` and `cooperative-sticky`, is therefore eager,
+/// and migrating takes two rolling restarts (KIP-429).
 ///
 /// # Errors
-///
-/// [`AssignError::NoCommonProtocol`] if there is none, as with no assignor at all.
+/// [`AssignError::NoCommonProtocol`] if there is none, or the list is empty.
 pub fn common_protocol(assignors: &[Arc<dyn Assignor>]) -> Result<RebalanceProtocol, AssignError> {
     [RebalanceProtocol::Cooperative, RebalanceProtocol::Eager]
         .into_iter()

@@ -1,6 +1,6 @@
 //! Group membership (classic and KIP-848), assignment and commits of a Kafka consumer.
 //!
-//! [`CoordinatorActor`] is the shell; every decision is in the machine below it, which knows neither clock nor network.
+//! [`CoordinatorActor`] drives a state machine that has no clock or I/O.
 
 mod actor;
 pub mod assign;

@@ -15,14 +15,14 @@ use uuid::Uuid;
 
 use crate::error::GroupError;
 
-/// What is committed of a partition.
+/// A partition's committed offset.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct OffsetAndMetadata {
     /// The next offset to read.
     pub offset: i64,
     /// Leader epoch of the last record before it, if known (KIP-320).
     pub leader_epoch: Option<i32>,
-    /// Whatever the application wants to remember with it; at most `offset.metadata.max.bytes` of the broker (4096).
+    /// Application-defined text, limited by the broker's `offset.metadata.max.bytes` (4096).
     pub metadata: String,
 }
 
@@ -39,17 +39,17 @@ impl From<i64> for OffsetAndMetadata {
 /// Offsets by partition.
 pub type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
-/// What to read.
+/// The topics to consume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subscription {
     /// These topics.
     Topics(BTreeSet<Arc<str>>),
-    /// Those whose names match, evaluated by the broker where `group.protocol=consumer` (RE2 syntax), else here.
+    /// Topics whose names match. The broker evaluates it with `group.protocol=consumer` (RE2 syntax), otherwise the client.
     Pattern(Arc<str>),
 }
 
 impl Subscription {
-    /// Whether a member of the classic protocol, which evaluates a pattern itself, can read it.
+    /// Validates a pattern for client-side evaluation under the classic protocol.
     ///
     /// # Errors
     /// [`GroupError::InvalidPattern`].
@@ -69,7 +69,7 @@ pub(crate) fn matcher(pattern: &Arc<str>) -> Result<Regex, GroupError> {
     })
 }
 
-/// A few of the topics, and how many there are; or the pattern.
+/// Shows a few topics and the topic count, or the pattern.
 impl fmt::Display for Subscription {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 5;
@@ -87,7 +87,7 @@ impl fmt::Display for Subscription {
     }
 }
 
-/// What `close` does about the membership (KIP-1092).
+/// Whether closing leaves the group (KIP-1092).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LeaveOption {
     /// A dynamic member leaves, a static one keeps its place until its session times out.
@@ -99,7 +99,7 @@ pub enum LeaveOption {
     RemainInGroup,
 }
 
-/// Who one is in the group, for transactional producers (KIP-447) and for looking at.
+/// A member's identity, as transactional producers need it (KIP-447).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct GroupMetadata {
     /// `group.id`.

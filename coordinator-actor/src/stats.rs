@@ -9,38 +9,38 @@ use kafka_wire::WireError;
 
 use crate::model::{Answer, AskId, Request};
 
-/// How often something was done, and how long it took in the last minute, in milliseconds.
+/// An operation's count and latency.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Timing {
-    /// Since the consumer was made.
+    /// The cumulative count.
     pub total: u64,
-    /// In the last minute.
+    /// Latency over the last minute, in milliseconds.
     pub recent: Sampled,
 }
 
-/// A reading of what the coordinator did.
+/// A snapshot of the group metrics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct GroupCounts {
-    /// Heartbeats that were answered, of either protocol.
+    /// Heartbeat responses, in either protocol.
     pub heartbeats: Timing,
     /// Joins that succeeded (classic).
     pub joins: Timing,
     /// Assignments that were received (classic).
     pub syncs: Timing,
-    /// Commits that were answered.
+    /// Commit responses.
     pub commits: Timing,
-    /// Rebalances that ended with an assignment: from the first JoinGroup to the assignment (classic), or from the new target to
-    /// when the application has taken notice of it (KIP-848).
+    /// Successful rebalances, timed from the first JoinGroup to the assignment (classic), or from the new target until the
+    /// application acknowledges it (KIP-848).
     pub rebalances: Timing,
-    /// How long they took, all together.
+    /// Their total duration.
     pub rebalance_time: Duration,
-    /// Rebalances that came to nothing, for a refusal or a lost connection.
+    /// Rebalances that failed on an error response or a disconnect.
     pub failed_rebalances: u64,
-    /// Those of the last minute: see [`Sampled::frequency`].
+    /// Failures in the last minute; see [`Sampled::frequency`].
     pub recent_failed_rebalances: Sampled,
-    /// Since the last heartbeat was sent.
+    /// Time since the last heartbeat was sent.
     pub since_heartbeat: Option<Duration>,
-    /// Since the last rebalance ended.
+    /// Time since the last rebalance ended.
     pub since_rebalance: Option<Duration>,
 }
 

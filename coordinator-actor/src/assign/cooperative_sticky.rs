@@ -11,8 +11,8 @@ use super::protocol::decode_generation;
 use super::subscribers::Subscribers;
 use super::{Assignor, Member, RebalanceProtocol, TopicsMetadata};
 
-/// `cooperative-sticky`: what [`Sticky`](super::Sticky) assigns, except that a partition that moves is given to nobody yet. Its owner gives it up
-/// when it sees that, and the rebalance which that begins gives it to the new one, so members go on reading what they keep (KIP-429).
+/// `cooperative-sticky`: like [`Sticky`](super::Sticky), but a partition that moves is first left unassigned. Its owner revokes
+/// it, and a second rebalance assigns it. Members keep consuming their other partitions (KIP-429).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct CooperativeSticky;
 

@@ -21,28 +21,28 @@ use kafka_types::TopicPartition;
 use self::reader::Reader;
 use super::AssignError;
 
-/// What a member joins with, for one of its assignors: `ConsumerProtocolSubscription`.
+/// A member's JoinGroup metadata for one assignor: `ConsumerProtocolSubscription`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Subscription {
-    /// The topics that it wants.
+    /// The subscribed topics.
     pub topics: Vec<Arc<str>>,
-    /// For the eyes of the leader's assignor; see [`Assignor::user_data`](super::Assignor::user_data).
+    /// Data for the leader's assignor; see [`Assignor::user_data`](super::Assignor::user_data).
     pub user_data: Option<Bytes>,
-    /// What it owns while it joins: nothing under the eager protocol. Since version 1 (KIP-429).
+    /// Partitions owned while joining; empty under the eager protocol. Since version 1 (KIP-429).
     pub owned_partitions: Vec<TopicPartition>,
-    /// The generation in which it was given them; `None` is before the first one. Since version 2 (KIP-792).
+    /// The generation of the last assignment, if any. Since version 2 (KIP-792).
     pub generation_id: Option<i32>,
-    /// Its `client.rack`; an empty one is none. Since version 3 (KIP-881).
+    /// `client.rack`; empty counts as unset. Since version 3 (KIP-881).
     pub rack_id: Option<String>,
 }
 
 impl Subscription {
-    /// The version that Java 4.4 sends, and the newest there is.
+    /// The latest version, as sent by Java 4.4.
     pub const VERSION: i16 = 3;
     const NAME: &'static str = "Subscription";
 
-    /// A subscription to topics, of a member that owns nothing.
+    /// A subscription without owned partitions.
     pub fn new<T: Into<Arc<str>>>(topics: impl IntoIterator<Item = T>) -> Self {
         Self {
             topics: topics.into_iter().map(Into::into).collect(),
@@ -50,7 +50,7 @@ impl Subscription {
         }
     }
 
-    /// The bytes for JoinGroup, version first, topics and partitions sorted as Java does. What `version` does not know is left out.
+    /// Encodes for JoinGroup, version first, with topics and partitions sorted as in Java. Omits fields newer than `version`.
     ///
     /// # Errors
     ///
@@ -72,11 +72,10 @@ impl Subscription {
         write(&message, version, Self::VERSION, Self::NAME)
     }
 
-    /// Reads what a member joined with. A version newer than [`VERSION`](Self::VERSION) is read as that one: newer fields come after those known.
+    /// Decodes a subscription, ignoring fields newer than [`VERSION`](Self::VERSION).
     ///
     /// # Errors
-    ///
-    /// [`AssignError`] says in which field the bytes are not a subscription.
+    /// [`AssignError`] names the malformed field.
     pub fn decode(bytes: &Bytes) -> Result<Self, AssignError> {
         let mut reader = Reader::new(bytes, Self::NAME);
         let version = reader.version()?;
@@ -101,18 +100,18 @@ impl Subscription {
     }
 }
 
-/// What the leader gives a member: `ConsumerProtocolAssignment`.
+/// A member's assignment: `ConsumerProtocolAssignment`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Assignment {
-    /// What it is to read.
+    /// The assigned partitions.
     pub partitions: Vec<TopicPartition>,
-    /// For the eyes of the member's assignor. Ours send none.
+    /// Data for the member's assignor. Built-in assignors send none.
     pub user_data: Option<Bytes>,
 }
 
 impl Assignment {
-    /// The version that Java 4.4 sends, and the newest there is.
+    /// The latest version, as sent by Java 4.4.
     pub const VERSION: i16 = 3;
     const NAME: &'static str = "Assignment";
 
@@ -124,7 +123,7 @@ impl Assignment {
         }
     }
 
-    /// The bytes for SyncGroup, version first, partitions sorted.
+    /// Encodes for SyncGroup, version first, with partitions sorted.
     ///
     /// # Errors
     ///
@@ -141,12 +140,11 @@ impl Assignment {
         write(&message, version, Self::VERSION, Self::NAME)
     }
 
-    /// Reads what a member is given. Empty bytes, which the coordinator sends to a member that the leader forgot, are an empty assignment; a
-    /// version newer than [`VERSION`](Self::VERSION) is read as that one.
+    /// Decodes an assignment, ignoring fields newer than [`VERSION`](Self::VERSION). Empty input, sent to a member that the
+    /// leader omitted, is an empty assignment.
     ///
     /// # Errors
-    ///
-    /// [`AssignError`] says in which field the bytes are not an assignment.
+    /// [`AssignError`] names the malformed field.
     pub fn decode(bytes: &Bytes) -> Result<Self, AssignError> {
         if bytes.is_empty() {
             return Ok(Self::default());

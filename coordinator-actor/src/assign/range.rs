@@ -8,13 +8,12 @@ use super::racks::{self, Rack, Racks};
 use super::subscribers::{SubscribedTopic, Subscribers};
 use super::{Assignor, Member, TopicsMetadata};
 
-/// `range`: each topic by itself is cut into consecutive ranges, one per subscriber, the first ones one longer where it does not come out even.
-/// Topics with as many partitions and the same subscribers are cut alike, so a member has the same partition of each (*co-partitioning*).
+/// `range`: splits each topic into consecutive ranges, one per subscriber. With equal partition counts and subscribers, a member
+/// gets the same partitions of each topic (*co-partitioning*).
 ///
-/// Where members have a `client.rack`, a partition goes to a member in the rack of one of its replicas as far as the lengths allow it, and
-/// topics cut alike stay so (KIP-881).
+/// With `client.rack`, it prefers members in a replica's rack, while preserving range sizes and co-partitioning (KIP-881).
 ///
-/// Not even over many topics: the first members get the longer range of each.
+/// The first members get one extra partition of each topic that does not divide evenly, so many topics can unbalance a group.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Range;
 

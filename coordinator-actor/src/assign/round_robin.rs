@@ -3,10 +3,9 @@ use kafka_types::TopicPartition;
 use super::subscribers::Subscribers;
 use super::{Assignor, Member, TopicsMetadata};
 
-/// `roundrobin`: all partitions of all topics, dealt out one by one to the members in turn; a member that does not subscribe to the topic is
-/// passed over.
+/// `roundrobin`: assigns the partitions of all topics to the members in turn, skipping those not subscribed to the topic.
 ///
-/// Even as long as all subscribe to the same topics.
+/// The result is balanced if all subscriptions are equal.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RoundRobin;
 

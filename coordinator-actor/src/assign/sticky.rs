@@ -11,11 +11,10 @@ use super::protocol::StickyUserData;
 use super::subscribers::Subscribers;
 use super::{Assignor, Member, TopicsMetadata};
 
-/// `sticky`: as even as the subscriptions allow; then, where members have a `client.rack`, with as many partitions as possible at members in the
-/// rack of one of their replicas (KIP-881); then with as many as possible where they were (KIP-54).
+/// `sticky`: optimizes first for balance, then for members whose `client.rack` holds a replica (KIP-881), then for the fewest
+/// moved partitions (KIP-54).
 ///
-/// All three are the best there is, also where subscriptions differ; Java's assignor looks for it by trial there and may end before. It takes
-/// 16 bytes for each pair of members.
+/// The result is optimal even if subscriptions differ, where Java uses a heuristic. It needs 16 bytes per pair of members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sticky;
 

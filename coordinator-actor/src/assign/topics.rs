@@ -1,13 +1,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What assignors know of the cluster: its topics, and where their replicas are.
+/// Cluster metadata for assignors: topics and replica racks.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicsMetadata {
     topics: BTreeMap<Arc<str>, Vec<PartitionMetadata>>,
 }
 
-/// A partition as assignors know it.
+/// Partition metadata for assignors.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionMetadata {
@@ -25,12 +25,12 @@ impl PartitionMetadata {
 }
 
 impl TopicsMetadata {
-    /// Enters a topic with its partitions, from number 0; one of this name is replaced.
+    /// Adds or replaces a topic, with its partitions indexed from 0.
     pub fn insert(&mut self, topic: impl Into<Arc<str>>, partitions: Vec<PartitionMetadata>) {
         self.topics.insert(topic.into(), partitions);
     }
 
-    /// The partitions of a topic, from number 0; none of a topic that is not known.
+    /// A topic's partitions, indexed from 0; empty for an unknown topic.
     pub fn partitions(&self, topic: &str) -> &[PartitionMetadata] {
         self.topics.get(topic).map_or(&[], Vec::as_slice)
     }
