@@ -22,10 +22,10 @@ struct Window {
     max: f64,
 }
 
-/// A reading of [`Samples`]. Without a value in the last minute there is no average, and no extreme.
+/// A snapshot of [`Samples`]. The mean, minimum and maximum are `None` without a value in the last minute.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
 pub struct Sampled {
-    /// How many values.
+    /// The sample count.
     pub count: u64,
     /// Their sum.
     pub sum: f64,
@@ -33,7 +33,7 @@ pub struct Sampled {
     pub min: Option<f64>,
     /// The largest.
     pub max: Option<f64>,
-    /// How long they were recorded, no less than one window: what a rate is taken over.
+    /// The sampling period used for rates; at least one window.
     pub elapsed: Duration,
 }
 

@@ -22,25 +22,25 @@ struct Counts {
     recent_bytes: Samples,
 }
 
-/// Some records, as they were given.
+/// Counts of delivered records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Portion {
-    /// How many.
+    /// The record count.
     pub records: u64,
     /// Their size, decompressed.
     pub bytes: u64,
-    /// Bytes of the batches that were stepped over or opened for them, as they were fetched.
+    /// Wire bytes of the batches decoded or skipped for them.
     pub fetched_bytes: u64,
 }
 
-/// A reading of [`Consumed`].
+/// A snapshot of [`Consumed`].
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ConsumedCounts {
-    /// Since the beginning.
+    /// Cumulative counts.
     pub total: Portion,
-    /// Records of each poll.
+    /// Records per poll.
     pub recent_records: Sampled,
-    /// Bytes of each poll, decompressed.
+    /// Decompressed bytes per poll.
     pub recent_bytes: Sampled,
 }
 

@@ -1,12 +1,11 @@
-//! Custody of partitions, completed fetches, byte budget and leases of a Kafka consumer.
+//! A Kafka consumer's prefetch buffer: positions, completed fetches and the memory budget.
 //!
-//! The buffer decides what may be fetched: before each request the planner offers an idle lane of a node
-//! ([`messages::Reserve`]), and the buffer answers with the exact offsets to send, taking custody of those partitions in the
-//! same step ([`messages::Granted`]). What comes back ([`messages::FetchDone`]) moves the *fetch position*; the *consumed
-//! position* moves when the application is given records ([`messages::Take`]). Nothing is ever left out of a session for being
-//! buffered.
+//! The buffer decides what to fetch. Before each request, the planner offers an idle broker connection ([`messages::Reserve`]);
+//! the buffer reserves partitions and returns their exact offsets in one step ([`messages::Granted`]). The response
+//! ([`messages::FetchDone`]) advances the *fetch position*, and delivery ([`messages::Take`]) advances the *consumed position*.
+//! Buffered partitions stay in the fetch session.
 //!
-//! [`machine`] is the whole of the decisions, without clock or I/O; [`BufferActor`] is a thin shell around it.
+//! [`machine`] is the state machine, without clock or I/O; [`BufferActor`] drives it.
 
 mod actor;
 mod consumed;

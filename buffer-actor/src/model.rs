@@ -298,12 +298,12 @@ pub enum Sought {
     EpochEnd(i32),
 }
 
-/// Where the records of a leader epoch end in the leader's log.
+/// The end of a leader epoch in the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EpochEnd {
-    /// The largest epoch that the log has up to the one asked about.
+    /// The log's largest epoch at or below the requested one.
     pub leader_epoch: i32,
-    /// The offset behind its last record.
+    /// The offset after its last record.
     pub offset: i64,
 }
 

@@ -1,8 +1,8 @@
-//! The planner of a Kafka consumer: which node gets which fetch request next.
+//! A Kafka consumer's fetch planner: schedules Fetch requests across brokers.
 //!
-//! It knows the assignment (from the buffer), the leaders (from metadata) and which lanes are idle (from the sessions). Whenever
-//! a lane is idle it offers it to the buffer together with the partitions that the node leads, and it sends exactly what the
-//! buffer grants. [`machine`] is the whole of the decisions; [`FetchActor`] is a thin shell around it.
+//! It tracks the assignment (from the buffer), the leaders (from metadata) and idle connections (from the sessions). It offers
+//! each idle connection to the buffer with that broker's partitions, and sends exactly what the buffer grants. [`machine`] is the
+//! state machine; [`FetchActor`] drives it.
 
 mod actor;
 #[doc(hidden)]

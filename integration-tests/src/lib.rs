@@ -1,8 +1,8 @@
-//! Suites against a real Apache Kafka, simulations and labs.
+//! Tests against Apache Kafka, simulations and experiments.
 //!
-//! The library part is what the suites share: [`read_to`] reads a topic with our consumer, [`Tally`] is the count and checksum by which two
-//! readers of a log are compared, [`Proxy`] and [`Line`] stand between clients and a broker, and, under the feature `real-kafka`, the module `kafka`
-//! starts Apache Kafka and drives it with the Java client.
+//! The library holds shared helpers: [`read_to`] consumes a topic, [`Tally`] compares two readers by count and checksum, and
+//! [`Proxy`] and [`Line`] relay traffic between clients and a broker. With the `real-kafka` feature, the `kafka` module starts
+//! Apache Kafka and drives it with the Java client.
 
 mod line;
 mod proxy;

@@ -1,9 +1,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// A partition of a topic, by name: the key of every map in this workspace.
+/// A topic name and a partition index.
 ///
-/// Cloning copies a pointer, not the name. The order is that of the topic's name, then of the partition's number.
+/// Clones share the name. Values sort by topic, then by partition.
 ///
 /// ```
 /// use kafka_types::TopicPartition;
@@ -32,7 +32,7 @@ impl TopicPartition {
         &self.topic
     }
 
-    /// The topic's name, shared: what to hand to [`TopicPartition::new`] for another partition of the same topic.
+    /// The shared topic name, for reuse in [`TopicPartition::new`].
     pub fn shared_topic(&self) -> Arc<str> {
         Arc::clone(&self.topic)
     }

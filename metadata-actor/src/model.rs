@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-/// Which offset of a partition to ask for; Java's `OffsetSpec`.
+/// The offset to look up; Java's `OffsetSpec`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum OffsetSpec {
@@ -10,9 +10,9 @@ pub enum OffsetSpec {
     Earliest,
     /// The end of the log: its high watermark or, with `isolation.level=read_committed`, its last stable offset.
     Latest,
-    /// Of the first record whose timestamp, in milliseconds since 1970, is not less than this.
+    /// The first record at or after this Unix time in milliseconds.
     Timestamp(i64),
-    /// Of the record with the greatest timestamp (KIP-734, brokers from 3.0).
+    /// The record with the greatest timestamp (KIP-734, Kafka 3.0+).
     MaxTimestamp,
     /// The first offset on the broker's own disk; without tiered storage the same as the first of the log (KIP-405, brokers from
     /// 3.4).
@@ -21,12 +21,12 @@ pub enum OffsetSpec {
     LatestTiered,
 }
 
-/// An offset that a broker told.
+/// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ListedOffset {
     /// The offset.
     pub offset: i64,
-    /// The timestamp of the record, in milliseconds since 1970, if one was looked for by its timestamp.
+    /// The record's Unix time in milliseconds, for lookups by timestamp.
     pub timestamp: Option<i64>,
     /// The leader epoch of the offset, if the broker knows it (KIP-320).
     pub leader_epoch: Option<i32>,
@@ -36,22 +36,22 @@ pub struct ListedOffset {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicInfo {
-    /// Whether the cluster keeps its own records in it, as in `__consumer_offsets`.
+    /// Whether the topic is internal, like `__consumer_offsets`.
     pub internal: bool,
-    /// By index. One that the brokers did not describe is absent.
+    /// The partitions that the broker described, by index.
     pub partitions: BTreeMap<i32, PartitionInfo>,
 }
 
-/// Where a partition is; brokers by their ids.
+/// A partition's leader and replicas, as broker ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionInfo {
-    /// Who leads it, if anybody does.
+    /// The leader, if any.
     pub leader: Option<i32>,
-    /// Who has it, the preferred leader first.
+    /// All replicas, preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those of them that are in sync.
+    /// The in-sync replicas (ISR).
     pub in_sync: Vec<i32>,
-    /// Those of them that are down.
+    /// The offline replicas.
     pub offline: Vec<i32>,
 }

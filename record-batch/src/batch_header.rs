@@ -50,7 +50,7 @@ pub enum Compression {
 }
 
 impl Compression {
-    /// The codec of a number in the attributes; `None` for 5, 6 and 7, which no codec has.
+    /// The codec with this id; `None` for the unassigned ids 5, 6 and 7.
     pub fn from_id(id: u8) -> Option<Self> {
         match id {
             0 => Some(Self::None),
@@ -62,7 +62,7 @@ impl Compression {
         }
     }
 
-    /// The number of the codec in the attributes.
+    /// The codec's id in the batch attributes.
     pub fn id(self) -> u8 {
         match self {
             Self::None => 0,
@@ -86,14 +86,14 @@ impl fmt::Display for Compression {
     }
 }
 
-/// Whose clock the timestamps of a batch are from (`message.timestamp.type` of its topic, KIP-32).
+/// The source of a batch's timestamps (the topic's `message.timestamp.type`, KIP-32).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimestampType {
     /// Messages of magic 0 have no timestamp.
     NoTimestamp,
-    /// The producer's clock, or what the application gave it.
+    /// Set by the producer or its application.
     CreateTime,
-    /// The broker's clock at the append.
+    /// Set by the broker on append.
     LogAppendTime,
 }
 

@@ -1,14 +1,11 @@
-//! Zero-copy reader of Kafka record batches: v0, v1 and v2, every codec, nothing trusted.
+//! A validating, zero-copy reader of Kafka record batches: v0, v1 and v2, with every codec.
 //!
-//! It reads what a Fetch response has in its `records` field for one partition. It does no I/O and knows neither broker
-//! nor topic. There are three levels, each of which does no more than it must:
+//! It reads one partition's `records` field from a Fetch response, without I/O, at three levels:
 //!
-//! 1. [`scan`] and [`entries`] look at headers only: the next offset to fetch, which batches there are, and what a
-//!    [`TransactionFilter`] makes of them.
-//! 2. [`Decoder::decode`] checks the CRC of one batch, decompresses it, and checks all its records. Batches that the
-//!    application will not see are not decoded at all.
-//! 3. [`DecodedBatch::records`] yields views of the records, without an allocation, and cannot fail. It may stop after
-//!    any record and go on later from a [`RecordCursor`].
+//! 1. [`scan`] and [`entries`] read only headers: the batches, the next offset to fetch, and what a [`TransactionFilter`] skips.
+//! 2. [`Decoder::decode`] verifies one batch's CRC, decompresses it and validates its records. Skipped batches are never decoded.
+//! 3. [`DecodedBatch::records`] yields borrowed records, without allocating or failing. Iteration can stop at any record and
+//!    resume from a [`RecordCursor`].
 //!
 //! ```
 //! use bytes::Bytes;
@@ -51,16 +48,14 @@
 //! # assert_eq!(scan(gap, 100).next_offset, 110);
 //! ```
 //!
-//! # What is trusted
-//! Nothing. Declared counts and lengths are compared with the bytes there are before they are used; no memory is
-//! allocated by them. Decompression is bounded by a cap. An entry that is not sound is an error ([`BatchError`]) that
-//! says which offsets it covers and what is wrong; the entries before it are not affected by it, and the position of a
-//! consumer stays before it until the application seeks over it.
+//! # Untrusted input
+//! Declared counts and lengths are validated against the available bytes and never size an allocation. Decompressed size is
+//! capped. A malformed entry produces a [`BatchError`] with its offsets and the cause. Earlier entries are unaffected, and a
+//! consumer stays at that entry until the application seeks past it.
 //!
 //! # Positions
-//! The offset after a batch is its last offset + 1, from its header ([`BatchHeader::next_offset`]), never that of its
-//! last record + 1: compaction removes records, or all of them, and leaves the header. And a batch is sent whole even
-//! if it begins below the offset asked for: [`DecodedBatch::cursor_at`].
+//! The next offset comes from the header ([`BatchHeader::next_offset`]), not from the last record, which compaction may have
+//! removed. Brokers send a whole batch even if it starts before the requested offset; see [`DecodedBatch::cursor_at`].
 
 mod batch_header;
 mod buffers;

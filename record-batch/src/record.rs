@@ -19,7 +19,7 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// Its offset in the partition.
+    /// The offset in the partition.
     #[inline]
     pub fn offset(&self) -> i64 {
         self.offset
@@ -84,9 +84,9 @@ impl<'a> Record<'a> {
     }
 }
 
-/// A record with memory of its own: one allocation of just its size, independent of the batch it came from.
+/// A record copied out of its batch into one exactly sized allocation.
 ///
-/// Key, value and headers share that allocation; cloning any of them copies nothing.
+/// The key, value and headers share it, so cloning them copies no data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnedRecord {
     offset: i64,
@@ -104,12 +104,12 @@ impl OwnedRecord {
         self.offset
     }
 
-    /// Its timestamp in ms since the epoch as it is stored, -1 if it has none.
+    /// The stored Unix time in milliseconds, or -1 if absent.
     pub fn timestamp(&self) -> i64 {
         self.timestamp
     }
 
-    /// Whose clock the timestamp is from.
+    /// The source of the timestamp.
     pub fn timestamp_type(&self) -> TimestampType {
         self.timestamp_type
     }
@@ -119,22 +119,22 @@ impl OwnedRecord {
         self.as_record().leader_epoch()
     }
 
-    /// Its key; `None` is null.
+    /// The key; `None` is null.
     pub fn key(&self) -> Option<&Bytes> {
         self.key.as_ref()
     }
 
-    /// Its value; `None` is null.
+    /// The value; `None` is null.
     pub fn value(&self) -> Option<&Bytes> {
         self.value.as_ref()
     }
 
-    /// Its headers.
+    /// The headers.
     pub fn headers(&self) -> Headers<'_> {
         Headers::new(&self.headers)
     }
 
-    /// The borrowed view of it, the same as the one it was made from.
+    /// A borrowed view, equal to the original record.
     pub fn as_record(&self) -> Record<'_> {
         Record {
             offset: self.offset,

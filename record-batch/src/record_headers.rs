@@ -42,14 +42,14 @@ impl<'a> Headers<'a> {
         self.len() == 0
     }
 
-    /// Iterates over them in their order.
+    /// Iterates in insertion order.
     pub fn iter(&self) -> HeadersIter<'a> {
         let mut reader = Reader::new(self.encoded, 0);
         let left = v2::header_count(&mut reader).unwrap_or_default();
         HeadersIter { reader, left }
     }
 
-    /// The last header of that name, as Java's `lastHeader`: the one that counts where a name repeats.
+    /// The last header with this name; Java's `lastHeader`.
     pub fn last(&self, name: &str) -> Option<RecordHeader<'a>> {
         self.iter()
             .filter(|header| header.key == name.as_bytes())
@@ -110,20 +110,20 @@ pub struct RecordHeader<'a> {
 }
 
 impl<'a> RecordHeader<'a> {
-    /// Its name as it was sent, which need not be UTF-8.
+    /// The raw name, which may not be UTF-8.
     pub fn key(&self) -> &'a [u8] {
         self.key
     }
 
-    /// Its name as text.
+    /// The name as text.
     ///
     /// # Errors
-    /// If it is not UTF-8, as names should be; [`key`](Self::key) has the bytes.
+    /// It is not UTF-8; [`key`](Self::key) returns the bytes.
     pub fn key_str(&self) -> Result<&'a str, Utf8Error> {
         std::str::from_utf8(self.key)
     }
 
-    /// Its value; `None` is null, which an empty value is not.
+    /// The value; `None` is null, as distinct from empty.
     pub fn value(&self) -> Option<&'a [u8]> {
         self.value
     }

@@ -1,9 +1,8 @@
-//! One node of a Kafka cluster as a consumer fetches from it: connections, correlation, versions, and the incremental fetch
-//! session (KIP-227).
+//! A Kafka consumer's fetch connections and incremental fetch sessions (KIP-227).
 //!
-//! A [`SessionActor`] is one *lane* of a node: lane 1 holds the fetch session, lane 2 is sessionless. It sends exactly the
-//! requests that the buffer granted, one at a time, and tells the buffer what came of each before it tells the planner that it
-//! is idle. [`machine`] and [`fetch_session`] are the decisions, [`wire`] is what goes over the connection.
+//! A [`SessionActor`] owns one connection (*lane*) to a broker: lane 1 holds the fetch session, lane 2 is sessionless. It sends
+//! exactly the requests that the buffer granted, one at a time, and reports each result to the buffer before notifying the
+//! planner that it is idle. [`machine`] and [`fetch_session`] are the state machines; [`wire`] is the protocol.
 
 mod actor;
 mod decode;

@@ -28,14 +28,14 @@ struct Recent {
     throttle: Samples,
 }
 
-/// What the responses of the last minute were like.
+/// Fetch response statistics for the last minute.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct FetchSamples {
-    /// From a request to its whole response, milliseconds; a long poll's wait at the broker included.
+    /// Milliseconds from request to complete response, including the long poll.
     pub latency: Sampled,
-    /// Bytes of records in each response that brought some.
+    /// Record bytes per non-empty response.
     pub size: Sampled,
-    /// For how long the broker wants to be left alone, milliseconds; most often 0 (KIP-219).
+    /// Broker throttle time in milliseconds, usually 0 (KIP-219).
     pub throttle: Sampled,
 }
 

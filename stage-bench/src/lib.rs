@@ -1,7 +1,7 @@
-//! Benches of single stages of the data path. Each is written once and measured in two ways: by time with criterion (`cargo bench`), and by
-//! instructions under callgrind, which the gate `instruction-counts` of this crate holds against `counts.toml`.
+//! Benchmarks of individual data path stages. Criterion measures their time (`cargo bench`) and callgrind counts their
+//! instructions, which `instruction-counts` compares with `counts.toml`.
 //!
-//! A bench program is a target with `harness = false` whose `main` is [`run`]:
+//! A benchmark is a target with `harness = false` whose `main` calls [`run`]:
 //!
 //! ```no_run
 //! use stage_bench::Per;
@@ -13,7 +13,7 @@
 //! });
 //! ```
 //!
-//! What a stage does must not depend on chance: seeds are fixed, and no other thread has a part in it.
+//! Stages must be deterministic: fixed seeds and a single thread.
 
 use std::hint::black_box;
 
