@@ -1,7 +1,7 @@
-//! What is known of the cluster, and positions that must be looked up.
+//! Cluster metadata and offset lookups for a Kafka consumer.
 //!
-//! Everything here goes over control connections of its own: a lookup on a connection that carries fetches would wait behind
-//! the long poll. `machine` decides what to ask and whom; `actor` asks.
+//! Requests use dedicated connections, so they never wait behind a Fetch long poll. A state machine chooses the requests and
+//! brokers; the actor performs the I/O.
 
 mod actor;
 mod codec;
