@@ -193,7 +193,14 @@ impl Holdings {
             offsets.entry(name).or_insert(offset);
         }
         // the buffer may not have heard yet of what was taken away
-        offsets.retain(|name, _| is_own(name));
+        let is_released = |name: &TopicPartition| {
+            !self.leaving.contains_key(name)
+                && self
+                    .shared
+                    .get(name)
+                    .is_some_and(|state| state.is_revoked())
+        };
+        offsets.retain(|name, _| is_own(name) && !is_released(name));
         Ok(offsets)
     }
 

@@ -189,12 +189,19 @@ impl Commits {
     pub(super) fn let_go(
         &mut self,
         partitions: &[TopicPartition],
+        cause: Option<&WireError>,
         ended: &mut Vec<Ended>,
         context: &Context<'_>,
     ) {
         if !partitions.is_empty() {
-            let error = |_: &_| GroupError::RebalanceInProgress {
-                group: context.group(),
+            let error = |_: &_| match (context.group(), cause) {
+                (group, None | Some(WireError::Rejected { .. })) => {
+                    GroupError::RebalanceInProgress { group }
+                }
+                (group, last) => GroupError::TimedOut {
+                    group,
+                    last: last.cloned(),
+                },
             };
             self.cancel(|name| partitions.contains(name), error, ended);
         }

@@ -164,7 +164,10 @@ impl Health {
         context: &mut Context<'_>,
     ) {
         for (activity, failing) in &mut self.failing {
-            failing.is_dormant |= !is_background(*activity);
+            // A lookup that a rebalance interrupted continues its streak.
+            let resumes =
+                *activity == Activity::Lookup && context.now < failing.failed_at + period(context);
+            failing.is_dormant = !is_background(*activity) || (failing.is_dormant && !resumes);
         }
         while let Some((at, activity)) = self.next(context)
             && at <= context.now

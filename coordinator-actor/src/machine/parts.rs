@@ -130,7 +130,8 @@ impl Parts<'_> {
         if self.member.is_subscribed() {
             // else they are another's only when the member has left, for which commits are waited for
             let let_go = self.member.seat_mut().take_let_go();
-            self.commits.let_go(&let_go, self.ended, context);
+            let cause = self.health.cause(Activity::Commit);
+            self.commits.let_go(&let_go, cause, self.ended, context);
         }
         let identity = !self.member.will_know_who();
         let identity = identity.then(|| self.member.identity(context));
