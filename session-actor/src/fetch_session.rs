@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Backoff, Derived};
 use buffer_actor::{Ask, FetchEpoch, PartitionId};
+use kafka_types::ErrorCode;
 
 use self::build::Base;
 use self::plan::next_epoch;
@@ -287,16 +288,13 @@ impl FetchSession {
         head: AnswerHead,
         partitions: impl IntoIterator<Item = Option<PartitionId>>,
     ) -> Verdict {
-        const FETCH_SESSION_ID_NOT_FOUND: i16 = 70;
-        const FETCH_SESSION_TOPIC_ID_ERROR: i16 = 106;
-        const INCONSISTENT_TOPIC_ID: i16 = 103;
         let reject = |reason| Verdict::Rejected {
             reason,
             refresh_metadata: false,
         };
-        match head.error_code {
-            0 => {}
-            FETCH_SESSION_ID_NOT_FOUND => {
+        match ErrorCode(head.error_code) {
+            ErrorCode::NONE => {}
+            ErrorCode::FETCH_SESSION_ID_NOT_FOUND => {
                 self.next = Next::Full { closes: 0 };
                 return reject("the broker has evicted the session");
             }
@@ -308,7 +306,7 @@ impl FetchSession {
                     reason: "the broker refused the session's request",
                     refresh_metadata: matches!(
                         code,
-                        FETCH_SESSION_TOPIC_ID_ERROR | INCONSISTENT_TOPIC_ID
+                        ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR | ErrorCode::INCONSISTENT_TOPIC_ID
                     ),
                 };
             }

@@ -2,29 +2,13 @@
 
 use std::time::Instant;
 
+use kafka_types::ErrorCode;
+
 use super::partition::{Custody, LeaderEnd, Partition, Position};
 use super::{BufferMachine, Effects, Pause, Ticket};
 use crate::error::PartitionError;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Completed, Effect, Fetched, Flaw, Item, Outcome, PartitionReply, ResetPolicy};
-
-/// The error codes that a broker answers to a partition's fetch, as the consumer treats them.
-mod code {
-    pub(super) const NONE: i16 = 0;
-    pub(super) const UNKNOWN_SERVER_ERROR: i16 = -1;
-    pub(super) const OFFSET_OUT_OF_RANGE: i16 = 1;
-    pub(super) const CORRUPT_MESSAGE: i16 = 2;
-    pub(super) const UNKNOWN_TOPIC_OR_PARTITION: i16 = 3;
-    pub(super) const NOT_LEADER_OR_FOLLOWER: i16 = 6;
-    pub(super) const REPLICA_NOT_AVAILABLE: i16 = 9;
-    pub(super) const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
-    pub(super) const KAFKA_STORAGE_ERROR: i16 = 56;
-    pub(super) const FENCED_LEADER_EPOCH: i16 = 74;
-    pub(super) const UNKNOWN_LEADER_EPOCH: i16 = 75;
-    pub(super) const OFFSET_NOT_AVAILABLE: i16 = 78;
-    pub(super) const UNKNOWN_TOPIC_ID: i16 = 100;
-    pub(super) const INCONSISTENT_TOPIC_ID: i16 = 103;
-}
 
 /// Replies without one whole batch, in a row, before the application is told.
 const TRIES_WITHOUT_PROGRESS: u32 = 3;
@@ -149,7 +133,7 @@ impl<D> BufferMachine<D> {
         let Position::At(offset) = partition.position else {
             return;
         };
-        if reply.error_code != code::NONE {
+        if !ErrorCode(reply.error_code).is_ok() {
             self.partition_error(now, id, offset, live, reply.error_code, effects);
             return;
         }
@@ -281,20 +265,20 @@ impl<D> BufferMachine<D> {
         let Some(name) = self.name(id).cloned() else {
             return;
         };
-        let reported = |partition| match error_code {
-            code::TOPIC_AUTHORIZATION_FAILED => {
+        let reported = |partition| match ErrorCode(error_code) {
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
                 PartitionError::TopicAuthorizationFailed { partition }
             }
-            code::CORRUPT_MESSAGE => PartitionError::CorruptMessage { partition, offset },
+            ErrorCode::CORRUPT_MESSAGE => PartitionError::CorruptMessage { partition, offset },
             _ => PartitionError::UnexpectedError {
                 partition,
                 offset,
                 error_code,
             },
         };
-        match error_code {
+        match ErrorCode(error_code) {
             // a follower may lag behind, or have less of the log: only the leader's word counts (KIP-392)
-            code::OFFSET_OUT_OF_RANGE if follows => {
+            ErrorCode::OFFSET_OUT_OF_RANGE if follows => {
                 self.read_from_leader(id, effects);
                 // it does not pause, and nothing else would make lane 2 ask for a partition that is on trial
                 if let Some(partition) = self.partitions.get_mut(id) {
@@ -302,7 +286,7 @@ impl<D> BufferMachine<D> {
                 }
             }
             // what was read while it was in the log is given first, as of a log that was truncated; the position is asked of again meanwhile
-            code::OFFSET_OUT_OF_RANGE
+            ErrorCode::OFFSET_OUT_OF_RANGE
                 if self.config.reset != ResetPolicy::None
                     && self.partitions.get(id).is_some_and(Partition::has_unread) =>
             {
@@ -311,7 +295,7 @@ impl<D> BufferMachine<D> {
                     partition.failures = 0;
                 }
             }
-            code::OFFSET_OUT_OF_RANGE if self.config.reset != ResetPolicy::None => {
+            ErrorCode::OFFSET_OUT_OF_RANGE if self.config.reset != ResetPolicy::None => {
                 effects.push(Effect::Troubled {
                     name,
                     error_code,
@@ -320,7 +304,7 @@ impl<D> BufferMachine<D> {
                 self.reset(now, id, effects);
                 return;
             }
-            code::OFFSET_OUT_OF_RANGE => {
+            ErrorCode::OFFSET_OUT_OF_RANGE => {
                 self.report(
                     id,
                     PartitionError::OffsetOutOfRange {
@@ -330,18 +314,18 @@ impl<D> BufferMachine<D> {
                 );
                 self.back_off(now, id, Pause::Longest);
             }
-            code::NOT_LEADER_OR_FOLLOWER
-            | code::REPLICA_NOT_AVAILABLE
-            | code::KAFKA_STORAGE_ERROR
-            | code::FENCED_LEADER_EPOCH
-            | code::OFFSET_NOT_AVAILABLE => {
+            ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::REPLICA_NOT_AVAILABLE
+            | ErrorCode::KAFKA_STORAGE_ERROR
+            | ErrorCode::FENCED_LEADER_EPOCH
+            | ErrorCode::OFFSET_NOT_AVAILABLE => {
                 effects.push(Effect::RefreshMetadata(name));
                 self.read_from_leader(id, effects);
                 self.back_off(now, id, Pause::Growing);
             }
-            code::UNKNOWN_TOPIC_OR_PARTITION
-            | code::UNKNOWN_TOPIC_ID
-            | code::INCONSISTENT_TOPIC_ID => {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::UNKNOWN_TOPIC_ID
+            | ErrorCode::INCONSISTENT_TOPIC_ID => {
                 effects.push(Effect::Troubled {
                     name: name.clone(),
                     error_code,
@@ -352,8 +336,8 @@ impl<D> BufferMachine<D> {
                 self.back_off(now, id, Pause::Longest);
             }
             // the broker has not heard of the leader that metadata named: it will
-            code::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, Pause::Growing),
-            code::UNKNOWN_SERVER_ERROR => {
+            ErrorCode::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, Pause::Growing),
+            ErrorCode::UNKNOWN_SERVER_ERROR => {
                 effects.push(Effect::Troubled {
                     name,
                     error_code,
