@@ -1,7 +1,5 @@
 //! The shell of the coordinator: messages and answers in, the machine's effects out, on a connection of its own.
 
-mod link;
-
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,12 +14,12 @@ use buffer_actor::messages::{Assign, CommittedFound, LookUpCommitted, ReportErro
 use buffer_actor::{PartitionError, SharedState, Start};
 use kafka_types::{ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
+pub use kafka_wire::control::LinkOptions;
+use kafka_wire::control::{Link, Pool};
 use metadata_actor::messages::{SnapshotChanged, WatchTopics};
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
-use self::link::Link;
-pub use self::link::LinkOptions;
 use crate::assign::AssignError;
 use crate::codec;
 use crate::config::GroupConfig;
@@ -68,7 +66,8 @@ pub struct CoordinatorActor {
     neighbours: Neighbours,
     shared: SharedState,
     poll_clock: PollClock,
-    link: Option<Link>,
+    pool: Pool,
+    max_idle: Option<Duration>,
     /// Requests on their way to the coordinator.
     in_flight: BTreeMap<AskId, (SpawnHandle, Peer)>,
     holdings: Holdings,
@@ -104,7 +103,8 @@ impl CoordinatorActor {
             neighbours,
             shared,
             poll_clock,
-            link: None,
+            pool: Pool::default(),
+            max_idle: None,
             in_flight: BTreeMap::new(),
             calls: 0,
             commits: HashMap::new(),
@@ -127,7 +127,7 @@ impl CoordinatorActor {
     /// default, keeps it open.
     #[must_use]
     pub fn with_max_idle(mut self, max_idle: Option<Duration>) -> Self {
-        self.machine.set_max_idle(max_idle);
+        self.max_idle = max_idle;
         self
     }
 
@@ -152,7 +152,8 @@ impl CoordinatorActor {
                 self.perform(effect, now, &mut effects, ctx);
             }
         }
-        let next = self.machine.poll_timeout(now);
+        let idle = self.pool.close_idle(now, self.max_idle);
+        let next = self.machine.poll_timeout(now).into_iter().chain(idle).min();
         self.alarm.set(next, ctx, Self::ring);
         result
     }
@@ -180,7 +181,7 @@ impl CoordinatorActor {
                 limit,
             } => self.ask(id, peer, request, limit, ctx),
             Effect::Disconnect => {
-                self.link = None;
+                self.pool = Pool::default();
                 for (id, (handle, peer)) in std::mem::take(&mut self.in_flight) {
                     ctx.cancel_future(handle);
                     let gone = Err(WireError::ShutDown { peer });
@@ -306,20 +307,18 @@ impl CoordinatorActor {
     ) {
         let config = Arc::clone(&self.config);
         let finds = matches!(request, Request::FindCoordinator);
-        let link = match &self.link {
-            Some(link) if link.leads_to(&peer) => link.clone(),
-            _ => {
-                let link = Link::new(peer.clone(), self.link_options.clone());
-                if !finds {
-                    self.link = Some(link.clone());
-                }
-                link
-            }
-        };
+        let link = self.pool.link(peer.clone(), &self.link_options);
+        let kept = (!finds).then(|| link.clone());
+        if let Some(link) = &kept {
+            // at once, so that all requests to the coordinator share one connection and keep their order
+            self.pool.keep(now(), link.clone());
+        }
         let asking = call(link, request, limit, config);
         let handle = ctx.spawn(wrap_future::<_, Self>(asking).map(
             move |answer: Result<Answer, WireError>, actor, ctx| {
-                actor.in_flight.remove(&id);
+                if let Some((_, link)) = actor.in_flight.remove(&id).zip(kept) {
+                    actor.pool.keep(now(), link);
+                }
                 if let Err(error) = &answer {
                     debug!(%error, "no answer");
                 }
@@ -354,7 +353,7 @@ async fn call(
     config: Arc<GroupConfig>,
 ) -> Result<Answer, WireError> {
     let client = link.client().await?;
-    codec::ask(&client, request, &config, limit).await
+    codec::ask(client, request, &config, limit).await
 }
 
 fn now() -> Instant {

@@ -18,7 +18,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use actor_kit::Jitter;
 use buffer_actor::{FetchEpoch, PartitionId};
@@ -150,11 +150,6 @@ impl CoordinatorMachine {
     /// Commits carry only stored offsets (`enable.auto.offset.store=false`).
     pub(crate) fn store_offsets_manually(&mut self) {
         self.member.seat_mut().commits_after_listener = self.config.auto_commit.is_some();
-    }
-
-    /// Sets `connections.max.idle.ms`.
-    pub(crate) const fn set_max_idle(&mut self, max_idle: Option<Duration>) {
-        self.requests.max_idle = max_idle;
     }
 
     /// The request that takes the member out of the group if the actor panics, and where to send it.
@@ -497,9 +492,6 @@ impl CoordinatorMachine {
 
     /// Time has passed.
     pub(crate) fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        if self.requests.expire_idle(now) {
-            effects.push(Effect::Disconnect);
-        }
         if let Some(auto_commit) = &mut self.auto_commit
             && self.closing.is_none()
             && auto_commit.is_due(now, self.commits.has(Who::Interval))
@@ -539,7 +531,6 @@ impl CoordinatorMachine {
             self.member.due(&context)
         };
         let report = self.health.due(&context);
-        let idle = self.requests.idle_deadline();
         let closing = self.closing.filter(|closing| !closing.is_over);
         let closing = closing.map(|closing| closing.until);
         let auto_commit = self.auto_commit.as_ref().map(AutoCommit::due);
@@ -558,7 +549,6 @@ impl CoordinatorMachine {
             commits,
             committed,
             report,
-            idle,
         ]
         .into_iter()
         .flatten()

@@ -1,11 +1,13 @@
 //! A client for everything but fetching, on a connection of its own: a lookup behind a long poll would wait as long as that.
 
+mod pool;
 #[cfg(test)]
 mod sasl_tests;
 mod task;
 #[cfg(test)]
 mod tests;
 
+pub use self::pool::{Link, LinkOptions, Pool};
 use super::connect::Connect;
 use super::connection::Connection;
 use super::error::WireError;

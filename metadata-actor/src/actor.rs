@@ -19,13 +19,12 @@ use kafka_protocol::messages::{
 use kafka_types::{Address, ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
 use kafka_wire::connect::Connect;
-use kafka_wire::control::{ControlClient, MAX_RESPONSE_BYTES};
+use kafka_wire::control::{Link, LinkOptions, Pool};
 use kafka_wire::fetch::IsolationLevel;
 use tokio::sync::oneshot;
 use tracing::{debug, info, warn};
 
 use super::codec;
-use super::connections::Connections;
 use super::listing::{Answer, TopicList};
 use super::lookups::Asked;
 use super::machine::{Effect, MetadataConfig, MetadataMachine};
@@ -98,7 +97,8 @@ pub struct MetadataActor {
     options: Options,
     neighbours: Neighbours,
     status: Box<dyn Status>,
-    connections: Connections,
+    connections: Pool,
+    link_options: LinkOptions,
     /// Who wants to know the partitions of a topic.
     askers: HashMap<QueryId, oneshot::Sender<Result<usize, PartitionsUnknown>>>,
     /// Who wants to know offsets.
@@ -123,10 +123,15 @@ impl MetadataActor {
     ) -> Self {
         Self {
             machine: MetadataMachine::new(config, fastrand::u64(..)),
+            link_options: LinkOptions {
+                client_id: Arc::clone(&options.client_id),
+                setup_timeout: options.setup_timeout,
+                connector: Arc::clone(&options.connector),
+            },
             options,
             neighbours,
             status,
-            connections: Connections::default(),
+            connections: Pool::default(),
             askers: HashMap::new(),
             queries: HashMap::new(),
             listings: HashMap::new(),
@@ -157,10 +162,7 @@ impl MetadataActor {
             self.perform(effect, ctx);
         }
         self.effects = effects;
-        let next_idle = self
-            .options
-            .max_idle
-            .and_then(|max_idle| self.connections.close_idle(now, max_idle));
+        let next_idle = self.connections.close_idle(now, self.options.max_idle);
         let next = self.machine.poll_timeout().into_iter().chain(next_idle);
         self.alarm.set(next.min(), ctx, Self::ring);
     }
@@ -248,11 +250,11 @@ impl MetadataActor {
         limit: Duration,
         ctx: &mut Context<Self>,
     ) {
-        let client = self.connections.get(&peer.address);
+        let link = self.connections.link(peer.clone(), &self.link_options);
         let options = self.options.clone();
         let creates = options.auto_create && may_create;
         let asking = async move {
-            let request = request_metadata(client, &options, peer.clone(), &topics, creates);
+            let request = request_metadata(link, &options, peer.clone(), &topics, creates);
             if limit >= options.request_timeout {
                 return request.await;
             }
@@ -266,12 +268,12 @@ impl MetadataActor {
             })?
         };
         ctx.spawn(wrap_future::<_, Self>(asking).map(|answer, actor, ctx| {
-            let result = answer.map(|(client, view)| {
-                actor.adopt(client);
+            let result = answer.map(|(link, view)| {
+                actor.adopt(link);
                 view
             });
             if let Err(WireError::NoResponse { peer, .. }) = &result {
-                actor.connections.retire(&peer.address);
+                actor.connections.retain(|address| *address != peer.address);
             }
             if let Err(error) = &result {
                 actor.complain(error);
@@ -284,23 +286,23 @@ impl MetadataActor {
 
     fn ask_offsets(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
         let asked: Arc<[Asked]> = asked.into();
-        let client = self.connections.get(&peer.address);
+        let link = self.connections.link(peer, &self.link_options);
         let options = self.options.clone();
         let wanted = Arc::clone(&asked);
         let asking = async move {
             let limit = options.request_timeout;
-            let client = connected(client, &options, peer).await?;
+            let client = link.client().await?;
             let version = client.version::<ListOffsetsRequest>()?;
             let isolation = options.isolation_level;
             let request = codec::offsets_request(&wanted, isolation, version, wall_clock(), limit);
             let response = client.call_version(version, &request, limit).await?;
             let offsets = codec::offsets(&response, &wanted, version);
-            Ok((client, offsets))
+            Ok((link, offsets))
         };
         ctx.spawn(
             wrap_future::<_, Self>(asking).map(move |answer, actor, ctx| {
-                let result = answer.map(|(client, offsets)| {
-                    actor.adopt(client);
+                let result = answer.map(|(link, offsets)| {
+                    actor.adopt(link);
                     offsets
                 });
                 if let Err(error) = &result {
@@ -320,23 +322,23 @@ impl MetadataActor {
 
     fn ask_epochs(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
         let request = codec::epochs_request(&asked);
-        let client = self.connections.get(&peer.address);
+        let link = self.connections.link(peer, &self.link_options);
         let options = self.options.clone();
         let asking = async move {
             let limit = options.request_timeout;
-            let client = connected(client, &options, peer).await?;
+            let client = link.client().await?;
             let is_new = |version: &i16| *version >= codec::EPOCHS_FOR_CONSUMERS;
             let version = client.version::<OffsetForLeaderEpochRequest>();
             let response = match version.ok().filter(is_new) {
                 Some(version) => Some(client.call_version(version, &request, limit).await?),
                 None => None,
             };
-            Ok((client, response))
+            Ok((link, response))
         };
         ctx.spawn(
             wrap_future::<_, Self>(asking).map(move |answer, actor, ctx| {
-                let result = answer.map(|(client, response)| {
-                    actor.adopt(client);
+                let result = answer.map(|(link, response)| {
+                    actor.adopt(link);
                     match response {
                         Some(response) => codec::epochs(&response, &asked),
                         None => vec![Ok(EpochAnswer::Unsupported); asked.len()],
@@ -359,15 +361,15 @@ impl MetadataActor {
     }
 
     /// A connection delivered a response.
-    fn adopt(&mut self, client: ControlClient) {
+    fn adopt(&mut self, link: Link) {
         let said = self.said.len();
-        let address = Some(&client.peer().address);
+        let address = Some(&link.peer().address);
         self.said.retain(|(of, _)| of.as_ref() != address);
         if self.said.len() < said {
-            info!(target: LOG, peer = %client.peer(), "answers again");
+            info!(target: LOG, peer = %link.peer(), "answers again");
         }
         let now = tokio::time::Instant::now().into_std();
-        self.connections.keep(now, client);
+        self.connections.keep(now, link);
     }
 
     /// What an address fails with is said once, until it answers.
@@ -390,13 +392,13 @@ fn wall_clock() -> i64 {
 }
 
 async fn request_metadata(
-    client: Option<ControlClient>,
+    link: Link,
     options: &Options,
     peer: Peer,
     topics: &Topics,
     auto_create: bool,
-) -> Result<(ControlClient, View), WireError> {
-    let client = connected(client, options, peer.clone()).await?;
+) -> Result<(Link, View), WireError> {
+    let client = link.client().await?;
     let version = client.version::<MetadataRequest>()?;
     let request = codec::metadata_request(topics, auto_create, version);
     let response = client
@@ -408,26 +410,7 @@ async fn request_metadata(
         api,
         code,
     })?;
-    Ok((client, view))
-}
-
-/// A connection that is there, or a new one.
-async fn connected(
-    client: Option<ControlClient>,
-    options: &Options,
-    peer: Peer,
-) -> Result<ControlClient, WireError> {
-    if let Some(client) = client {
-        return Ok(client);
-    }
-    ControlClient::connect(
-        options.connector.as_ref(),
-        peer,
-        &options.client_id,
-        MAX_RESPONSE_BYTES,
-        options.setup_timeout,
-    )
-    .await
+    Ok((link, view))
 }
 
 impl Actor for MetadataActor {

@@ -5,7 +5,6 @@
 
 mod actor;
 mod codec;
-mod connections;
 mod failure;
 mod listing;
 mod lookups;

@@ -75,7 +75,7 @@ impl Parts<'_> {
         answer: &Result<Answer, WireError>,
         context: &mut Context<'_>,
     ) {
-        let Some(sent) = context.requests.end(id, context.now) else {
+        let Some(sent) = context.requests.end(id) else {
             return;
         };
         if sent.api == ApiKey::Heartbeat && answer.is_ok() && self.member.is_rejoining() {

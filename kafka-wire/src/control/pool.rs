@@ -1,0 +1,97 @@
+//! Reuse and idle expiry of control connections.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::OnceCell;
+
+use super::{ControlClient, MAX_RESPONSE_BYTES};
+use crate::connect::Connect;
+use crate::{Address, Peer, WireError};
+
+/// How control connections are opened.
+#[derive(Clone)]
+pub struct LinkOptions {
+    /// `client.id`.
+    pub client_id: Arc<str>,
+    /// `socket.connection.setup.timeout.ms`.
+    pub setup_timeout: Duration,
+    /// Opens the streams.
+    pub connector: Arc<dyn Connect>,
+}
+
+/// A connection that opens on first use and closes with its last clone.
+#[derive(Clone)]
+pub struct Link {
+    peer: Peer,
+    options: LinkOptions,
+    client: Rc<OnceCell<ControlClient>>,
+}
+
+impl Link {
+    /// A link outside any pool.
+    pub fn new(peer: Peer, options: LinkOptions) -> Self {
+        Self {
+            peer,
+            options,
+            client: Rc::default(),
+        }
+    }
+
+    /// The broker.
+    pub const fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
+    /// The connection. The first caller opens it while others wait; the errors are those of [`ControlClient::connect`].
+    pub async fn client(&self) -> Result<&ControlClient, WireError> {
+        let (connector, id) = (&*self.options.connector, &self.options.client_id);
+        let (peer, limit) = (self.peer.clone(), self.options.setup_timeout);
+        let connect = || ControlClient::connect(connector, peer, id, MAX_RESPONSE_BYTES, limit);
+        self.client.get_or_try_init(connect).await
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.client.get().and_then(ControlClient::failure).is_none()
+    }
+}
+
+/// At most one link per broker, with the time of its last use. Sorted, so that links close in a repeatable order.
+#[derive(Default)]
+pub struct Pool(BTreeMap<Address, (Link, Instant)>);
+
+impl Pool {
+    /// The pooled link to `peer`, or else a new one, which joins the pool only through [`keep`](Self::keep).
+    pub fn link(&self, peer: Peer, options: &LinkOptions) -> Link {
+        match self.0.get(&peer.address) {
+            Some((link, _)) if link.is_healthy() => link.clone(),
+            _ => Link::new(peer, options.clone()),
+        }
+    }
+
+    /// Keeps a link for reuse, unless it leads to a bootstrap address.
+    pub fn keep(&mut self, now: Instant, link: Link) {
+        if link.peer.node.is_some() {
+            self.0.insert(link.peer.address.clone(), (link, now));
+        }
+    }
+
+    /// Drops failed and unwanted links. Requests in flight keep theirs open.
+    pub fn retain(&mut self, is_wanted: impl Fn(&Address) -> bool) {
+        self.0
+            .retain(|address, (link, _)| link.is_healthy() && is_wanted(address));
+    }
+
+    /// Closes idle links before a middlebox drops them silently (`connections.max.idle.ms`). Returns when the next one expires.
+    pub fn close_idle(&mut self, now: Instant, max_idle: Option<Duration>) -> Option<Instant> {
+        let expiry = |(link, used): &(Link, Instant)| {
+            let is_idle = Rc::strong_count(&link.client) == 1;
+            used.checked_add(max_idle.filter(|_| is_idle)?)
+        };
+        self.0
+            .retain(|_, entry| expiry(entry).is_none_or(|at| now < at));
+        self.0.values().filter_map(expiry).min()
+    }
+}
