@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
 use actor_kit::{Alarm, Command, Stop, Vital};
-use kafka_types::{NodeId, TopicPartition};
+use kafka_types::{ErrorCode, NodeId, TopicPartition};
 use tokio::sync::oneshot;
 use tracing::{debug, error, warn};
 
@@ -233,8 +233,8 @@ impl BufferActor {
                 Effect::DiscardReply(ticket) => {
                     warn!(
                         ?ticket,
-                        "a reply waited half of request.timeout.ms for memory and is thrown away; \
-                         raise buffer.memory or take records faster"
+                        "discarding a Fetch response that waited half of request.timeout.ms for memory; raise \
+                         buffer.memory or poll faster"
                     );
                     self.decide(ticket, false);
                 }
@@ -268,7 +268,7 @@ impl BufferActor {
                     }
                 }
                 Effect::ReadFrom(partition, replica) => {
-                    debug!(?partition, ?replica, "the replica to read from changes");
+                    debug!(?partition, ?replica, "read replica changed");
                     if let Some(state) = self.state(partition) {
                         state.set_read_replica(replica);
                     }
@@ -279,8 +279,8 @@ impl BufferActor {
                         partition = %name,
                         position = offset,
                         common_end = end.map(|end| end.offset),
-                        "the log was truncated below the position: records that were read are lost; it is read on from where the logs \
-                         part, or, if that is not known, from where auto.offset.reset says"
+                        "the log was truncated below the position, and the leader lost records that were already read; \
+                         resuming at the divergence offset or, if it is unknown, by auto.offset.reset"
                     );
                 }
                 Effect::Troubled {
@@ -288,7 +288,7 @@ impl BufferActor {
                     error_code,
                     offset,
                 } => {
-                    warn!(partition = %name, offset, error_code, "a fetch was answered with an error; it is tried again");
+                    warn!(partition = %name, offset, error_code, "Fetch failed: {}; retrying", ErrorCode(error_code));
                 }
             }
         }
@@ -301,7 +301,7 @@ impl BufferActor {
                 Some(coordinator) => coordinator.do_send(LookUpCommitted(committed)),
                 None => error!(
                     partitions = committed.len(),
-                    "committed positions are wanted of a consumer without a group"
+                    "cannot look up committed offsets without group.id"
                 ),
             }
         }

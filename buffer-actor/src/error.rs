@@ -1,13 +1,13 @@
 //! Errors that belong to one partition and that the application sees.
 
-use kafka_types::TopicPartition;
+use kafka_types::{ErrorCode, TopicPartition};
 
 use crate::model::EpochEnd;
 
-/// Why a partition gives no records. The others go on.
+/// An error that affects one partition only.
 ///
-/// The position stays where it is; the error comes again, at growing intervals, until the cause is gone or the
-/// application seeks.
+/// Unless the variant says otherwise, the position is unchanged and the error repeats with backoff until the cause is resolved
+/// or the application seeks.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum PartitionError {
@@ -16,22 +16,22 @@ pub enum PartitionError {
         "{partition}: offset {offset} is out of range and auto.offset.reset is none; seek to an offset that exists"
     )]
     OffsetOutOfRange {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// The position that the broker refused.
+        /// The position that the broker rejected.
         offset: i64,
     },
-    /// The leader's log ends below the position, or has other records before it, and `auto.offset.reset` is `none`: records that were
-    /// read were lost in the election of a leader without them (KIP-320; Java's `LogTruncationException`).
+    /// The leader's log diverges before the position, and `auto.offset.reset` is `none`: consumed records were lost in an
+    /// unclean leader election (KIP-320; Java's `LogTruncationException`).
     #[error("{partition}: the log was truncated below the position, offset {offset}: {}", truncation(*leader_epoch, *end))]
     LogTruncated {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The position.
         offset: i64,
         /// Leader epoch of the last record before it, if that is known.
         leader_epoch: Option<i32>,
-        /// Where the log that was read and the leader's part; `None` if the leader has nothing of that epoch.
+        /// The divergence offset; `None` if the leader does not know that epoch.
         end: Option<EpochEnd>,
     },
     /// There is no position and `auto.offset.reset` is `none`.
@@ -39,79 +39,81 @@ pub enum PartitionError {
         "{partition}: no position and auto.offset.reset is none; seek to an offset, or set a reset policy"
     )]
     NoOffsetForPartition {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
     },
-    /// Describe or Read on the topic is not allowed.
-    #[error("{partition}: not authorized to read the topic; grant READ on it to this client")]
+    /// The client lacks the Describe or Read ACL on the topic.
+    #[error(
+        "{partition}: not authorized to read the topic (TOPIC_AUTHORIZATION_FAILED); grant the Read ACL on the topic"
+    )]
     TopicAuthorizationFailed {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
     },
     /// The broker found its own copy corrupt (CORRUPT_MESSAGE).
     #[error(
-        "{partition}: the broker reports a corrupt message at offset {offset}; seek past it, or repair the log"
+        "{partition}: Fetch at offset {offset} failed: CORRUPT_MESSAGE (2); seek past the batch, or repair the log"
     )]
     CorruptMessage {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// The offset that was asked for.
+        /// The fetch offset.
         offset: i64,
     },
-    /// Only parts of a batch ever come.
+    /// The batch exceeds the fetch size, and the broker keeps truncating it.
     #[error(
         "{partition}: the batch at offset {offset} has {needed} bytes, the broker sends at most {allowed}; raise max.partition.fetch.bytes and fetch.max.bytes"
     )]
     RecordTooLarge {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The position.
         offset: i64,
-        /// Bytes of the batch.
+        /// The batch size in bytes.
         needed: u64,
-        /// Bytes that were asked for.
+        /// The requested size in bytes.
         allowed: u64,
     },
-    /// Bytes come, but no whole batch at the position or behind it.
+    /// Responses contain data, but no complete batch at or after the position.
     #[error(
-        "{partition}: the broker's answers to a fetch of offset {offset} bring nothing that begins or goes on there; seek to another offset, or repair the log"
+        "{partition}: Fetch at offset {offset} keeps returning no complete batch at or after that offset; seek to another offset, or repair the log"
     )]
     NoProgress {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The position.
         offset: i64,
     },
     /// The brokers do not know the topic, or it has fewer partitions.
     #[error(
-        "{partition}: no such topic or partition; create it, or check its name (this client goes on asking for it)"
+        "{partition}: no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION); create it, or check its name (the consumer keeps retrying)"
     )]
     UnknownPartition {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
     },
-    /// The name can be no topic's.
-    #[error("{partition}: the brokers refuse the topic's name")]
+    /// The topic name is invalid.
+    #[error("{partition}: invalid topic name (INVALID_TOPIC_EXCEPTION)")]
     InvalidTopic {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
     },
-    /// The position cannot be looked up on this broker.
+    /// The broker rejected the position lookup.
     #[error(
-        "{partition}: the broker refused to look up the position (error {error_code}); seek to an offset"
+        "{partition}: the position lookup failed: {}; seek to an offset", ErrorCode(*error_code)
     )]
     LookupRefused {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The broker's code.
         error_code: i16,
     },
-    /// An answer that a consumer does not expect.
-    #[error("{partition}: the broker answered error {error_code} to a fetch of offset {offset}")]
+    /// Fetch returned an unexpected error code.
+    #[error("{partition}: Fetch at offset {offset} failed: {}", ErrorCode(*error_code))]
     UnexpectedError {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// The offset that was asked for.
+        /// The fetch offset.
         offset: i64,
         /// The code as sent.
         error_code: i16,
@@ -119,7 +121,7 @@ pub enum PartitionError {
     /// Metadata has named no leader for most of `default.api.timeout.ms`. The consumer keeps retrying.
     #[error("{partition}: Metadata names no leader: {cause}; check the partition's replicas")]
     LeaderUnavailable {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The last error code.
         error_code: i16,
@@ -129,7 +131,7 @@ pub enum PartitionError {
     /// Fetch has returned errors that the consumer retries for most of `default.api.timeout.ms`. The consumer keeps retrying.
     #[error("{partition}: Fetch keeps failing: {cause}; check the partition's leader")]
     FetchFailed {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The last error code.
         error_code: i16,
@@ -140,7 +142,7 @@ pub enum PartitionError {
     /// `default.api.timeout.ms`. The consumer keeps retrying.
     #[error("{partition}: {cause}; check the partition's leader, or seek to an offset")]
     LookupFailed {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The last error code.
         error_code: i16,
@@ -154,7 +156,7 @@ pub enum PartitionError {
         "{partition}: the topic id changed (the topic was recreated, or this is another cluster), so records may be skipped; seek to choose the offset, or poll again to continue"
     )]
     TopicIdChanged {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The position when the change was detected, if there was one.
         position: Option<i64>,
@@ -162,7 +164,7 @@ pub enum PartitionError {
 }
 
 impl PartitionError {
-    /// Which partition it is about.
+    /// The affected partition.
     pub const fn partition(&self) -> &TopicPartition {
         match self {
             Self::OffsetOutOfRange { partition, .. }
@@ -191,11 +193,11 @@ fn truncation(leader_epoch: Option<i32>, end: Option<EpochEnd>) -> String {
             leader_epoch,
             offset,
         }) => format!(
-            "the records read before it{read} end at offset {offset} in the leader's log (epoch {leader_epoch}); seek to offset {offset} to go \
-             on with those that took their place"
+            "the consumed records{read} diverge from the leader's log at offset {offset} (epoch {leader_epoch}); seek to \
+             offset {offset} to read the records that replaced them"
         ),
         None => format!(
-            "the leader knows nothing of the records read before it{read}; seek to an offset, or to an end of the log"
+            "the leader has no divergence offset for the consumed records{read}; seek to an offset, the beginning or the end"
         ),
     }
 }

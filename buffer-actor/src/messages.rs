@@ -283,7 +283,7 @@ pub enum NoPosition {
     #[error(transparent)]
     NotAssigned(#[from] NotAssigned),
     /// It was not found in time.
-    #[error("the position of {0} was not found in time; is its leader reachable?")]
+    #[error("{0}: the position lookup timed out; check that the partition's leader is reachable")]
     TimedOut(TopicPartition),
 }
 

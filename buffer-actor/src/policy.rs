@@ -61,7 +61,7 @@ pub(crate) enum Treatment {
 /// The text is not the name of a policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "unknown fetch policy {0:?}: one of read-ahead, omit, stop, max-bytes-1, skip-node is allowed"
+    "unknown fetch policy {0:?}: expected one of read-ahead, omit, stop, max-bytes-1, skip-node"
 )]
 pub struct UnknownPolicy(String);
 

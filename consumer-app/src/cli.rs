@@ -25,32 +25,32 @@ use self::usage::WrongUsage;
 
 const EXIT_WRONG_USAGE: u8 = 2;
 
-/// A Kafka consumer of actors: reads topics, measures, and brings a broker to try it with.
+/// A Kafka consumer: reads topics, measures throughput, and runs an embedded test broker.
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXIT_CODES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
-    /// How log lines and notes are written to stderr; RUST_LOG says which, such as "info" or "off".
+    /// Format of logs and notes on stderr. RUST_LOG sets the level, such as "info" or "off".
     #[arg(long, global = true, value_enum, default_value_t = log::Format::Text)]
     log_format: log::Format,
 }
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 done, 1 failed, 2 wrong usage. Ctrl-C and SIGTERM close in order, a second one ends at once (130).
+Exit codes: 0 success, 1 failure, 2 usage error. Ctrl-C or SIGTERM shuts down gracefully; a second signal exits at once (130).
 Results go to stdout, everything else to stderr.";
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Start an embedded broker, fill it, read it through the actors, and check what came.
+    /// Start an embedded broker, produce records, then consume and verify them.
     Quickstart(quickstart::Arguments),
     /// Run the embedded broker alone, for any Kafka client.
     Broker(broker::Arguments),
     /// Print the records of topics.
     Consume(consume::Arguments),
-    /// Measure how fast a topic is read.
+    /// Measure consumer throughput on a topic.
     Perf(perf::Arguments),
-    /// Tell how far a group is behind.
+    /// Show the lag of a consumer group.
     Lag(lag::Arguments),
 }
 

@@ -76,12 +76,10 @@ pub struct ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// Gives a key its value. Blanks around the value are no part of it, as in Java. A key that is set twice has the
-    /// later value.
+    /// Sets a key, replacing any earlier value. The value is trimmed, as in Java.
     ///
     /// # Errors
-    /// The key is unknown, its value is not allowed, or neither can have an effect here. The configuration is
-    /// unchanged then.
+    /// The key is unknown or unsupported, or the value is invalid. The configuration is then unchanged.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let found = key::find(key)?;
         let text = value.trim_matches(|character| character <= ' ');
@@ -116,10 +114,10 @@ impl ConsumerConfig {
         }
     }
 
-    /// A configuration of pairs of a key and its value.
+    /// Builds a configuration from key-value pairs.
     ///
     /// # Errors
-    /// What is wrong with each of them.
+    /// One error for each invalid pair.
     pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigErrors> {
@@ -131,7 +129,7 @@ impl ConsumerConfig {
         errors.into_result(config)
     }
 
-    /// This configuration with what was given to `later` in place of its own.
+    /// Overrides this configuration with the keys set in `later`.
     #[must_use]
     pub fn overridden_by(mut self, later: &Self) -> Self {
         for key in key::all().filter(|key| later.given.contains(key.name)) {
@@ -143,16 +141,15 @@ impl ConsumerConfig {
         self
     }
 
-    /// Checks what does not concern one key alone: what must be given, what excludes each other, and what is asked
-    /// for and not there. The result is what is valid and still worth a line in a log.
+    /// Checks for missing keys, conflicts between keys and unavailable features, and returns the warnings.
     ///
     /// # Errors
-    /// All that is wrong.
+    /// All errors found.
     pub fn validate(&self) -> Result<Vec<ConfigWarning>, ConfigErrors> {
         rules::check(self)
     }
 
-    /// All keys that are known, by subject.
+    /// All known keys, grouped by subject.
     pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
         key::all()
     }

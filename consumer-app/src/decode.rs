@@ -29,7 +29,7 @@ impl fmt::Display for Field {
 /// return its bytes, for example for a dead-letter topic. (Java's `poll` instead throws `RecordDeserializationException` until
 /// the application seeks.)
 #[derive(Debug, thiserror::Error)]
-#[error("{partition} at offset {offset}: its {field} cannot be decoded: {source}")]
+#[error("{partition} at offset {offset}: cannot decode the {field}: {source}")]
 pub struct NotDecodable {
     /// The record's partition.
     pub partition: TopicPartition,

@@ -12,15 +12,16 @@ use record_batch::BatchError;
 
 use crate::config::ConfigErrors;
 
-/// Why a call failed, and what can be done about it.
+/// An error returned by the consumer.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The configuration cannot be used.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigErrors),
-    /// No broker could be reached for `default.api.timeout.ms`, or what answers is no broker. The consumer goes on trying.
-    #[error("no broker can be used: {source}{}", advice(source))]
+    /// No broker was reachable for `default.api.timeout.ms`, or the failure needs an operator, such as an address that is not a
+    /// Kafka broker. The consumer keeps retrying.
+    #[error("no broker is available: {source}{}", advice(source))]
     Unreachable {
         /// The last failure.
         source: WireError,
@@ -28,39 +29,37 @@ pub enum Error {
     /// One broker cannot be used: it has no API version in common with this client, its responses are malformed, or requests to it
     /// have failed for most of `default.api.timeout.ms`. Only the partitions that it leads are affected. The consumer keeps
     /// retrying, and repeats the error while the failure lasts.
-    #[error("a broker cannot be used, the partitions that it leads give no records: {source}")]
+    #[error("a broker is unavailable, so the partitions it leads cannot be read: {source}")]
     BrokerUnusable {
         /// The last failure.
         source: WireError,
     },
-    /// One partition gives no records; the others go on. Comes again at growing intervals until the cause is gone or the
-    /// application seeks.
-    #[error("{}", with_code_name(.0))]
+    /// One partition cannot be read; the others are unaffected. See [`PartitionError`] for when the error repeats.
+    #[error("{0}")]
     Partition(PartitionError),
-    /// A batch of a partition cannot be read. The position stays before it; the other partitions go on; the error comes again
-    /// until the application seeks.
-    #[error("{partition}: cannot read on at offset {position}: {source}")]
+    /// A record batch cannot be decoded. The position stays before it, and the error repeats until the application seeks. Other
+    /// partitions are unaffected.
+    #[error("{partition}: cannot read the batch at offset {position}: {source}")]
     CorruptBatch {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// The position: the next offset that the application would be given.
+        /// The position: the next offset to deliver.
         position: i64,
         /// Which offsets cannot be read, why, and where to seek to.
         source: BatchError,
     },
-    /// Nothing came for 5 s while the application keeps records that take all of `buffer.memory`. Fetching goes on, a small request
-    /// at a time; the error comes again, every 5 s, until something comes or enough is dropped. A record keeps the batch that
-    /// it came in, an uncompressed one the whole reply: what is to be kept for long is better copied, by
-    /// [`to_owned`](crate::Record::to_owned).
+    /// No records arrived for 5 s while records held by the application fill `buffer.memory`. Fetching continues, one small
+    /// request at a time, and the error repeats every 5 s until records arrive or enough are dropped. A record holds its batch
+    /// or, if uncompressed, the whole response: copy long-lived records with [`to_owned`](crate::Record::to_owned).
     #[error(
-        "the application keeps {kept} bytes in records that it was given, most of them of {}, and buffer.memory is {limit}; \
-         drop records, copy what is to be kept (to_owned), or raise buffer.memory",
+        "the application holds {kept} bytes of delivered records, mostly from {}, and buffer.memory is {limit}; drop the \
+         records, copy them with to_owned, or raise buffer.memory",
         of(partition)
     )]
     MemoryHeld {
-        /// Of which assigned partition most is kept; `None` if it is of partitions that are not assigned any more.
+        /// The assigned partition with the most bytes held; `None` if they belong to partitions that are no longer assigned.
         partition: Option<TopicPartition>,
-        /// Bytes that are kept.
+        /// Bytes held.
         kept: u64,
         /// `buffer.memory`.
         limit: u64,
@@ -71,9 +70,9 @@ pub enum Error {
     /// A negative offset.
     #[error("{partition}: cannot seek to offset {offset}; offsets begin at 0")]
     NegativeOffset {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// What was asked for.
+        /// The requested offset.
         offset: i64,
     },
     /// An offset was stored while `enable.auto.offset.store` is on, so that commits would ignore it.
@@ -85,57 +84,57 @@ pub enum Error {
     )]
     #[non_exhaustive]
     OffsetBeyondPosition {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
         /// The rejected offset: the next one to read.
         offset: i64,
     },
     /// A negative timestamp.
-    #[error("{partition}: there is no record of time {timestamp}; times begin at 0, which is 1970")]
+    #[error(
+        "{partition}: invalid timestamp {timestamp}; expected non-negative milliseconds since 1970"
+    )]
     NegativeTimestamp {
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// What was asked for, in milliseconds.
+        /// The requested timestamp, in milliseconds.
         timestamp: i64,
     },
-    /// Offsets that were asked for are not known. Nothing of the consumer has changed.
-    #[error("{}: no offset was told: {error}{}", names(partitions), offsets_advice(*error))]
+    /// An offset lookup (ListOffsets) failed. The consumer's state is unchanged.
+    #[error("{}: ListOffsets failed: {error}{}", names(partitions), offsets_advice(*error))]
     OffsetsUnknown {
         /// The partitions that are missing.
         partitions: Vec<TopicPartition>,
-        /// What the brokers said last; `REQUEST_TIMED_OUT` if none of them said anything within `default.api.timeout.ms`.
+        /// The last error code; `REQUEST_TIMED_OUT` if no broker responded within `default.api.timeout.ms`.
         error: ErrorCode,
     },
-    /// The brokers do not show the topic.
-    #[error("topic {topic}: {error}; create it, or check its name and the rights of this client")]
+    /// The topic is missing from the cluster metadata.
+    #[error("topic {topic}: {error}; create it, or check its name and ACLs")]
     UnknownTopic {
-        /// Which topic.
+        /// The topic.
         topic: Arc<str>,
-        /// What the brokers say.
+        /// The broker's error code.
         error: ErrorCode,
     },
-    /// A topic without a name.
-    #[error("a topic needs a name")]
+    /// A topic name is blank.
+    #[error("the topic name is blank")]
     BlankTopic,
-    /// The assignors of a group's member cannot be used together.
+    /// The configured assignors are incompatible.
     #[error(transparent)]
     Assignors(#[from] AssignError),
-    /// The group: membership, commits, committed offsets.
+    /// A group operation failed: joining, committing or fetching committed offsets.
     #[error(transparent)]
     Group(#[from] Box<GroupError>),
-    /// Topics are subscribed to and partitions assigned by hand, which a consumer cannot do at the same time.
-    #[error(
-        "a consumer either subscribes or has partitions assigned by hand; call unsubscribe first"
-    )]
+    /// A subscription was combined with manual assignment.
+    #[error("subscribe and manual assignment are mutually exclusive; call unsubscribe first")]
     MixedUse,
-    /// `poll` without an assignment would wait for ever.
+    /// `poll` was called without a subscription or an assignment.
     #[error("nothing is assigned; call subscribe or assign first")]
     NothingAssigned,
     /// The consumer was closed.
     #[error("the consumer is closed")]
     Closed,
     /// An actor of the consumer panicked; the log has its name and state. The consumer leaves its group as if it were closed.
-    #[error("an actor of the consumer has panicked (see the log); close it and make a new one")]
+    #[error("a consumer actor panicked (see the log); close the consumer and create a new one")]
     Failed,
     /// The thread of the actors could not be started.
     #[error("cannot start the consumer's thread: {0}")]
@@ -154,32 +153,10 @@ impl From<GroupError> for Error {
     }
 }
 
-/// The buffer knows error codes only as numbers.
-fn with_code_name(error: &PartitionError) -> String {
-    match error {
-        PartitionError::UnexpectedError {
-            partition,
-            offset,
-            error_code,
-        } => {
-            let code = ErrorCode(*error_code);
-            format!("{partition}: Fetch at offset {offset} failed: {code}")
-        }
-        PartitionError::LookupRefused {
-            partition,
-            error_code,
-        } => {
-            let code = ErrorCode(*error_code);
-            format!("{partition}: the position lookup failed: {code}; seek to an offset")
-        }
-        _ => error.to_string(),
-    }
-}
-
 fn of(partition: &Option<TopicPartition>) -> String {
     match partition {
         Some(partition) => partition.to_string(),
-        None => "partitions that are not assigned any more".to_owned(),
+        None => "partitions that are no longer assigned".to_owned(),
     }
 }
 
@@ -189,7 +166,7 @@ fn advice(failure: &WireError) -> &'static str {
         // it says so itself
         _ if !failure.is_retriable() => "",
         WireError::Connect { .. } | WireError::Closed { .. } | WireError::Lost { .. } => {
-            "; check bootstrap.servers, and whether the brokers run"
+            "; check bootstrap.servers and that the brokers are running"
         }
         _ => "",
     }
@@ -208,19 +185,15 @@ fn names(partitions: &[TopicPartition]) -> String {
 
 const fn offsets_advice(error: ErrorCode) -> &'static str {
     match error {
-        ErrorCode::UNSUPPORTED_VERSION => "; the brokers are too old to be asked for it",
-        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-            "; check the name, and whether the topic has so many partitions"
-        }
-        ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-            "; this client needs the right to describe the topic"
-        }
+        ErrorCode::UNSUPPORTED_VERSION => "; the brokers are too old for this lookup",
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => "; check the topic name and its partition count",
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "; grant the Describe ACL on the topic",
         _ => "",
     }
 }
 
 impl Error {
-    /// Whether the same call may succeed later without anything being done about it.
+    /// Whether retrying the call may succeed without intervention.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::MemoryHeld { .. } => true,
@@ -253,7 +226,7 @@ impl Error {
         }
     }
 
-    /// Which partition it is about, if it is about one.
+    /// The affected partition, if any.
     pub const fn partition(&self) -> Option<&TopicPartition> {
         match self {
             Self::Partition(error) => Some(error.partition()),
@@ -267,5 +240,5 @@ impl Error {
     }
 }
 
-/// The result of a call of the consumer.
+/// The result of a consumer call.
 pub type Result<T> = std::result::Result<T, Error>;

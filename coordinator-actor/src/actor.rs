@@ -272,26 +272,26 @@ impl CoordinatorActor {
             Note::Joined {
                 generation,
                 member_id,
-            } => info!(group, generation, %member_id, "in the group"),
-            Note::Rejoins(reason) => info!(group, %reason, "joins again"),
+            } => info!(group, generation, %member_id, "joined the group"),
+            Note::Rejoins(reason) => info!(group, %reason, "rejoining the group"),
             Note::PollTooLate => warn!(
                 group,
-                "max.poll.interval.ms passed without a poll: the member leaves the group, and comes back with the next poll; \
-                 poll more often, with a smaller max.poll.records or a longer interval"
+                "max.poll.interval.ms passed without a poll: the member leaves the group and rejoins on the next poll; \
+                 poll more often, lower max.poll.records or raise the interval"
             ),
             Note::Fenced(error) => {
-                warn!(group, %error, "the coordinator does not know this member any more; it joins anew");
+                warn!(group, %error, "the member was removed from the group; rejoining");
             }
             Note::AutoCommitFailed(error) => {
-                warn!(group, %error, "offsets were not committed automatically");
+                warn!(group, %error, "automatic commit failed");
             }
             Note::CoordinatorFound(peer) => debug!(group, %peer, "coordinator found"),
-            Note::CoordinatorLost(why) => info!(group, why, "the coordinator is looked for again"),
+            Note::CoordinatorLost(why) => info!(group, why, "rediscovering the coordinator"),
             Note::AssignmentOfOthers(partitions) => {
                 info!(
                     group,
                     ?partitions,
-                    "assigned what is not subscribed to; joins again"
+                    "the assignment has unsubscribed topics; rejoining"
                 );
             }
         }
@@ -320,7 +320,7 @@ impl CoordinatorActor {
                     actor.pool.keep(now(), link);
                 }
                 if let Err(error) = &answer {
-                    debug!(%error, "no answer");
+                    debug!(%error, "coordinator request failed");
                 }
                 actor.run(ctx, |machine, now, effects| {
                     machine.answered(now, id, answer, effects);

@@ -8,21 +8,21 @@ use kafka_wire::WireError;
 use crate::assign::AssignError;
 use crate::model::Subscription;
 
-/// Why a member cannot be one, or an offset not be committed or read.
+/// An error in group membership, or in committing or fetching offsets.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupError {
-    /// A setting of the group that brokers do not take.
-    #[error("group {group} refuses this member: {error}; {advice}")]
+    /// The broker rejected the member, typically because of a setting or an ACL.
+    #[error("group {group} rejected this member: {error}; {advice}")]
     Refused {
         /// `group.id`.
         group: Arc<str>,
-        /// What the broker says.
+        /// The broker's error code.
         error: ErrorCode,
-        /// What to do about it.
+        /// The remedy.
         advice: &'static str,
     },
-    /// Another member with the same `group.instance.id` took this one's place.
+    /// Another member with the same `group.instance.id` fenced this one.
     #[error("{}", fenced(group, instance_id.as_deref()))]
     Fenced {
         /// `group.id`.
@@ -30,12 +30,12 @@ pub enum GroupError {
         /// `group.instance.id`.
         instance_id: Option<Arc<str>>,
     },
-    /// The brokers do not have the group protocol.
+    /// The brokers do not support the group protocol.
     #[error("group {group}: {source}; use group.protocol=classic, or newer brokers")]
     Unsupported {
         /// `group.id`.
         group: Arc<str>,
-        /// Which API is lacking where.
+        /// The broker and the unsupported API.
         source: WireError,
     },
     /// `group.instance.id` is set, but the coordinator does not support static membership (KIP-345).
@@ -73,80 +73,78 @@ pub enum GroupError {
         /// The partitions that the commit did not cover, sorted.
         partitions: Vec<TopicPartition>,
     },
-    /// Not allowed to read these topics.
+    /// The client is not authorized to read a subscribed topic.
     #[error(
-        "group {group} subscribes to {subscription}, and may not read all of it{}; grant Read and Describe on each topic",
+        "group {group}: not authorized to read all of {subscription}{}; grant Read and Describe on each topic",
         in_words(reason)
     )]
     TopicAuthorizationFailed {
         /// `group.id`.
         group: Arc<str>,
-        /// What was subscribed to: the broker need not say which topic it means.
+        /// The subscription; the broker may not name the topic.
         subscription: Subscription,
-        /// What the broker says; may be empty.
+        /// The broker's error message; may be empty.
         reason: String,
     },
-    /// Nothing of a topic is assigned, since it may not be read or cannot exist.
+    /// A subscribed topic is not assigned, because access is denied or its name is invalid.
     #[error(
         "group {group} subscribes to topic {topic}, which cannot be read: {error}; grant Read and Describe on it, or correct its name"
     )]
     TopicRefused {
         /// `group.id`.
         group: Arc<str>,
-        /// Which topic.
+        /// The topic.
         topic: Arc<str>,
-        /// What the brokers say of it.
+        /// The topic's error code.
         error: ErrorCode,
     },
-    /// An offset was not committed, since the group is being rebalanced: the poll that follows brings it up to date, after which
-    /// it may be committed again if the partition is still assigned.
+    /// The commit failed because the group is rebalancing. Poll, then commit the partitions that are still assigned.
     #[error(
-        "offsets of group {group} were not committed: it is being rebalanced; poll, then commit what is still assigned"
+        "group {group}: offsets were not committed because a rebalance is in progress; poll, then commit the partitions that are still assigned"
     )]
     RebalanceInProgress {
         /// `group.id`.
         group: Arc<str>,
     },
-    /// An offset was not committed, since this member is not in the group any more and its partitions may belong to another.
+    /// The commit failed because this member is no longer in the group. Its partitions may have been reassigned.
     #[error(
-        "offsets of group {group} were not committed: this member is not in the group any more{}, its partitions may be another's; \
-         poll at least every max.poll.interval.ms, with a smaller max.poll.records or a longer interval",
+        "group {group}: offsets were not committed because this member is no longer in the group{}, and its partitions may \
+         have been reassigned; poll more often, lower max.poll.records or raise max.poll.interval.ms",
         says(*error)
     )]
     CommitFailed {
         /// `group.id`.
         group: Arc<str>,
-        /// What the broker says; [`ErrorCode::NONE`] if it was not asked.
+        /// The broker's error code; [`ErrorCode::NONE`] if no request was sent.
         error: ErrorCode,
     },
-    /// An offset was not committed, since the group did not assign the partition to this member, or took it away: the offset is
-    /// another member's to commit, and would set it back.
+    /// The commit failed because the partition is not assigned to this member. It could have overwritten the owner's offset.
     #[error(
-        "the offset of {partition} was not committed for group {group}: the partition is not assigned to this member, its offset may be \
-         another's to commit; commit what is assigned, and in RebalanceListener::revoked what is taken away"
+        "group {group}: the offset of {partition} was not committed because the partition is not assigned to this \
+         member; commit only assigned partitions, and revoked ones in RebalanceListener::revoked"
     )]
     NotAssigned {
         /// `group.id`.
         group: Arc<str>,
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
     },
-    /// The broker refuses to commit an offset.
-    #[error("the offset of {partition} was not committed for group {group}: {error}")]
+    /// OffsetCommit returned an error for a partition.
+    #[error("group {group}: OffsetCommit for {partition} failed: {error}")]
     OffsetRefused {
         /// `group.id`.
         group: Arc<str>,
-        /// Which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// What the broker says.
+        /// The broker's error code.
         error: ErrorCode,
     },
-    /// Committed offsets cannot be read.
-    #[error("committed offsets of group {group} cannot be read: {error}")]
+    /// OffsetFetch returned an error.
+    #[error("group {group}: OffsetFetch failed: {error}")]
     OffsetsUnreadable {
         /// `group.id`.
         group: Arc<str>,
-        /// What the broker says.
+        /// The broker's error code.
         error: ErrorCode,
     },
     /// A call reached its deadline or, when `poll` returns it, requests to the coordinator have failed for `default.api.timeout.ms`
@@ -155,29 +153,26 @@ pub enum GroupError {
     TimedOut {
         /// `group.id`.
         group: Arc<str>,
-        /// What went wrong last.
+        /// The last failure.
         last: Option<WireError>,
     },
-    /// What members tell each other cannot be written or read, or an assignor is broken.
+    /// A subscription or assignment cannot be encoded or decoded, or an assignor failed.
     #[error("group {group}: {source}")]
     ConsumerProtocol {
         /// `group.id`.
         group: Arc<str>,
-        /// What and why.
+        /// The cause.
         source: AssignError,
     },
     /// There is no `group.id`.
-    #[error("there is no group: set group.id")]
+    #[error("this operation requires a consumer group: set group.id")]
     NoGroup,
-    /// The pattern of a subscription is none.
-    #[error(
-        "the pattern {pattern} of the subscription is not valid{}",
-        in_words(reason)
-    )]
+    /// The subscription pattern is not a valid regular expression.
+    #[error("the subscription pattern {pattern} is not valid{}", in_words(reason))]
     InvalidPattern {
         /// The pattern.
         pattern: Arc<str>,
-        /// Where and why; may be empty where the broker is the judge.
+        /// The syntax error; may be empty if the broker rejected the pattern.
         reason: String,
     },
 }
@@ -212,7 +207,7 @@ pub(crate) fn list(partitions: &[TopicPartition]) -> String {
 fn fenced(group: &str, instance_id: Option<&str>) -> String {
     let instance_id = instance_id.unwrap_or_default();
     format!(
-        "group {group}: another member with group.instance.id {instance_id} took the place of this one; every running member needs an id of its own"
+        "group {group}: this member was fenced by another with group.instance.id {instance_id} (FENCED_INSTANCE_ID); every running member needs a unique id"
     )
 }
 

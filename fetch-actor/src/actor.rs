@@ -145,7 +145,7 @@ impl FetchActor {
             // dropped, a ticket tells the buffer by itself (I4)
             Effect::Abandon(id) => self.tickets.retain(|ticket| ticket.id() != id),
             Effect::Open(node, lane, address) => {
-                debug!(%node, %lane, %address, "a lane is opened");
+                debug!(%node, %lane, %address, "starting a session actor");
                 let address_of_self = ctx.address();
                 let reports = LaneReports {
                     idle: address_of_self.clone().recipient(),
@@ -157,7 +157,7 @@ impl FetchActor {
             }
             Effect::Close(node, lane) => {
                 if let Some(handle) = self.lanes.remove(&(node, lane)) {
-                    debug!(%node, %lane, "a lane is closed");
+                    debug!(%node, %lane, "stopping a session actor");
                     let (done, closed) = oneshot::channel();
                     handle.close.do_send(CloseLane { done });
                     self.closing

@@ -179,7 +179,7 @@ async fn who_is_not_known_or_not_trusted_is_told_why() -> Result<()> {
         let error = refused(KAFKA.user(mechanism, "guess")?).await?;
         println!("{mechanism}: {error}");
         ensure!(
-            error.contains("refuses the credentials") && !error.contains("guess"),
+            error.contains("rejected the credentials") && !error.contains("guess"),
             "{error}"
         );
     }

@@ -108,7 +108,7 @@ impl FromStr for Address {
             "" => Err(fault("the host is missing")),
             _ if port == 0 => Err(fault("port 0 cannot be connected to")),
             _ if !host.chars().all(printable) => {
-                Err(fault("the host has a character that no host name has"))
+                Err(fault("the host contains an invalid character"))
             }
             _ => Ok(Self::new(host, port)),
         }
@@ -184,7 +184,7 @@ mod tests {
             ("[::1:9092", "no ']'"),
             ("[::1]", "port is missing"),
             ("[::1]9092", "port is missing"),
-            ("a b:9092", "no host name has"),
+            ("a b:9092", "invalid character"),
             ("a:9092/path", "not a number"),
         ] {
             let error = entry.parse::<Address>().expect_err(entry).to_string();

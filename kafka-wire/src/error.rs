@@ -8,28 +8,28 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Why a connection, or one call on it, failed. Cheap to clone: everyone who waited for a connection is told the same.
+/// A connection or request failure. Cheap to clone, because every caller waiting on a connection receives it.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum WireError {
     /// No connection could be made.
     #[error("cannot connect to {peer}: {source}")]
     Connect {
-        /// Whom we called.
+        /// The broker.
         peer: Peer,
-        /// Why not: the name does not resolve, nobody listens there, no answer in `socket.connection.setup.timeout.ms`.
+        /// The cause, such as a DNS failure, a refused connection or `socket.connection.setup.timeout.ms`.
         source: Arc<io::Error>,
     },
     /// The deadline of a call, or of opening the connection, passed. The connection was closed.
     #[error(
-        "{peer} did not complete {what} within {} ms; it is overloaded, frozen or out of reach ({})",
+        "{peer} did not complete {what} within {} ms; it is overloaded, stalled or unreachable ({})",
         after.as_millis(),
         timeout_setting(what)
     )]
     Timeout {
-        /// Who did not answer.
+        /// The broker.
         peer: Peer,
-        /// What was asked.
+        /// The request.
         what: &'static str,
         /// How long we waited, queueing and writing included.
         after: Duration,
@@ -37,51 +37,51 @@ pub enum WireError {
     /// The broker closed the connection between two frames, as it does when it stops or after `connections.max.idle.ms`.
     #[error("{peer} closed the connection")]
     Closed {
-        /// Who closed.
+        /// The broker.
         peer: Peer,
     },
-    /// The broker closed a fresh connection in place of an answer.
+    /// The broker closed a new connection without responding.
     #[error(
-        "{peer} closed the connection without an answer to {to}, the first request; \
-         check security.protocol (does the port want TLS or SASL?) and that a Kafka broker of 0.10 or later listens there"
+        "{peer} closed the connection without responding to {to}, the first request; check security.protocol (does the \
+         listener require TLS or SASL?) and that it is a Kafka broker, 0.10 or later"
     )]
     ClosedAtOnce {
-        /// Who closed.
+        /// The broker.
         peer: Peer,
-        /// What was asked.
+        /// The request.
         to: &'static str,
     },
     /// Reading or writing failed.
     #[error("connection to {peer} lost while {doing}: {source}")]
     Lost {
-        /// The other end.
+        /// The broker.
         peer: Peer,
         /// "reading" or "writing".
         doing: &'static str,
-        /// What the operating system says.
+        /// The I/O error.
         source: Arc<io::Error>,
     },
     /// The connection ended inside a frame.
     #[error("{peer} closed the connection inside a frame: {missing} of {of} bytes are missing")]
     Truncated {
-        /// Who closed.
+        /// The broker.
         peer: Peer,
-        /// Bytes that did not come.
+        /// Bytes not received.
         missing: usize,
         /// Length of the part that was being read: 4 for a frame's length, else the frame's body.
         of: usize,
     },
-    /// A frame length that no broker sends.
+    /// An invalid frame length.
     #[error(
-        "{peer} claims a frame of {claimed} bytes (\"{}\"), allowed are 4 to {limit}; is it a Kafka broker?",
+        "{peer} announced a frame of {claimed} bytes (\"{}\"), expected 4 to {limit}; is it a Kafka broker?",
         claimed.to_be_bytes().escape_ascii()
     )]
     FrameLength {
-        /// Who claims it.
+        /// The broker.
         peer: Peer,
-        /// The claim.
+        /// The announced length.
         claimed: i32,
-        /// The most we take.
+        /// The maximum accepted length.
         limit: usize,
     },
     /// The first bytes were those of an HTTP server.
@@ -89,61 +89,61 @@ pub enum WireError {
         "{peer} is an HTTP server, not a Kafka broker; check the port in bootstrap.servers or advertised.listeners"
     )]
     HttpServer {
-        /// Who answered.
+        /// The server.
         peer: Peer,
     },
-    /// The first bytes were those of TLS, and we spoke in plain.
+    /// A TLS listener responded to a plaintext request.
     #[error(
         "{peer} speaks TLS on this port; set security.protocol to SSL or SASL_SSL, or use the port of the plaintext listener"
     )]
     TlsServer {
-        /// Who answered.
+        /// The server.
         peer: Peer,
     },
-    /// An answer that belongs to no request or to another one.
+    /// A response has an unexpected correlation id.
     #[error(
-        "{peer} sent an answer with correlation id {got}, expected was {expected:?}; the connection was closed"
+        "{peer} sent a response with correlation id {got}, expected {expected:?}; the connection was closed"
     )]
     Correlation {
-        /// Who sent it.
+        /// The broker.
         peer: Peer,
-        /// Id of the request whose turn it was, `None` if nothing was asked.
+        /// The expected id; `None` if no request was in flight.
         expected: Option<i32>,
-        /// Id in the answer.
+        /// The id in the response.
         got: i32,
     },
-    /// An answer whose counts or lengths do not fit its bytes.
-    #[error("{peer} sent a malformed answer: {source}; the connection was closed")]
+    /// A response's counts or lengths do not match its size.
+    #[error("{peer} sent a malformed response: {source}; the connection was closed")]
     Malformed {
-        /// Who sent it.
+        /// The broker.
         peer: Peer,
         /// What is wrong with it, and where.
         source: Malformed,
     },
-    /// An answer whose layout is sound and whose content is not, such as a name that is not UTF-8.
+    /// A response has a valid layout but invalid content, such as a name that is not UTF-8.
     #[error(
-        "{peer} sent an answer to {api:?} v{version} that cannot be decoded: {reason}; the connection was closed"
+        "{peer} sent a response to {api:?} v{version} that cannot be decoded: {reason}; the connection was closed"
     )]
     Decode {
-        /// Who sent it.
+        /// The broker.
         peer: Peer,
-        /// What was asked.
+        /// The request.
         api: ApiKey,
         /// Version of the request.
         version: i16,
-        /// The decoder's word for it.
+        /// The decoder's error message.
         reason: Arc<str>,
     },
-    /// A request that the version agreed on cannot carry. Nothing was sent; the connection is unharmed.
-    #[error("{api:?} v{version} cannot carry the request for {peer}: {reason}")]
+    /// The request cannot be encoded in the negotiated version. Nothing was sent; the connection remains usable.
+    #[error("cannot encode the {api:?} v{version} request for {peer}: {reason}")]
     Encode {
-        /// For whom it was.
+        /// The broker.
         peer: Peer,
-        /// What was to be asked.
+        /// The request.
         api: ApiKey,
         /// Version of the request.
         version: i16,
-        /// The encoder's word for it.
+        /// The encoder's error message.
         reason: Arc<str>,
     },
     /// Broker and client have no version of an API in common. Nothing was sent; the connection is unharmed.
@@ -153,13 +153,13 @@ pub enum WireError {
         peer: Peer,
         /// The API.
         api: ApiKey,
-        /// Versions that this client can speak.
+        /// Versions that this client supports.
         ours: VersionRange,
         /// Versions that the broker offers, `None` if it does not have the API.
         theirs: Option<VersionRange>,
     },
-    /// The broker refused ApiVersions with an error of its own.
-    #[error("{peer} answered ApiVersions v{version} with {code}")]
+    /// ApiVersions returned an error code.
+    #[error("{peer} rejected ApiVersions v{version}: {code}")]
     Refused {
         /// The broker.
         peer: Peer,
@@ -190,8 +190,8 @@ pub enum WireError {
         /// The setting that the deadline comes from.
         limit: &'static str,
     },
-    /// This client and the broker are not sure of each other.
-    #[error("{peer} cannot be used with {mechanism}: {reason}")]
+    /// SASL authentication failed.
+    #[error("{mechanism} authentication with {peer} failed: {reason}")]
     Authentication {
         /// The broker.
         peer: Peer,
@@ -200,8 +200,8 @@ pub enum WireError {
         /// Why.
         reason: AuthenticationError,
     },
-    /// An API whose answers the guard has no table for, which is a fault of this client. Nothing was sent.
-    #[error("{api:?} cannot be called: the guard has no table for its answers")]
+    /// There is no schema to validate this API's responses, which is a bug in this client. Nothing was sent.
+    #[error("cannot send {api:?}: this client has no schema to validate the response")]
     Unguarded {
         /// The API.
         api: ApiKey,
@@ -209,7 +209,7 @@ pub enum WireError {
     /// The connection's task was ended from outside, as happens when its runtime shuts down.
     #[error("the connection to {peer} was shut down")]
     ShutDown {
-        /// The other end.
+        /// The broker.
         peer: Peer,
     },
 }
@@ -247,19 +247,22 @@ fn versions(api: ApiKey, ours: VersionRange, theirs: Option<VersionRange>) -> St
     let VersionRange { min, max } = ours;
     match theirs {
         Some(range) => format!(
-            "has {api:?} {}..{}, this client {min}..{max}; upgrade the older side",
+            "supports {api:?} {}..{}, this client {min}..{max}; upgrade the older side",
             range.min, range.max
         ),
         // what any broker has
         None if api == ApiKey::Metadata => {
-            "does not have Metadata, so it is no broker; is it the port of a controller?".to_owned()
+            "does not support Metadata, so it is not a broker; is it the port of a controller?"
+                .to_owned()
         }
-        None => format!("does not have {api:?}, this client {min}..{max}; upgrade it"),
+        None => {
+            format!("does not support {api:?} (this client needs {min}..{max}); upgrade the broker")
+        }
     }
 }
 
 impl WireError {
-    /// The other end; `None` if none was called.
+    /// The broker, if one was involved.
     pub const fn peer(&self) -> Option<&Peer> {
         match self {
             Self::Connect { peer, .. }
@@ -285,8 +288,8 @@ impl WireError {
         }
     }
 
-    /// Whether a new connection, to this broker or to another one, may do what this one could not. What remains is a fault in
-    /// the configuration, in a request, or in the program at the other end, which trying again does not cure.
+    /// Whether a retry on a new connection, to this broker or another, may succeed. Other errors need a change to the
+    /// configuration, the request or the server.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Connect { source, .. } | Self::Lost { source, .. } => !Refusal::is(source),

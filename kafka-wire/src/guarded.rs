@@ -27,5 +27,5 @@ pub(super) async fn guarded<F: Future + Unpin>(
 fn said(panic: &(dyn Any + Send)) -> String {
     let said = panic.downcast_ref::<&str>().map(ToString::to_string);
     let said = said.or_else(|| panic.downcast_ref::<String>().cloned());
-    said.unwrap_or_else(|| "it did not say why".to_owned())
+    said.unwrap_or_else(|| "no panic message".to_owned())
 }

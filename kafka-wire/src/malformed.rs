@@ -117,11 +117,14 @@ impl fmt::Display for Problem {
                 write!(f, "claims {claimed} bytes, {left} are left")
             }
             Self::Negative { claimed } => write!(f, "claims the size {claimed}"),
-            Self::Null => f.write_str("is null, which it may not be"),
+            Self::Null => f.write_str("must not be null"),
             Self::Presence { claimed } => {
-                write!(f, "is neither there (1) nor null (-1) but {claimed}")
+                write!(
+                    f,
+                    "has the presence marker {claimed}, expected 1 or -1 (null)"
+                )
             }
-            Self::Varint => f.write_str("is a number of more than 32 bits"),
+            Self::Varint => f.write_str("is a varint of more than 32 bits"),
             Self::NotUtf8 => f.write_str("is not UTF-8"),
             Self::TagSize { claimed, used } => {
                 write!(f, "claims {claimed} bytes, its content takes {used}")
@@ -130,7 +133,7 @@ impl fmt::Display for Problem {
                 write!(f, "more than {limit} unknown tagged fields")
             }
             Self::MoreThanAsked { limit } => {
-                write!(f, "more than the {limit} that were asked for")
+                write!(f, "more than the {limit} requested")
             }
             Self::Trailing { left } => write!(f, "{left} bytes follow the end of the message"),
             Self::Version => f.write_str("the message has no such version"),

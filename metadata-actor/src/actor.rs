@@ -237,7 +237,7 @@ impl MetadataActor {
                 }
             }
             Effect::Missing(topic, error) => {
-                warn!(target: LOG, topic = %topic, %error, "metadata does not show the topic or its leader");
+                warn!(target: LOG, topic = %topic, %error, "the topic or its leader is missing from metadata");
             }
         }
     }
@@ -366,7 +366,7 @@ impl MetadataActor {
         let address = Some(&link.peer().address);
         self.said.retain(|(of, _)| of.as_ref() != address);
         if self.said.len() < said {
-            info!(target: LOG, peer = %link.peer(), "answers again");
+            info!(target: LOG, peer = %link.peer(), "metadata requests succeed again");
         }
         let now = tokio::time::Instant::now().into_std();
         self.connections.keep(now, link);
@@ -378,7 +378,7 @@ impl MetadataActor {
         if self.said.insert((address, discriminant(error))) {
             warn!(target: LOG, %error, "metadata or offset request failed; retrying with backoff");
         } else {
-            debug!(target: LOG, %error, "still no answer");
+            debug!(target: LOG, %error, "metadata or offset request failed again");
         }
     }
 }

@@ -91,7 +91,7 @@ struct Advice<'a>(&'a BatchError);
 impl fmt::Display for Advice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0.step_over() {
-            Some(next) => write!(f, "; seek to {next} to step over it"),
+            Some(next) => write!(f, "; seek to {next} to skip it"),
             None => Ok(()),
         }
     }
@@ -102,7 +102,7 @@ impl fmt::Display for Advice<'_> {
 #[non_exhaustive]
 pub enum BatchErrorKind {
     /// The magic byte is none of 0, 1 and 2.
-    #[error("unknown magic {found}, known are 0, 1 and 2")]
+    #[error("unknown magic {found}, expected 0, 1 or 2")]
     UnknownMagic {
         /// The magic byte found.
         found: i8,
@@ -127,14 +127,14 @@ pub enum BatchErrorKind {
     },
 
     /// More bytes than one batch where exactly one is needed.
-    #[error("{extra} bytes behind the batch")]
+    #[error("{extra} trailing bytes after the batch")]
     MoreThanOneBatch {
         /// Bytes behind the first batch.
         extra: usize,
     },
 
     /// The stored checksum is not that of the bytes.
-    #[error("CRC is {computed:#010x}, stored is {stored:#010x}")]
+    #[error("computed CRC {computed:#010x} does not match stored CRC {stored:#010x}")]
     WrongCrc {
         /// The checksum in the header.
         stored: u32,
@@ -163,7 +163,7 @@ pub enum BatchErrorKind {
     },
 
     /// The last offset is beyond the range of offsets.
-    #[error("lastOffsetDelta {last_offset_delta} leads beyond the largest offset")]
+    #[error("lastOffsetDelta {last_offset_delta} overflows the offset")]
     OffsetOverflow {
         /// The last offset delta in the header.
         last_offset_delta: i32,
@@ -188,7 +188,9 @@ pub enum BatchErrorKind {
     },
 
     /// Decompression would give more bytes than the configured cap.
-    #[error("{codec} gives more than the {cap} bytes allowed for a decompressed batch")]
+    #[error(
+        "the {codec} batch decompresses to more than {cap} bytes (max.decompressed.batch.bytes)"
+    )]
     TooLarge {
         /// The codec.
         codec: Compression,
@@ -206,7 +208,7 @@ pub enum BatchErrorKind {
     },
 
     /// Bytes are left behind the last record.
-    #[error("{left} bytes left behind the last of {count} records")]
+    #[error("{left} trailing bytes after the last of {count} records")]
     BytesLeft {
         /// Number of bytes.
         left: usize,
@@ -267,7 +269,7 @@ pub enum RecordProblem {
     },
 
     /// The record's fields end before its length does.
-    #[error("{left} bytes left behind its last field")]
+    #[error("{left} trailing bytes after the last field")]
     BytesLeft {
         /// Number of bytes.
         left: usize,
@@ -295,14 +297,14 @@ pub enum RecordProblem {
     },
 
     /// A message in a compressed one is compressed again.
-    #[error("compressed again, with codec {codec}")]
+    #[error("nested compression with codec {codec}")]
     NestedCompression {
         /// The codec of the inner message.
         codec: u8,
     },
 
     /// The stored checksum of a message of magic 0 or 1 is not that of its bytes.
-    #[error("CRC is {computed:#010x}, stored is {stored:#010x}")]
+    #[error("computed CRC {computed:#010x} does not match stored CRC {stored:#010x}")]
     WrongCrc {
         /// The checksum in the message.
         stored: u32,
@@ -311,13 +313,13 @@ pub enum RecordProblem {
     },
 
     /// The key of a control record is shorter than 4 bytes, or its version is negative.
-    #[error("not the key of a control record, of {length} bytes")]
+    #[error("invalid control record key of {length} bytes")]
     ControlKey {
         /// Length of the key.
         length: usize,
     },
 
     /// A compressed message without messages in it.
-    #[error("compressed message without messages in it")]
+    #[error("empty compressed message set")]
     EmptyWrapper,
 }

@@ -303,7 +303,7 @@ impl FetchSession {
                     closes: self.id().unwrap_or(0),
                 };
                 return Verdict::Rejected {
-                    reason: "the broker refused the session's request",
+                    reason: "the broker rejected the fetch session request",
                     refresh_metadata: matches!(
                         code,
                         ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR | ErrorCode::INCONSISTENT_TOPIC_ID
@@ -334,7 +334,7 @@ impl FetchSession {
                 if mentioned != asked || strangers > 0 {
                     self.next = Next::Full { closes: 0 };
                     return reject(
-                        "the answer to a full request is not about the partitions asked for",
+                        "the full Fetch response does not match the requested partitions",
                     );
                 }
                 // a session that nobody asked for is none: no broker keeps it
@@ -352,7 +352,7 @@ impl FetchSession {
             Next::Incremental { id, epoch } => {
                 if strangers > 0 {
                     self.next = Next::Full { closes: id };
-                    return reject("the answer mentions a partition that is not in the session");
+                    return reject("the response has a partition that is not in the session");
                 }
                 self.next = if head.session_id == id {
                     Next::Incremental {

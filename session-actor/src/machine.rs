@@ -140,7 +140,7 @@ impl SessionMachine {
         let work = Work { job, table };
         if self.state != State::Idle {
             // I2 makes this impossible; custody must not be lost all the same
-            debug_assert!(false, "a lane was given a request while it was not idle");
+            debug_assert!(false, "a Fetch request was submitted on a busy connection");
             if let Job::Fetch(grant) = work.job {
                 effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
             }
@@ -255,7 +255,7 @@ impl SessionMachine {
             },
             other => {
                 self.state = other;
-                self.failed(now, "an answer that nobody asked for", effects);
+                self.failed(now, "unsolicited response", effects);
             }
         }
     }
@@ -303,7 +303,7 @@ impl SessionMachine {
             }
             other => {
                 self.state = other;
-                self.failed(now, "an answer that nobody asked for", effects);
+                self.failed(now, "unsolicited response", effects);
             }
         }
     }
@@ -320,7 +320,7 @@ impl SessionMachine {
             State::Reading { work, .. } => work,
             other => {
                 self.state = other;
-                self.failed(now, "an answer that nobody asked for", effects);
+                self.failed(now, "unsolicited response", effects);
                 return;
             }
         };
@@ -482,17 +482,17 @@ impl SessionMachine {
         let idle_until = self.idle_until();
         match &mut self.state {
             State::Waiting { deadline, .. } if *deadline <= now => {
-                self.failed(now, "no answer within request.timeout.ms", effects);
+                self.failed(now, "no response within request.timeout.ms", effects);
             }
             State::Waiting { late_at, .. } if *late_at <= now => {
                 *late_at = now + GRACE;
                 effects.push(Effect::RefreshMetadata);
             }
             State::Authenticating { deadline, .. } if *deadline <= now => {
-                self.failed(now, "no end of an authentication", effects);
+                self.failed(now, "authentication timed out", effects);
             }
             State::Reading { deadline, .. } if *deadline <= now => {
-                self.failed(now, "an answer that stopped half-way", effects);
+                self.failed(now, "the response body stalled", effects);
             }
             State::Reading { late_at, .. } if *late_at <= now => {
                 *late_at = now + BODY_GRACE;

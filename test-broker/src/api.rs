@@ -209,7 +209,7 @@ fn frame<R: Encodable + HeaderVersion>(correlation_id: i32, version: i16, respon
     match response.encode(writer.buffer(), version) {
         Ok(()) => Step::Answer(writer.into_frame()),
         Err(error) => {
-            tracing::error!(%error, version, "an answer cannot be encoded");
+            tracing::error!(%error, version, "cannot encode the response");
             Step::Close
         }
     }

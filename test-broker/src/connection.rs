@@ -26,13 +26,13 @@ pub(crate) struct Connection<S> {
 /// Why a connection ends.
 #[derive(Debug, thiserror::Error)]
 enum Closed {
-    #[error("the client closed it")]
+    #[error("closed by the client")]
     ByClient,
     #[error("nothing was read or written for connections.max.idle.ms")]
     Idle,
-    #[error("a fault closed it")]
+    #[error("closed by an injected fault")]
     ByFault,
-    #[error("it has not said who it is, or not well enough, or too long ago")]
+    #[error("authentication is missing, failed or expired")]
     Unknown,
     #[error(transparent)]
     Refused(#[from] Refused),

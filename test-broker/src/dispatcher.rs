@@ -36,9 +36,9 @@ pub(crate) struct Admitted {
 /// Why a request is not served; its connection is closed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Refused {
-    #[error("api key {key} version {version} is not served")]
+    #[error("api key {key} version {version} is not supported")]
     NotServed { key: i16, version: i16 },
-    #[error("a request failed that is not to be answered")]
+    #[error("a request that expects no response failed")]
     Unanswerable,
     #[error(transparent)]
     Malformed(#[from] Malformed),

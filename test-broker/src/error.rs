@@ -2,9 +2,9 @@ use std::io;
 
 use record_batch::TopicPartition;
 
-/// Why the broker does not do what a test asks of it.
+/// An error from the test broker's control API.
 ///
-/// What it answers to clients is not here: those are error codes of the protocol.
+/// Kafka clients receive protocol error codes instead.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -15,11 +15,11 @@ pub enum Error {
         node: i32,
         /// Host and port.
         address: String,
-        /// What the system says.
+        /// The I/O error.
         source: io::Error,
     },
 
-    /// A setting of the builder makes no sense.
+    /// A builder setting is invalid.
     #[error("{setting} is {value}, {allowed}")]
     Setting {
         /// The builder's method.
@@ -33,14 +33,14 @@ pub enum Error {
     /// There is no such node in the cluster.
     #[error("there is no node {node}; the cluster has the nodes 1 to {nodes}")]
     UnknownNode {
-        /// The id asked for.
+        /// The requested node id.
         node: i32,
         /// How many nodes there are.
         nodes: i32,
     },
 
     /// The node was killed and accepts nothing until it is restarted.
-    #[error("node {node} is down; restart_node brings it back")]
+    #[error("node {node} is down; call restart_node")]
     NodeDown {
         /// The node.
         node: i32,
@@ -49,7 +49,7 @@ pub enum Error {
     /// There is no such topic.
     #[error("there is no topic {topic:?}; create it with create_topic or on the builder")]
     UnknownTopic {
-        /// The name asked for.
+        /// The requested topic.
         topic: String,
     },
 
@@ -58,9 +58,9 @@ pub enum Error {
     UnknownPartition {
         /// The topic.
         topic: String,
-        /// The number asked for.
+        /// The requested partition.
         partition: i32,
-        /// The largest number there is.
+        /// The highest partition index.
         last: i32,
     },
 

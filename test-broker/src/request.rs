@@ -74,7 +74,7 @@ impl Request {
             ApiKey::OffsetFetch => Self::OffsetFetch(decoded(body, version)?),
             ApiKey::SaslHandshake => Self::SaslHandshake(decoded(body, version)?),
             ApiKey::SaslAuthenticate => Self::SaslAuthenticate(decoded(body, version)?),
-            _ => return Err(Malformed::Undecodable(format!("{api:?} is not served"))),
+            _ => return Err(Malformed::Undecodable(format!("{api:?} is not supported"))),
         })
     }
 

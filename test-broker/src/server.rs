@@ -45,7 +45,7 @@ where
         tasks.spawn(async move {
             match tokio_rustls::TlsAcceptor::from(config).accept(stream).await {
                 Ok(stream) => Connection::open(shared, node, stream).run().await,
-                Err(error) => tracing::debug!(node, %error, "no TLS with a client"),
+                Err(error) => tracing::debug!(node, %error, "TLS handshake failed"),
             }
         });
         return;

@@ -30,10 +30,10 @@ use rustls::{RootCertStore, ServerConfig};
 #[non_exhaustive]
 pub enum TlsError {
     /// Generation failed, usually for an invalid name.
-    #[error("the certificate cannot be made: {0}")]
+    #[error("cannot generate the certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     /// The listener's settings are inconsistent.
-    #[error("the listener cannot be made: {0}")]
+    #[error("cannot configure the TLS listener: {0}")]
     Listener(#[from] rustls::Error),
 }
 

@@ -30,14 +30,14 @@ impl BufferActor {
                 offset = unasked.offset,
                 without_request = ?finding.lasted,
                 seems_to_wait_for = ?unasked.reason,
-                "a partition could be fetched and is not asked for, which is a fault of this client: pause and resume it, or seek \
-                 to its position, to have it asked for again, and report this with the log"
+                "a fetchable partition has no Fetch request; pause and resume it, or seek to its position. This is a bug \
+                 in this client: report it with this log"
             );
         }
         if findings.len() > NAMED {
             warn!(
                 more = findings.len() - NAMED,
-                "as many other partitions could be fetched and are not asked for"
+                "more fetchable partitions have no Fetch request"
             );
         }
     }

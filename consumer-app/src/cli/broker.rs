@@ -9,10 +9,10 @@ use super::{log, stdout};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
-    /// The port of the first node; the others have the ports after it. 0 takes free ones.
+    /// Port of the first node; the others use the following ports. 0 picks free ports.
     #[arg(long, default_value_t = 9092)]
     port: u16,
-    /// How many nodes.
+    /// Number of broker nodes.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(i32).range(1..=1000))]
     nodes: i32,
     /// A topic to create; may be repeated. Others are created when they are first used.
@@ -24,7 +24,7 @@ fn topic(text: &str) -> Result<(String, i32), String> {
     let (name, partitions) = text.rsplit_once(':').unwrap_or((text, "1"));
     match partitions.parse() {
         Ok(partitions) if partitions > 0 && !name.is_empty() => Ok((name.to_owned(), partitions)),
-        _ => Err("write NAME:PARTITIONS, such as orders:6".to_owned()),
+        _ => Err("expected NAME:PARTITIONS, such as orders:6".to_owned()),
     }
 }
 
@@ -42,7 +42,9 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         Err(error @ (Error::Setting { .. } | Error::Topic { .. })) => {
             return Err(WrongUsage::new(error).into());
         }
-        Err(error @ Error::Bind { .. }) => bail!("{error} --port takes another, 0 a free one"),
+        Err(error @ Error::Bind { .. }) => {
+            bail!("{error} Choose another with --port, or 0 for a free port")
+        }
         Err(error) => return Err(error.into()),
     };
     // whoever started it may have read enough; clients may not

@@ -14,11 +14,11 @@ use super::usage::WrongUsage;
 /// Which cluster, with which settings.
 #[derive(Debug, clap::Args)]
 pub(super) struct Connection {
-    /// The brokers to begin with, host:port, several with commas between them. Not needed where --config or --property gives
-    /// bootstrap.servers, and stronger than these.
+    /// Bootstrap servers, as comma-separated host:port. Overrides bootstrap.servers from --config or --property; required if
+    /// neither sets it.
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
-    /// A setting by the name of the Java client's key; may be repeated. Stronger than --config.
+    /// Set a configuration key (Java client names); may be repeated. Overrides --config.
     #[arg(short = 'X', long, value_name = "KEY=VALUE")]
     property: Vec<String>,
     /// Settings from a file: .properties, .toml or .json.
@@ -33,7 +33,9 @@ fn pair(text: &str) -> Result<(&str, &str), WrongUsage> {
         _ => {
             let is_end = |letter: char| letter.is_whitespace() || matches!(letter, ':' | '=');
             let name = text.split(is_end).next().unwrap_or_default();
-            Err(WrongUsage(format!("--property {name}…: write KEY=VALUE")))
+            Err(WrongUsage(format!(
+                "--property {name}…: expected KEY=VALUE"
+            )))
         }
     }
 }

@@ -40,35 +40,35 @@ pub(super) struct Arguments {
     /// Read only this partition of each topic; may be repeated.
     #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
     partition: Vec<i32>,
-    /// Read as a member of this group, from where it committed; --from is for partitions of which it committed nothing. What was
-    /// printed is committed.
+    /// Join this consumer group, resume from its committed offsets and commit the printed records. --from applies to partitions
+    /// without a committed offset.
     #[arg(short, long, conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
-    /// Where to begin: beginning, latest or an offset. By default where auto.offset.reset says, which is latest unless set,
-    /// or beginning with --exit-at-end.
+    /// Where to start: beginning, latest or an offset. Defaults to auto.offset.reset if set, otherwise to latest, or to
+    /// beginning with --exit-at-end.
     #[arg(short = 'o', long, value_name = "beginning|latest|OFFSET")]
     from: Option<StartFrom>,
-    /// End after so many records.
+    /// Exit after this many records.
     #[arg(short = 'c', long, value_name = "N")]
     max_records: Option<u64>,
-    /// End each partition where its log ends now, and the program with the last of them (with --group: of those assigned).
+    /// Exit once every partition (with --group: every assigned one) reaches the end offset it had at startup.
     #[arg(short = 'e', long)]
     exit_at_end: bool,
     /// What to print of each record.
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     output: OutputFormat,
-    /// With text: print keys, and this between key and value (\t, \n, \x00 and the like are understood).
+    /// With --output text: print the key and this separator before the value (accepts escapes such as \t, \n, \x00).
     #[arg(short = 'K', long, value_name = "TEXT")]
     key_separator: Option<Separator>,
-    /// With text: what follows each record.
+    /// With --output text: the separator after each record.
     #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n")]
     separator: Separator,
 }
 
 const EXAMPLES: &str = "\
 Short options are kcat's. Examples:
-  what comes from now on:          consume -b localhost:9092 -t orders
-  all that is there, then an end:  consume -b localhost:9092 -t orders -e --output json
+  follow new records:              consume -b localhost:9092 -t orders
+  read to the end, then exit:      consume -b localhost:9092 -t orders -e --output json
   ten records with their keys:     consume -b localhost:9092 -t orders -p 0 -o 1000 -c 10 -K '\\t'";
 
 /// Why the printing ended, other than by a failure.
@@ -106,7 +106,7 @@ impl Arguments {
         if let Some(group) = &self.group {
             if let Some(StartFrom::Offset(_)) = self.from {
                 return Err(WrongUsage::new(
-                    "--from: an offset is none for all partitions of a group; write beginning or latest",
+                    "--from: an offset cannot be used with --group; use beginning or latest",
                 ));
             }
             own.strong.push(("group.id", group));
@@ -131,7 +131,7 @@ impl Arguments {
             Some(StartFrom::Offset(_)) => "none",
             Some(StartFrom::Time(_)) => {
                 return Err(WrongUsage::new(
-                    "--from: a time is not supported yet; write beginning, latest or an offset",
+                    "--from: a time is not supported yet; use beginning, latest or an offset",
                 ));
             }
             None if self.exit_at_end => {
@@ -282,7 +282,7 @@ async fn commit(consumer: &Consumer, printed: &mut Printed) -> Result<(), Error>
 async fn heed(consumer: &Consumer, arguments: &Arguments, error: Error) -> anyhow::Result<()> {
     match error {
         Error::Partition(PartitionError::UnexpectedError { .. }) => {
-            warn!(%error, "no records from there for now");
+            warn!(%error, "cannot read the partition; retrying");
             Ok(())
         }
         Error::Partition(PartitionError::OffsetOutOfRange { partition, offset })
@@ -291,13 +291,13 @@ async fn heed(consumer: &Consumer, arguments: &Arguments, error: Error) -> anyho
             let begin = consumer.seek_to_beginning(&partition).await?;
             if offset < begin {
                 log::note(format_args!(
-                    "{partition}: offset {offset} is not there any more; reading from its beginning, {begin}"
+                    "{partition}: offset {offset} no longer exists; reading from its beginning, {begin}"
                 ));
                 return Ok(());
             }
             let end = consumer.seek_to_end(&partition).await?;
             log::note(format_args!(
-                "{partition}: offset {offset} is not there yet; reading from its end, {end}"
+                "{partition}: offset {offset} does not exist yet; reading from its end, {end}"
             ));
             Ok(())
         }

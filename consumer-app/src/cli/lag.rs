@@ -19,10 +19,10 @@ const CLOSE: Duration = Duration::from_secs(5);
 pub(super) struct Arguments {
     #[command(flatten)]
     connection: Connection,
-    /// The group.
+    /// The consumer group.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     group: String,
-    /// Print a JSON object a partition.
+    /// Print one JSON object per partition.
     #[arg(long)]
     json: bool,
 }
@@ -62,7 +62,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     consumer.close(CLOSE).await?;
     let lags = lags?;
     if lags.is_empty() {
-        bail!("group {} has committed nothing", arguments.group);
+        bail!("group {} has no committed offsets", arguments.group);
     }
     for lag in lags {
         let reader = if arguments.json {

@@ -21,7 +21,7 @@ const FAILURE: &str = "consumer-app::failure";
 pub(super) enum Format {
     /// A line of text.
     Text,
-    /// A JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 

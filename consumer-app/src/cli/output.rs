@@ -21,11 +21,11 @@ use sink::Sink;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputFormat {
     // these lines are also what --help says
-    /// The value of each, a null as "null"; also its key when asked for.
+    /// The value ("null" for a null), and the key with --key-separator.
     Text,
-    /// All of each: a JSON object on a line of its own.
+    /// The whole record, as one JSON object per line.
     Json,
-    /// Only how many there were, at the end.
+    /// Only the number of records, on exit.
     Count,
 }
 

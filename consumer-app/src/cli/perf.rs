@@ -29,19 +29,19 @@ const CLOSE: Duration = Duration::from_secs(5);
 pub(super) struct Arguments {
     #[command(flatten)]
     connection: Connection,
-    /// The topic to read, all of its partitions, from its beginning.
+    /// The topic to read: all partitions, from the beginning.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     topic: String,
-    /// Read as the member of this group, which must have committed nothing; nothing is committed.
+    /// Read as a member of this group, which must have no committed offsets. Commits nothing.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
-    /// A pass ends when so many records came.
+    /// Number of records to read per pass.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
-    /// How many times to read it, each time with a new consumer.
+    /// Number of passes, each with a new consumer.
     #[arg(long, value_name = "K", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     passes: u32,
-    /// Print a JSON object a pass.
+    /// Print one JSON object per pass.
     #[arg(long)]
     json: bool,
 }
@@ -156,11 +156,11 @@ async fn read(consumer: &mut Consumer, records: u64) -> anyhow::Result<Tally> {
         } else {
             ensure!(
                 idle_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE,
-                "{} of {records} records came, and nothing more for {} s; {}",
+                "received {} of {records} records, then none for {} s; {}",
                 tally.records,
                 PATIENCE.as_secs(),
                 if is_at_end(consumer) {
-                    "does the topic have so many?"
+                    "check that the topic has that many"
                 } else {
                     "the end of the topic was not reached"
                 }

@@ -93,7 +93,7 @@ async fn read(
         in_vain = if records.is_empty() { in_vain + 1 } else { 0 };
         ensure!(
             in_vain < PATIENCE,
-            "nothing comes any more after {} records",
+            "the consumer stalled after {} records",
             check.seen().records
         );
         for record in &records {

@@ -34,7 +34,7 @@ pub(crate) enum StartFromError {
     #[error("an offset is a number from 0 to {}", i64::MAX)]
     NoOffset,
     /// A time that could be in any zone.
-    #[error("the time has no zone: write {example}, or with an offset like +02:00")]
+    #[error("the time has no zone: use {example}, or a UTC offset such as +02:00")]
     NoZone {
         /// The same in UTC.
         example: Timestamp,
@@ -43,7 +43,7 @@ pub(crate) enum StartFromError {
     #[error("the time is before 1970")]
     BeforeEpoch,
     /// None of what can be given.
-    #[error("write beginning, latest, an offset, or a time like 2026-01-31T12:00:00Z")]
+    #[error("expected beginning, latest, an offset, or a time like 2026-01-31T12:00:00Z")]
     Unknown,
 }
 
@@ -104,7 +104,7 @@ impl StartFrom {
             return None;
         };
         Some(format!(
-            "{offset} is taken for an offset; if it is meant as {unit} since 1970, write {time}"
+            "{offset} is interpreted as an offset, not as {unit} since 1970 ({time})"
         ))
     }
 }

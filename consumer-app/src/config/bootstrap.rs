@@ -42,9 +42,9 @@ impl fmt::Display for HostPort {
     }
 }
 
-/// The brokers to begin with, in the order given, none twice. Empty only while the key is not set.
+/// The bootstrap servers, in order and without duplicates. Empty only if the key is not set.
 ///
-/// An entry that cannot be read does not spoil the others: it is in [`ignored`](Self::ignored), for a warning.
+/// Invalid entries are skipped and listed in [`ignored`](Self::ignored).
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct BootstrapServers {
     servers: Vec<HostPort>,
@@ -52,7 +52,7 @@ pub struct BootstrapServers {
     protocol: Option<SecurityProtocol>,
 }
 
-/// An entry of `bootstrap.servers` that was left out, and why.
+/// An invalid entry of `bootstrap.servers`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IgnoredServer {
     entry: String,
@@ -105,7 +105,7 @@ impl BootstrapServers {
             return Ok(list);
         }
         if list.ignored.is_empty() {
-            return Err("no broker is named".to_owned());
+            return Err("the list is empty".to_owned());
         }
         Err(list
             .ignored
@@ -128,7 +128,7 @@ impl BootstrapServers {
             match self.protocol {
                 Some(other) if other != *protocol => {
                     return Err(format!(
-                        "an earlier entry says {other}, all must say the same"
+                        "an earlier entry uses {other}; all entries must use the same protocol"
                     ));
                 }
                 _ => self.protocol = Some(*protocol),
@@ -154,7 +154,7 @@ impl BootstrapServers {
         self.servers.len()
     }
 
-    /// The entries that were left out.
+    /// The invalid entries that were skipped.
     #[must_use]
     pub fn ignored(&self) -> &[IgnoredServer] {
         &self.ignored
@@ -175,7 +175,7 @@ impl<'a> IntoIterator for &'a BootstrapServers {
     }
 }
 
-/// As the key's value: what was understood of it.
+/// Formats the valid entries as a value of `bootstrap.servers`.
 impl fmt::Display for BootstrapServers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, server) in self.servers.iter().enumerate() {
@@ -193,7 +193,7 @@ impl fmt::Display for BootstrapServers {
 
 fn parse_address(address: &str) -> Result<HostPort, String> {
     if address.contains('@') {
-        return Err("a user or password has no place here, see sasl.jaas.config".to_owned());
+        return Err("credentials are not allowed in an address; use sasl.jaas.config".to_owned());
     }
     if let Some(bracketed) = address.strip_prefix('[') {
         let (host, rest) = bracketed
@@ -202,7 +202,7 @@ fn parse_address(address: &str) -> Result<HostPort, String> {
         let digits = host.split_once('%').map_or(host, |(digits, _zone)| digits);
         digits
             .parse::<Ipv6Addr>()
-            .map_err(|_| "only an IPv6 address stands in brackets")?;
+            .map_err(|_| "brackets are only for IPv6 addresses")?;
         let port = rest
             .strip_prefix(':')
             .ok_or("the port is missing, write [address]:port")?;
@@ -213,19 +213,19 @@ fn parse_address(address: &str) -> Result<HostPort, String> {
     }
     let (host, port) = address
         .rsplit_once(':')
-        .ok_or("the port is missing, write host:port (Kafka's usual one is 9092)")?;
+        .ok_or("the port is missing, write host:port (Kafka's default is 9092)")?;
     if host.contains(':') {
-        return Err("an IPv6 address stands in brackets, write [address]:port".to_owned());
+        return Err("an IPv6 address needs brackets, write [address]:port".to_owned());
     }
     if host.is_empty() {
         return Err("the host is missing, write host:port".to_owned());
     }
     if !host.is_ascii() {
-        return Err("a name with other than ASCII letters is written in its xn-- form".to_owned());
+        return Err("a non-ASCII host name must be in its xn-- form".to_owned());
     }
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
     if !host.bytes().all(is_name) || host.len() > LONGEST_NAME {
-        return Err("not the name of a host".to_owned());
+        return Err("invalid host name".to_owned());
     }
     Ok(HostPort {
         host: host.to_owned(),
@@ -240,7 +240,7 @@ fn parse_port(text: &str) -> Result<u16, String> {
     let digits_only = text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse() {
         Ok(port) if digits_only && port != 0 => Ok(port),
-        _ => Err("the port is no number from 1 to 65535".to_owned()),
+        _ => Err("the port must be a number from 1 to 65535".to_owned()),
     }
 }
 

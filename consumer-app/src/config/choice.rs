@@ -25,7 +25,7 @@ macro_rules! choice {
         }
 
         impl $choice {
-            /// The name that Kafka's configuration has for it.
+            /// The value as written in a Kafka configuration.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
@@ -63,7 +63,7 @@ impl Choice for IsolationLevel {
 }
 
 choice! {
-    /// The protocol that a group speaks, `group.protocol`.
+    /// The consumer group protocol, `group.protocol`.
     GroupProtocol {
         /// JoinGroup and SyncGroup: the members compute the assignment.
         Classic = "classic",
@@ -77,11 +77,11 @@ choice! {
     Assignor {
         /// Ranges of each topic's partitions.
         Range = "range",
-        /// All partitions dealt out in turn.
+        /// Assigns all partitions to the members in turn.
         RoundRobin = "roundrobin",
-        /// Even, and as little moved as possible; stops all members for a rebalance.
+        /// Balanced, with minimal movement; a rebalance revokes all partitions (eager).
         Sticky = "sticky",
-        /// As `Sticky`, but only what moves is stopped (KIP-429).
+        /// Like `Sticky`, but revokes only the partitions that move (KIP-429).
         CooperativeSticky = "cooperative-sticky",
     }
 }
@@ -89,9 +89,9 @@ choice! {
 choice! {
     /// What happens when no known broker can be reached, `metadata.recovery.strategy` (KIP-899).
     MetadataRecoveryStrategy {
-        /// Begin again with `bootstrap.servers`.
+        /// Reconnect through `bootstrap.servers`.
         Rebootstrap = "rebootstrap",
-        /// Go on with the brokers known.
+        /// Keep retrying the known brokers.
         None = "none",
     }
 }
@@ -136,7 +136,7 @@ choice! {
     SaslMechanism {
         /// Kerberos.
         Gssapi = "GSSAPI",
-        /// User name and password, sent as they are.
+        /// Username and password, protected only by TLS.
         Plain = "PLAIN",
         /// Salted challenge and response (RFC 5802, RFC 7677).
         ScramSha256 = "SCRAM-SHA-256",
@@ -170,11 +170,11 @@ choice! {
 }
 
 choice! {
-    /// How the broker's name is checked against its certificate, `ssl.endpoint.identification.algorithm`.
+    /// Hostname verification, `ssl.endpoint.identification.algorithm`.
     EndpointIdentification {
-        /// As HTTPS does it (RFC 2818).
+        /// Verify the hostname as HTTPS does (RFC 2818).
         Https = "https",
-        /// Not at all.
+        /// No hostname verification.
         Off = "",
     }
 }

@@ -18,12 +18,12 @@ section! {
     /// Brokers, connections, retries, metadata.
     Client in client, None;
 
-    /// The brokers to begin with; the others are learned from them. Name two or more, in case one is down.
+    /// Initial brokers for discovering the cluster. List two or more, in case one is down.
     "bootstrap.servers" => pub bootstrap_servers: BootstrapServers as &BootstrapServers
         = Servers, BootstrapServers::default();
 
-    /// The name under which brokers log and limit this client's requests. If empty, it is generated as in Java:
-    /// `consumer-GROUP-N`, where GROUP is `group.id` or `null`, and N is `group.instance.id` or a counter of the process.
+    /// Identifies the client in broker logs and quotas. If empty, it is generated as in Java:
+    /// `consumer-GROUP-N`, where GROUP is `group.id` or `null`, and N is `group.instance.id` or a per-process counter.
     "client.id" => pub client_id: String as &str = Text::SENT, String::new();
 
     /// The rack or zone of this client, so that it may read from the nearest replica (KIP-392).
@@ -33,60 +33,59 @@ section! {
     "security.protocol" => pub security_protocol: SecurityProtocol
         = Protocol, SecurityProtocol::Plaintext;
 
-    /// How long a request may wait for its answer before the connection is given up.
+    /// Timeout for a response; on expiry the connection is closed.
     "request.timeout.ms" => pub request_timeout: Duration = Span::int_ms(0), Duration::from_secs(30);
 
-    /// How long a call like commit or a lookup of offsets may take, retries included, and how long no broker may be
-    /// reachable before `poll` says so.
+    /// Timeout for calls such as commits and offset lookups, including retries; also how long the cluster may be
+    /// unreachable before `poll` returns an error.
     "default.api.timeout.ms" => pub default_api_timeout: Duration = Span::int_ms(0), Duration::from_secs(60);
 
-    /// The pause before a failed request is sent again; it doubles with each failure (KIP-580).
+    /// Initial backoff before retrying a request; doubles with each failure (KIP-580).
     "retry.backoff.ms" => pub retry_backoff: Duration = Span::long_ms(0), Duration::from_millis(100);
 
-    /// The longest pause before a failed request is sent again.
+    /// Maximum backoff before retrying a request.
     "retry.backoff.max.ms" => pub retry_backoff_max: Duration = Span::long_ms(0), Duration::from_secs(1);
 
-    /// The pause before a lost connection is opened again; it doubles with each failure.
+    /// Initial backoff before reconnecting; doubles with each failure.
     "reconnect.backoff.ms" => pub reconnect_backoff: Duration = Span::long_ms(0), Duration::from_millis(50);
 
-    /// The longest pause before a lost connection is opened again.
+    /// Maximum backoff before reconnecting.
     "reconnect.backoff.max.ms" => pub reconnect_backoff_max: Duration
         = Span::long_ms(0), Duration::from_secs(1);
 
-    /// How long a connection may take to be there; it doubles with each failure (KIP-601).
+    /// Timeout for establishing a connection; doubles with each failure (KIP-601).
     "socket.connection.setup.timeout.ms" => pub socket_connection_setup_timeout: Duration
         = Span::long_ms(1), Duration::from_secs(10);
 
-    /// The longest that a connection may ever take to be there.
+    /// Maximum timeout for establishing a connection.
     "socket.connection.setup.timeout.max.ms" => pub socket_connection_setup_timeout_max: Duration
         = Span::long_ms(1), Duration::from_secs(30);
 
-    /// A connection without traffic is closed after this time.
+    /// Idle connections are closed after this time.
     "connections.max.idle.ms" => pub connections_max_idle: Option<Duration>
         = OrMinusOne::new(Span::long_ms(0), "never"), Some(Duration::from_secs(540));
 
     /// The socket's send buffer in bytes.
     "send.buffer.bytes" => pub send_buffer_bytes: Option<u32>
-        = OrMinusOne::new(Number::int(1), "the operating system decides"), Some(131_072);
+        = OrMinusOne::new(Number::int(1), "OS default"), Some(131_072);
 
-    /// The socket's receive buffer in bytes. Java's default of 65536 allows no more than about 1 MB/s over a link of
-    /// 100 ms, so here the operating system decides, which adapts.
+    /// The socket's receive buffer in bytes. Java's default of 65536 limits throughput to about 1 MB/s at a round trip of
+    /// 100 ms, so the default here is OS auto-tuning.
     "receive.buffer.bytes" => pub receive_buffer_bytes: Option<u32>
-        = OrMinusOne::new(Number::int(1), "the operating system decides"), None;
+        = OrMinusOne::new(Number::int(1), "OS default"), None;
 
-    /// How old metadata may become before it is asked for again; also how long a nearer replica is read before the
-    /// leader is asked anew.
+    /// Metadata refresh interval; also how long a preferred read replica is used before returning to the leader.
     "metadata.max.age.ms" => pub metadata_max_age: Duration = Span::long_ms(0), Duration::from_secs(300);
 
     /// What happens when none of the known brokers can be reached (KIP-899).
     "metadata.recovery.strategy" => pub metadata_recovery_strategy: MetadataRecoveryStrategy
         = OneOf::<MetadataRecoveryStrategy>::in_any_case(), MetadataRecoveryStrategy::Rebootstrap;
 
-    /// How long no known broker may give metadata before the client begins again with `bootstrap.servers` (KIP-1102).
+    /// Time without metadata before the client reconnects through `bootstrap.servers` (KIP-1102).
     "metadata.recovery.rebootstrap.trigger.ms" => pub metadata_recovery_rebootstrap_trigger: Duration
         = Span::long_ms(0), Duration::from_secs(300);
 
-    /// Whether asking for a topic that does not exist may create it, if the broker allows that.
+    /// Whether a metadata request may create a missing topic, if the broker allows it.
     "allow.auto.create.topics" => pub allow_auto_create_topics: bool = Flag, true;
 }
 

@@ -30,10 +30,7 @@ impl<'de> Deserialize<'de> for ConsumerConfig {
         })?;
         let mut seen = BTreeSet::new();
         if let Some((twice, _)) = pairs.iter().find(|(key, _)| !seen.insert(key)) {
-            return Err(D::Error::custom(format!(
-                "{} is given twice",
-                excerpt(twice)
-            )));
+            return Err(D::Error::custom(format!("{} is set twice", excerpt(twice))));
         }
         Self::from_pairs(pairs).map_err(D::Error::custom)
     }
@@ -149,14 +146,14 @@ impl<'de> Deserialize<'de> for Scalar {
         let mut pairs = Vec::new();
         // one level below the deepest, so that neither a table nor a list fits
         Level {
-            path: "an item of a list",
+            path: "a list item",
             depth: DEEPEST,
             pairs: &mut pairs,
         }
         .deserialize(deserializer)?;
         match pairs.pop() {
             Some((_, item)) => Ok(Self(item)),
-            None => Err(D::Error::custom("null has no place in a list")),
+            None => Err(D::Error::custom("a list must not contain null")),
         }
     }
 }

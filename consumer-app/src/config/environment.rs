@@ -40,7 +40,7 @@ impl ConsumerConfig {
             let result = match value.as_ref().to_str() {
                 Some(value) => config.set(&key, value),
                 None => key::find(&key).and_then(|found| {
-                    let detail = "it is not UTF-8".to_owned();
+                    let detail = "the value is not UTF-8".to_owned();
                     Err(ConfigError::invalid(found, "…", Some(detail)))
                 }),
             };

@@ -6,71 +6,71 @@ use super::key::ConfigKey;
 use super::kind::Refusal;
 use super::secret::HIDDEN;
 
-/// One thing that is wrong with a configuration. No value of a secret key, nor of an unknown one, is in it.
+/// A configuration error. Never contains the value of a secret or unknown key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// No such key, neither of the Java consumer nor of this one.
+    /// Neither the Java consumer nor this one has the key.
     #[error("{key}: unknown key{}", suggestion(*.did_you_mean))]
     UnknownKey {
         /// The key as given, shortened when it is long.
         key: String,
-        /// The known key that looks most like it.
+        /// The most similar known key.
         did_you_mean: Option<&'static str>,
     },
     /// The value is not of the key's type or not in its range.
-    #[error("{key}=\"{value}\": not allowed{}; allowed is {allowed}{}", because(.detail), default_note(.default.as_deref()))]
+    #[error("{key}=\"{value}\": invalid value{}; expected {allowed}{}", because(.detail), default_note(.default.as_deref()))]
     InvalidValue {
         /// The key.
         key: &'static str,
-        /// The value as given, shortened when it is long, or a mark in place of a secret.
+        /// The value, truncated if long, or a placeholder for a secret.
         value: String,
-        /// What exactly is wrong, where that is not plain from `allowed`.
+        /// The specific problem, if `allowed` does not explain it.
         detail: String,
-        /// What is allowed.
+        /// The valid values.
         allowed: String,
-        /// What holds when the key is not given.
+        /// The default value.
         default: Option<String>,
     },
-    /// The key, or this value of it, is known but cannot have an effect here.
+    /// The key is known, but it or this value is not supported.
     #[error("{key}: not supported: {reason}{}", accepted_note(.accepted))]
     NotSupported {
         /// The key.
         key: String,
         /// Why, and what to do instead.
         reason: &'static str,
-        /// The values that are taken, since they ask for nothing.
+        /// The values that are accepted, because they need no support.
         accepted: &'static [&'static str],
     },
-    /// The key, or this value of it, asks for something that is still to come.
+    /// The key, or this value, needs a feature that is not available.
     #[error("{key}: not supported yet: {what}{}", accepted_note(.accepted))]
     NotYetSupported {
         /// The key.
         key: &'static str,
-        /// What is missing.
+        /// The missing feature.
         what: &'static str,
-        /// The values that are taken, since they ask for nothing.
+        /// The values that are accepted, because they need no support.
         accepted: &'static [&'static str],
     },
-    /// A key that must be given is not.
+    /// A required key is not set.
     #[error("{key}: missing; {advice}")]
     Missing {
         /// The key.
         key: &'static str,
-        /// What to give.
+        /// The remedy.
         advice: &'static str,
     },
-    /// Two keys, each with an allowed value, that do not go together.
+    /// Two keys have conflicting values.
     #[error("{key} and {other}: {rule}")]
     Conflict {
         /// The key to look at first.
         key: &'static str,
-        /// The key that it does not go together with.
+        /// The conflicting key.
         other: &'static str,
         /// The rule.
         rule: String,
     },
-    /// What a key names or holds, such as a file of certificates, cannot be used. Nothing secret is in it.
+    /// The file or text of a key, such as a trust store, cannot be loaded. Contains no secrets.
     #[error("{key}: {reason}")]
     Unusable {
         /// The key.
@@ -78,7 +78,7 @@ pub enum ConfigError {
         /// Why, and what to do.
         reason: String,
     },
-    /// A `.properties` text that cannot be read.
+    /// A syntax error in `.properties` text.
     #[error("line {line}: {problem}")]
     Syntax {
         /// The line, counted from 1, on which the entry begins.
@@ -137,16 +137,16 @@ fn accepted_note(accepted: &[&str]) -> String {
     });
     match quoted.collect::<Vec<_>>().as_slice() {
         [] => String::new(),
-        values => format!("; only {} is taken", values.join(" or ")),
+        values => format!("; only {} is accepted", values.join(" or ")),
     }
 }
 
-/// All that is wrong with a configuration, never empty when it is an error. Displays as one line each.
+/// All errors of a configuration, displayed one per line. Never empty when returned as an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConfigErrors(Vec<ConfigError>);
 
 impl ConfigErrors {
-    /// Collects nothing so far; [`extend`](Extend::extend) it and ask [`into_result`](Self::into_result).
+    /// Creates an empty list; [`extend`](Extend::extend) it, then call [`into_result`](Self::into_result).
     #[must_use]
     pub const fn new() -> Self {
         Self(Vec::new())
@@ -209,22 +209,22 @@ impl Extend<ConfigError> for ConfigErrors {
     }
 }
 
-/// Something in a valid configuration that its author should know. Meant for one line of a log.
+/// A likely mistake in a valid configuration. Displays as one log line.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigWarning {
     /// An entry of `bootstrap.servers` cannot be used; the others are.
-    #[error("bootstrap.servers: left out {0}")]
+    #[error("bootstrap.servers: ignoring {0}")]
     IgnoredServer(super::IgnoredServer),
-    /// A pause is longer than the maximum that it may grow to, so it is always that maximum.
-    #[error("{key} is more than {maximum}, which is used instead")]
+    /// An initial backoff or timeout exceeds its maximum, so the maximum applies.
+    #[error("{key} exceeds {maximum}, which is used instead")]
     AboveMaximum {
-        /// The first pause.
+        /// The key of the initial value.
         key: &'static str,
         /// The key of the maximum.
         maximum: &'static str,
     },
-    /// The key is for connections that are secured in another way.
+    /// The key does not apply to the configured `security.protocol`.
     #[error("{key} has no effect, since security.protocol is {protocol}")]
     WithoutEffect {
         /// The key.
@@ -234,7 +234,7 @@ pub enum ConfigWarning {
     },
     /// `sasl.mechanism` is `PLAIN` on connections that are not encrypted.
     #[error(
-        "the password is sent as it is, for anyone on the way to read; use SASL_SSL, or one of the SCRAM mechanisms"
+        "SASL PLAIN over SASL_PLAINTEXT sends the password unencrypted; use SASL_SSL or a SCRAM mechanism"
     )]
     PasswordInTheOpen,
 }

@@ -21,13 +21,9 @@ impl Feature {
     /// What a user asks for who asks for it.
     pub(super) const fn describe(self) -> &'static str {
         match self {
-            Self::Tls => {
-                "encrypted connections, for which it must be built with the Cargo feature `tls`"
-            }
+            Self::Tls => "TLS, which requires the Cargo feature `tls`",
             Self::Sasl => "authentication (SASL)",
-            Self::Tokens => {
-                "asking a provider for tokens (OIDC); give them with `ConsumerBuilder::token_source`"
-            }
+            Self::Tokens => "OIDC token retrieval; use `ConsumerBuilder::token_source`",
         }
     }
 }

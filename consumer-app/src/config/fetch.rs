@@ -21,27 +21,25 @@ section! {
     /// Fetching.
     Fetch in fetch, None;
 
-    /// The broker answers as soon as it has this many bytes for a request.
+    /// Minimum bytes that the broker accumulates before it responds to a Fetch.
     "fetch.min.bytes" => pub fetch_min_bytes: i32 = Number::int(0), 1;
 
-    /// The broker answers after this time at the latest, however little it has.
+    /// Maximum time that the broker waits for `fetch.min.bytes`.
     "fetch.max.wait.ms" => pub fetch_max_wait: Duration = Span::int_ms(0), Duration::from_millis(500);
 
-    /// The most bytes in one response. A first batch that is larger is sent all the same, so that there is always
-    /// progress (KIP-74).
+    /// Maximum bytes per Fetch response. A larger first batch is still returned, to ensure progress (KIP-74).
     "fetch.max.bytes" => pub fetch_max_bytes: i32 = Number::int(0), 52_428_800;
 
-    /// The most bytes per partition in one response, with the same exception. Twice as much is read ahead per
-    /// partition.
+    /// Maximum bytes per partition in a response, except for a larger first batch. Twice this is prefetched per partition.
     "max.partition.fetch.bytes" => pub max_partition_fetch_bytes: i32 = Number::int(0), 1_048_576;
 
-    /// The most records that one `poll` gives.
+    /// Maximum records returned by one `poll`.
     "max.poll.records" => pub max_poll_records: i32 = Number::int(1), 500;
 
-    /// Where to begin in a partition without a valid position.
+    /// Where to start in a partition without a valid position.
     "auto.offset.reset" => pub auto_offset_reset: OffsetReset = Reset, OffsetReset::Latest;
 
-    /// Which records of transactions are read.
+    /// `read_committed` hides records of open and aborted transactions.
     "isolation.level" => pub isolation_level: IsolationLevel
         = OneOf::<IsolationLevel>::exactly(), IsolationLevel::ReadUncommitted;
 
@@ -49,15 +47,15 @@ section! {
     /// stable offset under `read_committed`). The key is librdkafka's; here the signal is not an error.
     "enable.partition.eof" => pub enable_partition_eof: bool = Flag, false;
 
-    /// Whether each batch's checksum is verified before its records are given.
+    /// Whether each batch's CRC is verified before its records are delivered.
     "check.crcs" => pub check_crcs: bool = Flag, true;
 
-    /// The most bytes of fetched records that are held at any time: asked for, buffered, or kept by the application
-    /// (KIP-81).
+    /// Memory budget in bytes for in-flight and buffered fetches (KIP-81). Records that the application holds count against it,
+    /// but are not bounded by it.
     "buffer.memory" => pub buffer_memory: u64 = Number::long(LEAST_BUFFER), 67_108_864;
 
-    /// The most bytes that one batch may decompress to; a larger one is an error that names its offset. The default
-    /// is 128 times the compressed size that brokers allow by default.
+    /// Maximum decompressed size of a batch; a larger one is an error. The default is 128 times the brokers' default batch size
+    /// limit.
     "max.decompressed.batch.bytes" => pub max_decompressed_batch_bytes: i32 = Number::int(1), 134_217_728;
 }
 

@@ -14,10 +14,10 @@ section! {
     /// Groups. Without `group.id` these have no effect.
     Group in group, None;
 
-    /// The group that this consumer belongs to; needed to subscribe and to commit.
+    /// The consumer group; required to subscribe and to commit.
     "group.id" => pub group_id: Option<String> as Option<&str> = Optional(Text::SENT_NOT_EMPTY), None;
 
-    /// A name of this member that outlasts restarts, so that a short restart moves no partitions (KIP-345).
+    /// Static membership id: a restart within the session timeout moves no partitions (KIP-345).
     "group.instance.id" => pub group_instance_id: Option<String> as Option<&str>
         = Optional(Text::LEGAL_NAME), None;
 
@@ -33,16 +33,16 @@ section! {
     "partition.assignment.strategy" => pub partition_assignment_strategy: Vec<Assignor> as &[Assignor]
         = Assignors, vec![Assignor::Range, Assignor::CooperativeSticky];
 
-    /// How long the coordinator waits for a heartbeat before the member is out, for `group.protocol=classic` only.
+    /// Time without a heartbeat until the member is removed from the group, for `group.protocol=classic` only.
     "session.timeout.ms" => pub session_timeout: Duration = Span::int_ms(1), Duration::from_secs(45);
 
     /// The time between heartbeats, less than `session.timeout.ms`, for `group.protocol=classic` only.
     "heartbeat.interval.ms" => pub heartbeat_interval: Duration = Span::int_ms(1), Duration::from_secs(3);
 
-    /// The longest time between two polls before the member leaves the group; also how long a rebalance may take.
+    /// Maximum time between polls before the member leaves the group; also the rebalance timeout.
     "max.poll.interval.ms" => pub max_poll_interval: Duration = Span::int_ms(1), Duration::from_secs(300);
 
-    /// Whether what has been processed is committed from time to time. Off without a group.
+    /// Whether offsets are committed periodically. Off without `group.id`.
     "enable.auto.commit" => pub(super) auto_commit_asked: bool = Flag, true;
 
     /// Whether delivered records count as processed without a call of `store_offset`. If `false`, automatic commits, `commit` and
@@ -52,7 +52,7 @@ section! {
     /// The time between automatic commits.
     "auto.commit.interval.ms" => pub auto_commit_interval: Duration = Span::int_ms(0), Duration::from_secs(5);
 
-    /// Whether a subscription by pattern leaves out the cluster's own topics.
+    /// Whether a pattern subscription excludes internal topics.
     "exclude.internal.topics" => pub exclude_internal_topics: bool = Flag, true;
 }
 
@@ -65,7 +65,7 @@ impl ConsumerConfig {
         }
     }
 
-    /// Whether what has been processed is committed from time to time; never so without a group.
+    /// Whether offsets are committed periodically; always `false` without `group.id`.
     ///
     /// Key: `enable.auto.commit`.
     #[must_use]

@@ -129,9 +129,9 @@ impl ConfigKey {
 const FAMILIES: [(&str, &str); 2] = [
     (
         "config.providers.",
-        "configuration providers are classes of the JVM",
+        "configuration providers are JVM classes",
     ),
-    ("internal.", "it belongs to the inside of the JVM client"),
+    ("internal.", "internal to the Java client"),
 ];
 
 /// All keys, as they are documented: by subject.

@@ -9,9 +9,9 @@ use std::time::Duration;
 pub enum OffsetReset {
     /// At the end: only records produced from now on.
     Latest,
-    /// At the first record that the partition still has.
+    /// At the log start offset.
     Earliest,
-    /// Nowhere: the application is given an error and decides.
+    /// No reset: `poll` returns an error, and the application must seek.
     None,
     /// At the first record that is no older than this (KIP-1106).
     ByDuration(Duration),
@@ -34,7 +34,7 @@ impl OffsetReset {
     }
 }
 
-/// As the key's value, which reads back as the same.
+/// Formats as a value of `auto.offset.reset`.
 impl fmt::Display for OffsetReset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

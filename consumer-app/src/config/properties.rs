@@ -24,7 +24,8 @@ impl ConsumerConfig {
             };
             errors.extend(config.set(&key, &value).err());
             if is_cut_off(&value) {
-                let cut_off = "only the first line of the text is its value; end each line but the last with \\n\\";
+                let cut_off =
+                    "the value ends at its first line; end each line but the last with \\n\\";
                 let key = find(&key).ok();
                 errors
                     .extend(key.map(|key| ConfigError::invalid(key, &value, Some(cut_off.into()))));

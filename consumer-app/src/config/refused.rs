@@ -23,28 +23,28 @@ const fn row(
 }
 
 const BYTES_ONLY: KeyStatus =
-    KeyStatus::Refused("keys and values are given as bytes, the application decodes them");
-const JVM_CLASS: KeyStatus = KeyStatus::Refused("it names classes of the JVM");
-const JVM_TLS: KeyStatus = KeyStatus::Refused("it chooses a part of the JVM's own TLS");
+    KeyStatus::Refused("keys and values are delivered as bytes; the application decodes them");
+const JVM_CLASS: KeyStatus = KeyStatus::Refused("JVM classes cannot be loaded");
+const JVM_TLS: KeyStatus = KeyStatus::Refused("specific to the JVM's TLS");
 /// What who asks for Kerberos is told.
-pub(super) const NO_KERBEROS: &str = "Kerberos is not offered; use SCRAM-SHA-512 or OAUTHBEARER";
+pub(super) const NO_KERBEROS: &str = "Kerberos is unavailable; use SCRAM-SHA-512 or OAUTHBEARER";
 const KERBEROS: KeyStatus = KeyStatus::Refused(NO_KERBEROS);
-const TOKEN_CHECK: KeyStatus = KeyStatus::Refused("brokers check tokens, clients only send them");
-const SHARE_GROUPS: KeyStatus = KeyStatus::Refused("it is for share consumers, which this is not");
+const TOKEN_CHECK: KeyStatus = KeyStatus::Refused("only brokers validate tokens");
+const SHARE_GROUPS: KeyStatus = KeyStatus::Refused("applies only to share consumers");
 const RESOLVED_WHEN_NEEDED: KeyStatus = KeyStatus::Refused(
-    "names are resolved with every attempt to connect, for as long as default.api.timeout.ms allows",
+    "host names are resolved on every connection attempt, within default.api.timeout.ms",
 );
 const NO_REVERSE_LOOKUP: KeyStatus =
-    KeyStatus::Refused("names are not looked up in reverse, which only Kerberos needs");
-const INSIDE: KeyStatus = KeyStatus::Refused("it belongs to the inside of the JVM client");
+    KeyStatus::Refused("reverse DNS lookups are needed only for Kerberos");
+const INSIDE: KeyStatus = KeyStatus::Refused("internal to the Java client");
 
-const ASSERTIONS: KeyStatus = KeyStatus::NotYet("tokens in exchange for a signed assertion");
-const METRICS_PUSH: KeyStatus = KeyStatus::NotYet("metrics sent to the brokers (KIP-714)");
-const SAMPLED_METRICS: KeyStatus = KeyStatus::NotYet("other windows than two of 30 s");
-const METRICS_LEVEL: KeyStatus = KeyStatus::NotYet("metrics of other levels");
+const ASSERTIONS: KeyStatus = KeyStatus::NotYet("the JWT bearer grant");
+const METRICS_PUSH: KeyStatus = KeyStatus::NotYet("client telemetry (KIP-714)");
+const SAMPLED_METRICS: KeyStatus = KeyStatus::NotYet("sampling other than two 30 s windows");
+const METRICS_LEVEL: KeyStatus = KeyStatus::NotYet("other recording levels");
 const CLUSTER_CHECK: KeyStatus =
-    KeyStatus::NotYet("telling brokers which cluster and node a connection is meant for");
-const IO_THREADS: KeyStatus = KeyStatus::NotYet("connections on more than one thread");
+    KeyStatus::NotYet("sending the expected cluster and node id to brokers");
+const IO_THREADS: KeyStatus = KeyStatus::NotYet("multiple I/O threads");
 
 const BYTE_ARRAYS: &[&str] = &["org.apache.kafka.common.serialization.ByteArrayDeserializer"];
 const NONE: &[&str] = &[""];
@@ -56,63 +56,63 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "class",
         BYTE_ARRAYS,
         BYTES_ONLY,
-        "The class that decodes keys.",
+        "Key deserializer class.",
     ),
     row(
         "value.deserializer",
         "class",
         BYTE_ARRAYS,
         BYTES_ONLY,
-        "The class that decodes values.",
+        "Value deserializer class.",
     ),
     row(
         "interceptor.classes",
         "list",
         NONE,
         JVM_CLASS,
-        "Classes that see records before the application does.",
+        "Consumer interceptor classes.",
     ),
     row(
         "metric.reporters",
         "list",
         &["", "org.apache.kafka.common.metrics.JmxReporter"],
         JVM_CLASS,
-        "Classes that report metrics.",
+        "Metrics reporter classes.",
     ),
     row(
         "config.providers",
         "list",
         NONE,
         JVM_CLASS,
-        "Classes that replace placeholders in values.",
+        "Configuration provider classes.",
     ),
     row(
         "security.providers",
         "string",
         NONE,
         JVM_CLASS,
-        "Classes that bring algorithms.",
+        "Security provider classes.",
     ),
     row(
         "bootstrap.resolve.timeout.ms",
         "long",
         &["0"],
         RESOLVED_WHEN_NEEDED,
-        "How long the first names may fail to resolve.",
+        "Timeout for resolving bootstrap servers.",
     ),
     row(
         "client.dns.lookup",
         "string",
         &["use_all_dns_ips"],
         NO_REVERSE_LOOKUP,
-        "How the addresses of a name are used: all, in turn.",
+        "DNS lookup mode; all addresses are tried in turn.",
     ),
     row(
         "metadata.cluster.check.enable",
         "boolean",
         &["false"],
         CLUSTER_CHECK,
-        "Whether brokers refuse misrouted connections.",
+        "Whether brokers reject misrouted connections.",
     ),
     row(
         "enable.metrics.push",
@@ -126,28 +126,28 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "long",
         &["30000"],
         SAMPLED_METRICS,
-        "The length of a window.",
+        "Length of a sample window.",
     ),
     row(
         "metrics.num.samples",
         "int",
         &["2"],
         SAMPLED_METRICS,
-        "How many windows are kept.",
+        "Number of sample windows.",
     ),
     row(
         "metrics.recording.level",
         "string",
         &["INFO"],
         METRICS_LEVEL,
-        "How detailed metrics are.",
+        "Metrics recording level.",
     ),
     row(
         "io.threads",
         "int",
         &["1"],
         IO_THREADS,
-        "How many threads serve the connections.",
+        "Number of I/O threads.",
     ),
     row(
         "share.acknowledgement.mode",
@@ -163,62 +163,50 @@ pub(super) static KEYS: &[ConfigKey] = &[
         SHARE_GROUPS,
         "How records are acquired.",
     ),
-    row(
-        "ssl.provider",
-        "string",
-        NONE,
-        JVM_TLS,
-        "The implementation of TLS.",
-    ),
+    row("ssl.provider", "string", NONE, JVM_TLS, "TLS provider."),
     row(
         "ssl.engine.factory.class",
         "class",
         NONE,
         JVM_CLASS,
-        "The class that makes TLS engines.",
+        "TLS engine factory class.",
     ),
     row(
         "ssl.keymanager.algorithm",
         "string",
         &["SunX509", "PKIX"],
         JVM_TLS,
-        "The algorithm of the key manager.",
+        "Key manager algorithm.",
     ),
     row(
         "ssl.trustmanager.algorithm",
         "string",
         &["PKIX"],
         JVM_TLS,
-        "The algorithm of the trust manager.",
+        "Trust manager algorithm.",
     ),
     row(
         "ssl.secure.random.implementation",
         "string",
         NONE,
         JVM_TLS,
-        "The source of randomness.",
+        "Random number generator.",
     ),
     row(
         "sasl.client.callback.handler.class",
         "class",
         NONE,
         JVM_CLASS,
-        "The class that gives credentials.",
+        "Client callback handler class.",
     ),
     row(
         "sasl.login.callback.handler.class",
         "class",
         NONE,
         JVM_CLASS,
-        "The class that gives credentials at login.",
+        "Login callback handler class.",
     ),
-    row(
-        "sasl.login.class",
-        "class",
-        NONE,
-        JVM_CLASS,
-        "The class that logs in.",
-    ),
+    row("sasl.login.class", "class", NONE, JVM_CLASS, "Login class."),
     row(
         "sasl.kerberos.service.name",
         "string",
@@ -231,49 +219,49 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "string",
         &["/usr/bin/kinit"],
         KERBEROS,
-        "The command that gets tickets.",
+        "Path of `kinit`.",
     ),
     row(
         "sasl.kerberos.ticket.renew.window.factor",
         "double",
         &["0.8"],
         KERBEROS,
-        "When a ticket is renewed.",
+        "Ticket renewal window factor.",
     ),
     row(
         "sasl.kerberos.ticket.renew.jitter",
         "double",
         &["0.05"],
         KERBEROS,
-        "What chance adds to that.",
+        "Ticket renewal jitter.",
     ),
     row(
         "sasl.kerberos.min.time.before.relogin",
         "long",
         &["60000"],
         KERBEROS,
-        "The least time between two logins.",
+        "Minimum time between logins.",
     ),
     row(
         "sasl.oauthbearer.jwt.retriever.class",
         "class",
         &["org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"],
         JVM_CLASS,
-        "The class that gets tokens.",
+        "JWT retriever class.",
     ),
     row(
         "sasl.oauthbearer.jwt.validator.class",
         "class",
         &["org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"],
         JVM_CLASS,
-        "The class that checks tokens.",
+        "JWT validator class.",
     ),
     row(
         "sasl.oauthbearer.assertion.algorithm",
         "string",
         &["RS256"],
         ASSERTIONS,
-        "How the assertion is signed.",
+        "Assertion signing algorithm.",
     ),
     row(
         "sasl.oauthbearer.assertion.claim.aud",
@@ -308,7 +296,7 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "int",
         &["60"],
         ASSERTIONS,
-        "How far back the assertion begins to be valid.",
+        "How far the assertion's `nbf` is backdated.",
     ),
     row(
         "sasl.oauthbearer.assertion.claim.sub",
@@ -322,7 +310,7 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "string",
         NONE,
         ASSERTIONS,
-        "A file with a finished assertion.",
+        "File with a signed assertion.",
     ),
     row(
         "sasl.oauthbearer.assertion.private.key.file",
@@ -336,7 +324,7 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "password",
         NONE,
         ASSERTIONS,
-        "The password of that key.",
+        "Passphrase of the signing key.",
     ),
     row(
         "sasl.oauthbearer.assertion.template.file",
@@ -350,14 +338,14 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "list",
         NONE,
         TOKEN_CHECK,
-        "The audiences that are accepted.",
+        "Accepted audiences.",
     ),
     row(
         "sasl.oauthbearer.expected.issuer",
         "string",
         NONE,
         TOKEN_CHECK,
-        "The issuer that is accepted.",
+        "Accepted issuer.",
     ),
     row(
         "sasl.oauthbearer.allow.unverified.audience",
@@ -378,35 +366,35 @@ pub(super) static KEYS: &[ConfigKey] = &[
         "int",
         &["30"],
         TOKEN_CHECK,
-        "How much clocks may differ.",
+        "Allowed clock skew.",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.url",
         "string",
         NONE,
         TOKEN_CHECK,
-        "Where the keys of tokens are.",
+        "JWKS endpoint URL.",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
         "long",
         &["3600000"],
         TOKEN_CHECK,
-        "How often these are read again.",
+        "JWKS refresh interval.",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
         "long",
         &["100"],
         TOKEN_CHECK,
-        "The first pause after a failure.",
+        "Initial JWKS retry backoff.",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
         "long",
         &["10000"],
         TOKEN_CHECK,
-        "The longest pause after a failure.",
+        "Maximum JWKS retry backoff.",
     ),
     row(
         "internal.throw.on.fetch.stable.offset.unsupported",

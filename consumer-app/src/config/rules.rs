@@ -22,7 +22,7 @@ fn check_servers(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     if servers.is_empty() {
         errors.push(ConfigError::Missing {
             key: "bootstrap.servers",
-            advice: "name one or more brokers as host:port",
+            advice: "list one or more brokers as host:port",
         });
     }
     let actual = config.security_protocol();
@@ -31,7 +31,7 @@ fn check_servers(config: &ConsumerConfig, errors: &mut ConfigErrors) {
             key: "bootstrap.servers",
             other: "security.protocol",
             rule: format!(
-                "the first says {named}, the second {actual}, and it is the second that decides"
+                "the addresses use {named}, but security.protocol is {actual}; make them match"
             ),
         });
     }
@@ -43,7 +43,7 @@ fn check_commits(config: &ConsumerConfig, errors: &mut ConfigErrors) {
         errors.push(ConfigError::Conflict {
             key: "enable.auto.commit",
             other: "group.id",
-            rule: "there is nothing to commit to without a group".to_owned(),
+            rule: "automatic commits require group.id".to_owned(),
         });
     }
 }
@@ -60,7 +60,7 @@ fn check_group_protocol(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     };
     for key in excluded.iter().filter(|key| config.is_given(key)) {
         let rule = format!(
-            "the first must not be given when the second is {}",
+            "{key} must not be set when group.protocol is {}",
             config.group_protocol()
         );
         errors.push(ConfigError::Conflict {
@@ -75,7 +75,7 @@ fn check_group_protocol(config: &ConsumerConfig, errors: &mut ConfigErrors) {
         errors.push(ConfigError::Conflict {
             key: "heartbeat.interval.ms",
             other: "session.timeout.ms",
-            rule: "the first must be less than the second, a third of it as a rule".to_owned(),
+            rule: "the heartbeat interval must be less than the session timeout, typically a third of it".to_owned(),
         });
     }
 }

@@ -14,10 +14,10 @@ section! {
     /// SASL.
     Sasl in sasl, Some(Feature::Sasl);
 
-    /// How this client authenticates. The default is that of the Java client and not offered here: name another one.
+    /// The SASL mechanism. Required with SASL: the default, Java's `GSSAPI`, is not supported.
     "sasl.mechanism" => pub sasl_mechanism: SaslMechanism
         = OneOf::<SaslMechanism>::exactly(), SaslMechanism::Gssapi;
 
-    /// The credentials, in the notation of a JAAS entry: `LOGIN_MODULE required username="..." password="...";`
+    /// The credentials, as a JAAS entry: `LOGIN_MODULE required username="..." password="...";`
     "sasl.jaas.config" => pub sasl_jaas_config: Option<Secret> as Option<&Secret> = Password, None;
 }

@@ -12,7 +12,7 @@ impl Secret {
         Self(text.to_owned())
     }
 
-    /// The content. What is done with it is up to the caller.
+    /// Returns the secret. The caller must keep it out of logs.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0

@@ -14,55 +14,55 @@ section! {
     /// TLS.
     Tls in tls, Some(Feature::Tls);
 
-    /// Taken for the sake of Java's files: the best version that both sides have of `ssl.enabled.protocols` is spoken.
+    /// Accepted for Java compatibility; the highest common version of `ssl.enabled.protocols` is negotiated.
     "ssl.protocol" => pub ssl_protocol: TlsVersion = OneOf::<TlsVersion>::exactly(), TlsVersion::Tls13;
 
-    /// The versions of TLS that are allowed.
+    /// Enabled TLS versions.
     "ssl.enabled.protocols" => pub ssl_enabled_protocols: Vec<TlsVersion> as &[TlsVersion]
         = ListOf(OneOf::<TlsVersion>::exactly()), vec![TlsVersion::Tls12, TlsVersion::Tls13];
 
-    /// The cipher suites that are allowed, by their IANA names; empty for all that are good.
+    /// Enabled cipher suites, by IANA name; empty enables all supported ones.
     "ssl.cipher.suites" => pub ssl_cipher_suites: Vec<String> as &[String]
         = ListOf(Text::NOT_EMPTY), Vec::new();
 
-    /// How the broker's name is checked against its certificate; an empty value turns the check off.
+    /// Hostname verification of the broker's certificate; an empty value disables it.
     "ssl.endpoint.identification.algorithm" => pub ssl_endpoint_identification_algorithm: EndpointIdentification
         = OneOf::<EndpointIdentification>::in_any_case(), EndpointIdentification::Https;
 
-    /// Need not be given: a store says itself whether it is PEM, PKCS12 or JKS.
+    /// Optional: the format (PEM, PKCS12 or JKS) is detected.
     "ssl.keystore.type" => pub ssl_keystore_type: StoreType
         = OneOf::<StoreType>::in_any_case(), StoreType::Jks;
 
-    /// The file with this client's own key and certificates, for brokers that ask for them.
+    /// File with the client's private key and certificate chain (mTLS).
     "ssl.keystore.location" => pub ssl_keystore_location: Option<String> as Option<&str>
         = Optional(Text::ANY), None;
 
-    /// The password of that file.
+    /// Key store password.
     "ssl.keystore.password" => pub ssl_keystore_password: Option<Secret> as Option<&Secret> = Password, None;
 
-    /// This client's own key, as PEM text (KIP-651).
+    /// The client's private key, as PEM text (KIP-651).
     "ssl.keystore.key" => pub ssl_keystore_key: Option<Secret> as Option<&Secret> = Password, None;
 
-    /// The certificates of that key, as PEM text (KIP-651).
+    /// The client's certificate chain, as PEM text (KIP-651).
     "ssl.keystore.certificate.chain" => pub ssl_keystore_certificate_chain: Option<Secret> as Option<&Secret>
         = Password, None;
 
-    /// The password of the key itself.
+    /// Private key password.
     "ssl.key.password" => pub ssl_key_password: Option<Secret> as Option<&Secret> = Password, None;
 
-    /// Need not be given, as `ssl.keystore.type`.
+    /// Optional: the format is detected.
     "ssl.truststore.type" => pub ssl_truststore_type: StoreType
         = OneOf::<StoreType>::in_any_case(), StoreType::Jks;
 
-    /// The file with the certificates that are trusted; without one, those that the system trusts.
+    /// File with the trusted CA certificates; defaults to the system trust store.
     "ssl.truststore.location" => pub ssl_truststore_location: Option<String> as Option<&str>
         = Optional(Text::ANY), None;
 
-    /// The password of that file.
+    /// Trust store password.
     "ssl.truststore.password" => pub ssl_truststore_password: Option<Secret> as Option<&Secret>
         = Password, None;
 
-    /// The certificates that are trusted, as PEM text (KIP-651).
+    /// Trusted CA certificates, as PEM text (KIP-651).
     "ssl.truststore.certificates" => pub ssl_truststore_certificates: Option<Secret> as Option<&Secret>
         = Password, None;
 }

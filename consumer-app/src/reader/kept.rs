@@ -79,8 +79,8 @@ impl KeptWatch {
                 kept,
                 limit,
                 partition = partition.map(tracing::field::display),
-                "the application keeps more than half of buffer.memory in records that it was given, most of them of this \
-                 partition; drop them, copy what is to be kept (to_owned), or raise buffer.memory"
+                "the application holds more than half of buffer.memory in delivered records, mostly from this partition; \
+                 drop them, copy them with to_owned, or raise buffer.memory"
             );
         }
     }

@@ -14,14 +14,12 @@ impl LoginModule {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = Tokens(text.chars().peekable());
         let Some(Token::Text(name)) = tokens.next()? else {
-            return Err("it does not begin with the name of a login module".to_owned());
+            return Err("the entry must begin with the name of a login module".to_owned());
         };
         match tokens.next()? {
             Some(Token::Text(flag)) if is_flag(&flag) => {}
             _ => {
-                return Err(
-                    "behind the login module's name the word \"required\" is missing".to_owned(),
-                );
+                return Err("\"required\" is missing after the login module's name".to_owned());
             }
         }
         let mut options = Vec::new();
@@ -31,10 +29,10 @@ impl LoginModule {
                 Some(Token::Sign(';')) => break,
                 Some(Token::Sign(sign)) => {
                     return Err(format!(
-                        "{sign:?} stands where an option is to begin; put values into quotes"
+                        "expected an option, found {sign:?}; put values in quotes"
                     ));
                 }
-                None => return Err("the semicolon at its end is missing".to_owned()),
+                None => return Err("the final semicolon is missing".to_owned()),
             };
             let (Some(Token::Sign('=')), Some(Token::Text(value))) =
                 (tokens.next()?, tokens.next()?)
@@ -45,9 +43,9 @@ impl LoginModule {
         }
         match tokens.next()? {
             None => Ok(Self { name, options }),
-            Some(_) => {
-                Err("something follows the semicolon; there must be one login module".to_owned())
-            }
+            Some(_) => Err(
+                "unexpected text after the semicolon; only one login module is allowed".to_owned(),
+            ),
         }
     }
 
@@ -120,9 +118,9 @@ impl Tokens<'_> {
                     }
                     before = next;
                 }
-                Err("a comment has no end".to_owned())
+                Err("a comment is not closed".to_owned())
             }
-            _ => Err("'/' stands outside of quotes".to_owned()),
+            _ => Err("unexpected '/' outside of quotes".to_owned()),
         }
     }
 
@@ -256,16 +254,16 @@ mod tests {
             (";", "name of a login module"),
             ("M;", "\"required\" is missing"),
             ("M maybe u=\"v\";", "\"required\" is missing"),
-            ("M required u=\"v\"", "semicolon at its end"),
+            ("M required u=\"v\"", "final semicolon"),
             ("M required u=\"v;", "not closed"),
             ("M required u=\"v\n\";", "not closed"),
             ("M required u=;", "has no value"),
             ("M required u;", "has no value"),
-            ("M required u=a:b;", "put values into quotes"),
-            ("M required u=a@b;", "put values into quotes"),
+            ("M required u=a:b;", "put values in quotes"),
+            ("M required u=a@b;", "put values in quotes"),
             ("M required u=\"v\"; N required;", "one login module"),
             ("M required u=a/b;", "outside of quotes"),
-            ("M required /* u;", "no end"),
+            ("M required /* u;", "comment is not closed"),
         ] {
             let error = read(text).unwrap_err();
             assert!(error.contains(reason), "{text}: {error}");

@@ -23,13 +23,13 @@ pub(super) fn credentials(
             check_token_module(config)?;
             let source = tokens.ok_or_else(|| {
                 let reason =
-                    "OAUTHBEARER needs tokens; give them with ConsumerBuilder::token_source";
+                    "OAUTHBEARER needs tokens; supply them with ConsumerBuilder::token_source";
                 unusable(MECHANISM, reason)
             })?;
             Credentials::OAuthBearer(source)
         }
         // the rules of the configuration have refused it
-        SaslMechanism::Gssapi => return Err(unusable(MECHANISM, "GSSAPI is not offered")),
+        SaslMechanism::Gssapi => return Err(unusable(MECHANISM, "GSSAPI is not supported")),
     })
 }
 
@@ -37,7 +37,7 @@ fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
     let Some(module) = module(config)? else {
         return Err(ConfigError::Missing {
             key: JAAS,
-            advice: "give name and password: org.apache.kafka.common.security.scram.ScramLoginModule required username=\"...\" password=\"...\";",
+            advice: "set the username and password: org.apache.kafka.common.security.scram.ScramLoginModule required username=\"...\" password=\"...\";",
         });
     };
     // it is the mechanism that decides; both hold the same
@@ -45,8 +45,8 @@ fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
         return Err(unusable(
             JAAS,
             format!(
-                "{} is not the login module of {}; that is org.apache.kafka.common.security.plain.PlainLoginModule \
-                 or org.apache.kafka.common.security.scram.ScramLoginModule",
+                "{} is not the login module of {}; use org.apache.kafka.common.security.plain.PlainLoginModule or \
+                 org.apache.kafka.common.security.scram.ScramLoginModule",
                 module.name,
                 config.sasl_mechanism()
             ),
@@ -54,15 +54,19 @@ fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
     }
     let by_token = module.option("tokenauth");
     if by_token.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-        let reason = "delegation tokens (tokenauth) are not offered";
+        let reason = "delegation tokens (tokenauth) are not supported";
         return Err(unusable(JAAS, reason));
     }
     let option = |name: &str| {
         let value = module.option(name);
         value.ok_or_else(|| unusable(JAAS, format!("the option {name} is missing")))
     };
-    Login::new(option("username")?, option("password")?)
-        .ok_or_else(|| unusable(JAAS, "name and password cannot hold a NUL character"))
+    Login::new(option("username")?, option("password")?).ok_or_else(|| {
+        unusable(
+            JAAS,
+            "username and password must not contain a NUL character",
+        )
+    })
 }
 
 /// Java wants it with OAUTHBEARER too. Its options would say how to get a token, and here the source alone does.
@@ -71,14 +75,14 @@ fn check_token_module(config: &ConsumerConfig) -> Result<(), ConfigError> {
         Some(module) if module.class() != "OAuthBearerLoginModule" => Err(unusable(
             JAAS,
             format!(
-                "{} is not the login module of OAUTHBEARER; that is \
+                "{} is not the login module of OAUTHBEARER; use \
                  org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
                 module.name
             ),
         )),
         Some(module) if module.has_options() => Err(unusable(
             JAAS,
-            "the options of OAuthBearerLoginModule have no effect; ConsumerBuilder::token_source gives tokens and their extensions",
+            "the options of OAuthBearerLoginModule have no effect; supply tokens and extensions with ConsumerBuilder::token_source",
         )),
         _ => Ok(()),
     }

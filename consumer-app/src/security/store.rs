@@ -34,19 +34,19 @@ fn form(store: &[u8]) -> Result<Form, String> {
     }
     if store.starts_with(&jks::JCEKS) {
         return Err(
-            "it is a JCEKS store, which only Java reads; make a PKCS12 store of it: \
-             keytool -importkeystore -srckeystore OLD -destkeystore NEW.p12 -deststoretype PKCS12"
+            "JCEKS stores are not supported; convert to PKCS12: keytool -importkeystore -srckeystore OLD -destkeystore \
+             NEW.p12 -deststoretype PKCS12"
                 .to_owned(),
         );
     }
     if store.windows(BEGIN.len()).any(|window| window == BEGIN) {
-        let text = str::from_utf8(store).map_err(|_| "it is no text in UTF-8")?;
+        let text = str::from_utf8(store).map_err(|_| "the PEM text is not UTF-8")?;
         return Ok(Form::Pem(in_lines(text)));
     }
     // the tag of a sequence, with which a PKCS12 store begins
     match store.first() {
         Some(0x30) => Ok(Form::Pkcs12),
-        _ => Err("it is neither PEM nor PKCS12 nor JKS".to_owned()),
+        _ => Err("the store is neither PEM nor PKCS12 nor JKS".to_owned()),
     }
 }
 
@@ -86,7 +86,7 @@ pub(super) fn trusted(
         Form::Jks => Jks::read(store, passwords.store)?.trusted,
     };
     if certificates.is_empty() {
-        return Err("there is no certificate in it".to_owned());
+        return Err("no certificate found".to_owned());
     }
     Ok(certificates)
 }
@@ -98,7 +98,7 @@ pub(super) fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identit
             let key = private_key(&text, passwords.key)?;
             let chain = certificates(&text)?;
             if chain.is_empty() {
-                return Err("there is no certificate in it".to_owned());
+                return Err("no certificate found".to_owned());
             }
             Ok(Identity { chain, key })
         }
@@ -108,7 +108,7 @@ pub(super) fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identit
             let store = store.map_err(no_pkcs12)?;
             let (_, chain) = store
                 .private_key_chain()
-                .ok_or("there is no key with a certificate in it")?;
+                .ok_or("no key with a certificate found")?;
             let key = chain.key().as_der().to_vec();
             Ok(Identity {
                 chain: chain.certs().iter().map(der).collect(),
@@ -146,7 +146,7 @@ fn pkcs12_password(passwords: Passwords<'_>) -> &str {
 }
 
 fn no_pkcs12(error: p12_keystore::error::Error) -> String {
-    format!("it cannot be read as PKCS12 with the password given for it ({error})")
+    format!("the store cannot be read as PKCS12 with the configured password ({error})")
 }
 
 fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -157,37 +157,37 @@ fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
 /// No part of the text is told: it may be one of a key.
 fn unreadable(error: pem::Error) -> String {
     let what = match error {
-        pem::Error::MissingSectionEnd { .. } => "a section has no end",
-        pem::Error::IllegalSectionStart { .. } => "a section does not begin as it must",
+        pem::Error::MissingSectionEnd { .. } => "a section has no END line",
+        pem::Error::IllegalSectionStart { .. } => "a section has an invalid BEGIN line",
         pem::Error::Base64Decode(_) => "a section is not in Base64",
         _ => "a section is missing",
     };
-    format!("it cannot be read as PEM: {what}")
+    format!("invalid PEM: {what}")
 }
 
 fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     if text.contains("Proc-Type: 4,ENCRYPTED") {
-        return Err("its key is encrypted in the old way of OpenSSL; renew it: openssl pkcs8 -topk8 -in OLD -out NEW".to_owned());
+        return Err("the key uses legacy OpenSSL encryption; convert it: openssl pkcs8 -topk8 -in OLD -out NEW".to_owned());
     }
     let Some(encrypted) = section(text, "ENCRYPTED PRIVATE KEY") else {
         return match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
-            Err(pem::Error::NoItemsFound) => Err("there is no private key in it".to_owned()),
+            Err(pem::Error::NoItemsFound) => Err("no private key found".to_owned()),
             key => key.map_err(unreadable),
         };
     };
     let Some(password) = password else {
-        return Err("its key is encrypted; give the password as ssl.key.password".to_owned());
+        return Err("the key is encrypted; set ssl.key.password".to_owned());
     };
     let encrypted: String = encrypted.split_ascii_whitespace().collect();
     let encrypted = BASE64_STANDARD.decode(encrypted);
-    let encrypted = encrypted.map_err(|_| "its key is not in Base64")?;
+    let encrypted = encrypted.map_err(|_| "the key is not in Base64")?;
     let info = EncryptedPrivateKeyInfoRef::try_from(&*encrypted);
-    let info = info.map_err(|error| format!("its encrypted key cannot be read: {error}"))?;
+    let info = info.map_err(|error| format!("the encrypted key cannot be read: {error}"))?;
     if !is_bearable(&info.encryption_algorithm) {
-        return Err("its key asks for more work to decrypt it than any does".to_owned());
+        return Err("the key derivation cost exceeds the limit".to_owned());
     }
     let key = info.decrypt(password).map_err(|error| {
-        format!("its key cannot be decrypted with ssl.key.password ({error}); if the password is right, encrypt the key with AES: openssl pkcs8 -topk8 -v2 aes256")
+        format!("the key cannot be decrypted with ssl.key.password ({error}); if the password is right, encrypt the key with AES: openssl pkcs8 -topk8 -v2 aes256")
     })?;
     Ok(PrivateKeyDer::Pkcs8(key.as_bytes().to_vec().into()))
 }

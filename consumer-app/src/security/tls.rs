@@ -58,7 +58,7 @@ fn trusted(config: &ConsumerConfig) -> Result<Vec<CertificateDer<'static>>, Conf
     ) {
         (None, None) if passwords.store.is_some() => Err(ConfigError::Missing {
             key: LOCATION,
-            advice: "ssl.truststore.password is given, and there is no store for it",
+            advice: "required when ssl.truststore.password is set",
         }),
         (None, None) => of_the_system(),
         (None, Some(text)) => store::trusted(text.expose().as_bytes(), passwords)
@@ -85,10 +85,7 @@ fn identity(config: &ConsumerConfig) -> Result<Option<Identity>, ConfigError> {
     );
     let found = match (config.ssl_keystore_location(), texts) {
         (None, (None, None)) if passwords.store.is_some() => {
-            return missing(
-                LOCATION,
-                "ssl.keystore.password is given, and there is no store for it",
-            );
+            return missing(LOCATION, "required when ssl.keystore.password is set");
         }
         (None, (None, None)) => return Ok(None),
         (None, (Some(key), Some(chain))) => {
@@ -96,10 +93,10 @@ fn identity(config: &ConsumerConfig) -> Result<Option<Identity>, ConfigError> {
                 .map_err(|reason| unusable(KEY, reason))
         }
         (None, (Some(_), None)) => {
-            return missing(CHAIN, "a key is of no use without its certificate");
+            return missing(CHAIN, "required when ssl.keystore.key is set");
         }
         (None, (None, Some(_))) => {
-            return missing(KEY, "a certificate is of no use without its key");
+            return missing(KEY, "required when ssl.keystore.certificate.chain is set");
         }
         (Some(path), (None, None)) => read(path)
             .and_then(|store| store::identity(&store, passwords))
@@ -113,7 +110,7 @@ fn twice(key: &'static str, other: &'static str) -> ConfigError {
     ConfigError::Conflict {
         key,
         other,
-        rule: "give one of them, a file or a text".to_owned(),
+        rule: "set either a file or inline PEM, not both".to_owned(),
     }
 }
 
@@ -122,7 +119,7 @@ fn of_the_system() -> Result<Vec<CertificateDer<'static>>, ConfigError> {
     if found.certs.is_empty() {
         let errors: Vec<_> = found.errors.iter().map(ToString::to_string).collect();
         let reason = format!(
-            "not given, and this system names nobody whom it trusts (install ca-certificates, or set SSL_CERT_FILE) {}",
+            "not set, and the system trust store is empty (install ca-certificates, or set SSL_CERT_FILE) {}",
             errors.join("; ")
         );
         return Err(unusable("ssl.truststore.location", reason.trim_end()));
@@ -138,5 +135,5 @@ fn read(path: &str) -> Result<Vec<u8>, String> {
         file.take(LONGEST_STORE).read_to_end(&mut store)?;
         Ok(store)
     };
-    read().map_err(|error: std::io::Error| format!("it cannot be read: {error}"))
+    read().map_err(|error: std::io::Error| format!("the file cannot be read: {error}"))
 }

@@ -251,7 +251,7 @@ fn responses_without_records_do_not_end_a_partition() {
             "the broker throttles this client",
         ),
         // as after a read from tiered storage that timed out
-        (Fault::records(Vec::new()), "there is more"),
+        (Fault::records(Vec::new()), "records exist"),
     ];
     let running = cases.map(|(fault, note)| {
         let broker = Broker::with_topic("t", 1);

@@ -22,7 +22,7 @@ fn f078_servers_are_read_as_people_write_them() {
     for (servers, part) in [
         (
             format!("{}, broker:port", broker.address),
-            "broker:port: the port is no number",
+            "broker:port: the port must be a number",
         ),
         (format!("[::1]:1,{}", broker.address), "[::1]:1"),
     ] {

@@ -55,7 +55,7 @@ fn a_group_that_committed_nothing_has_no_lag() {
     let lag = run(&["lag", "-b", &broker.address, "--group", "g"]);
     assert_eq!(lag.code, Some(1));
     assert!(
-        lag.stderr.contains("group g has committed nothing"),
+        lag.stderr.contains("group g has no committed offsets"),
         "{}",
         lag.stderr
     );

@@ -69,14 +69,10 @@ fn f077_each_reason_for_silence_has_its_own_line_while_it_still_tries() {
         (
             &sound,
             "empty",
-            "waiting at the end: nothing newer in empty-0 at offset 0",
+            "waiting at the end: no new records in empty-0 at offset 0",
         ),
         (&sound, "leaderless", "LEADER_NOT_AVAILABLE"),
-        (
-            &sound,
-            "t",
-            "waiting: no leader has told the position of t-1",
-        ),
+        (&sound, "t", "waiting: no position yet for t-1"),
     ];
     let programs: Vec<_> = cases
         .iter()
@@ -164,7 +160,7 @@ fn f076_no_connection_is_a_failure_when_the_limit_has_passed() {
     assert!(ended.stdout.is_empty());
     let last = ended.stderr.lines().last().unwrap();
     assert!(
-        last.contains("no broker can be used") && last.contains("Connection refused"),
+        last.contains("no broker is available") && last.contains("Connection refused"),
         "{last}"
     );
 }
@@ -211,7 +207,7 @@ fn an_offset_that_is_not_in_the_log_is_told_and_the_nearest_taken() {
     let program = Program::start(&[words.as_slice(), &["--from", "5"]].concat());
     assert_eq!(
         program.wait_for_word("offset 5"),
-        "consumer-app: t-0: offset 5 is not there any more; reading from its beginning, 7"
+        "consumer-app: t-0: offset 5 no longer exists; reading from its beginning, 7"
     );
     let mut lines = program.wait_for_lines(8);
     lines.sort_unstable();
@@ -220,7 +216,7 @@ fn an_offset_that_is_not_in_the_log_is_told_and_the_nearest_taken() {
     let program = Program::start(&[words.as_slice(), &["-p", "1", "--from", "1000"]].concat());
     assert_eq!(
         program.wait_for_word("offset 1000"),
-        "consumer-app: t-1: offset 1000 is not there yet; reading from its end, 10"
+        "consumer-app: t-1: offset 1000 does not exist yet; reading from its end, 10"
     );
     broker.produce("t", 1, ["new"]).unwrap();
     assert_eq!(program.wait_for_lines(1), ["new"]);
@@ -237,7 +233,9 @@ fn a_batch_that_cannot_be_read_is_told_after_the_records_before_it() {
     let ended = run(&words);
     assert_eq!(ended.code, Some(1), "{}", ended.stderr);
     assert!(
-        ended.stderr.contains("t-0: cannot read on at offset 3"),
+        ended
+            .stderr
+            .contains("t-0: cannot read the batch at offset 3"),
         "{}",
         ended.stderr
     );

@@ -37,7 +37,7 @@ fn b083_b084_what_cannot_be_decoded_is_told_with_its_place_and_its_bytes_are_the
         assert!(
             error
                 .to_string()
-                .starts_with("t-0 at offset 1: its value cannot be decoded"),
+                .starts_with("t-0 at offset 1: cannot decode the value"),
             "{error}"
         );
         assert_eq!(values[2].as_ref().unwrap(), &None);

@@ -172,7 +172,7 @@ fn f058_b187_authorization_is_reported_and_its_return_noticed() {
             &error,
             Error::Partition(PartitionError::TopicAuthorizationFailed { partition }) if *partition == tp(0)
         );
-        assert!(told && error.to_string().contains("READ"), "{error}");
+        assert!(told && error.to_string().contains("Read ACL"), "{error}");
         costs_little(&broker, &mut consumer, true).await;
         broker.remove_fault(refused);
         let mut given = Vec::new();

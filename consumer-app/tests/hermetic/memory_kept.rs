@@ -133,13 +133,13 @@ fn f014_an_application_that_keeps_a_record_of_each_response_is_warned_by_name() 
     });
     let warning = log
         .lines()
-        .find(|line| line.contains("keeps more than half"));
+        .find(|line| line.contains("holds more than half"));
     let warning = warning.expect("a warning");
     assert!(
         warning.contains("WARN") && warning.contains("partition=t-1"),
         "{warning}"
     );
-    assert_eq!(log.matches("keeps more than half").count(), 1, "{log}");
+    assert_eq!(log.matches("holds more than half").count(), 1, "{log}");
 }
 
 /// With much kept, a record keeps no more than its batch.

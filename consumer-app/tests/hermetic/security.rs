@@ -142,7 +142,7 @@ fn b194_a_password_or_token_that_is_wrong_is_told_without_being_told() {
             let error = refusal(builder).await;
             assert!(error.contains("bootstrap server node-"), "{error}");
             assert!(error.contains(mechanism), "{error}");
-            assert!(error.contains("refuses the credentials"), "{error}");
+            assert!(error.contains("rejected the credentials"), "{error}");
             assert!(!error.contains("hunter2"), "{error}");
         });
     }
@@ -156,7 +156,7 @@ fn a_mechanism_that_the_broker_does_not_have_is_told_with_those_that_it_has() {
         });
         let error = refusal(alice(&broker, "SASL_PLAINTEXT", "PLAIN")).await;
         assert!(
-            error.contains("but SCRAM-SHA-512, OAUTHBEARER; set sasl.mechanism"),
+            error.contains("(enabled: SCRAM-SHA-512, OAUTHBEARER); set sasl.mechanism"),
             "{error}"
         );
     });
@@ -171,7 +171,7 @@ fn somebody_in_the_brokers_place_who_lets_everybody_in_is_found_out() {
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
             let error = refusal(alice(&broker, "SASL_PLAINTEXT", mechanism)).await;
             assert!(
-                error.contains("it may not be the broker it says"),
+                error.contains("cannot verify the broker's identity"),
                 "{error}"
             );
         }
@@ -254,10 +254,7 @@ fn a_broker_that_wants_certificates_is_shown_the_one_of_the_key_store() {
                 .set("ssl.truststore.certificates", &AUTHORITY.pem())
         };
         let error = refusal(builder()).await;
-        assert!(
-            error.contains("wants a certificate of this client"),
-            "{error}"
-        );
+        assert!(error.contains("requires a client certificate"), "{error}");
         let ours = AUTHORITY.issue(&["client"], Validity::Now).unwrap();
         let mut consumer = builder()
             .set("ssl.keystore.key", &ours.key)
@@ -304,10 +301,7 @@ fn both_sides_must_want_the_same_of_a_connection() {
     run(async {
         let broker = crate::support::broker(1);
         let error = refusal(alice(&broker, "SASL_PLAINTEXT", "SCRAM-SHA-512")).await;
-        assert!(
-            error.contains("nobody authenticates on this listener"),
-            "{error}"
-        );
+        assert!(error.contains("the listener does not use SASL"), "{error}");
     });
     run(async {
         let broker = sasl_broker(false, |settings| settings);
@@ -316,7 +310,7 @@ fn both_sides_must_want_the_same_of_a_connection() {
         consumer.assign([tp(0)]).await.unwrap();
         let error = poll_error(&mut consumer).await.to_string();
         assert!(
-            error.contains("without an answer to Metadata") && error.contains("security.protocol"),
+            error.contains("without responding to Metadata") && error.contains("security.protocol"),
             "{error}"
         );
     });

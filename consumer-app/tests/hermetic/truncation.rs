@@ -129,8 +129,8 @@ fn b113_without_a_policy_a_truncation_is_told_with_all_that_is_known_of_it() {
         assert_eq!(consumer.position(&tp(0)), Some(10));
         assert_eq!(
             expected.to_string(),
-            "t-0: the log was truncated below the position, offset 10: the records read before it of leader epoch 0 end at offset 7 in \
-             the leader's log (epoch 0); seek to offset 7 to go on with those that took their place"
+            "t-0: the log was truncated below the position, offset 10: the consumed records of leader epoch 0 diverge from the \
+         leader's log at offset 7 (epoch 0); seek to offset 7 to read the records that replaced them"
         );
         consumer.seek(&tp(0), 7).await.unwrap();
         assert_eq!(read(&mut consumer, 20).await, (7..27).collect::<Vec<_>>());

@@ -15,7 +15,7 @@ pub enum AssignError {
     },
     /// An assignor that returned what a group cannot go by.
     #[error(
-        "the assignor {assignor} is broken: {reason}; correct it, or take it out of `partition.assignment.strategy`"
+        "the assignor {assignor} failed: {reason}; fix it, or remove it from `partition.assignment.strategy`"
     )]
     Nonsense {
         /// Its name.
@@ -25,7 +25,7 @@ pub enum AssignError {
     },
     /// Fewer bytes than a field needs.
     #[error(
-        "a {message} ends in its {field}: it needs {needed} bytes where {left} are left; the client that wrote it does not follow the consumer protocol"
+        "{message} is truncated in its {field}: it needs {needed} bytes, {left} are left; the client that wrote it does not follow the consumer protocol"
     )]
     Truncated {
         /// `Subscription` or `Assignment`.
@@ -39,7 +39,7 @@ pub enum AssignError {
     },
     /// A negative length or count where none is allowed.
     #[error(
-        "a {message} has a length of {length} for its {field}; the client that wrote it does not follow the consumer protocol"
+        "{message} has a length of {length} for its {field}; the client that wrote it does not follow the consumer protocol"
     )]
     NegativeLength {
         /// `Subscription` or `Assignment`.
@@ -51,7 +51,7 @@ pub enum AssignError {
     },
     /// A string that is none.
     #[error(
-        "a {message} has a {field} that is not UTF-8; the client that wrote it does not follow the consumer protocol"
+        "the {field} in {message} is not UTF-8; the client that wrote it does not follow the consumer protocol"
     )]
     NotUtf8 {
         /// `Subscription` or `Assignment`.
@@ -60,7 +60,7 @@ pub enum AssignError {
         field: &'static str,
     },
     /// A version that does not exist; newer ones than are known can be read, but not written.
-    #[error("there is no version {version} of a {message}")]
+    #[error("unsupported {message} version {version}")]
     UnsupportedVersion {
         /// `Subscription` or `Assignment`.
         message: &'static str,
@@ -69,7 +69,7 @@ pub enum AssignError {
     },
     /// What does not fit into the format.
     #[error(
-        "a {message} cannot be written: {reason}; topic names have at most 249 characters, rack ids at most 32767 bytes"
+        "cannot encode {message}: {reason}; topic names have at most 249 characters, rack ids at most 32767 bytes"
     )]
     Unwritable {
         /// `Subscription` or `Assignment`.

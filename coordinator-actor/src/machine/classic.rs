@@ -137,7 +137,7 @@ impl Classic {
         if self.is_late {
             if !self.seat.is_calling_roll() {
                 self.is_late = false;
-                self.want_rejoin("the application polls again");
+                self.want_rejoin("the application resumed polling");
             }
             return;
         }
@@ -176,7 +176,7 @@ impl Classic {
         match self.heartbeat.next(context.now) {
             Beat::Wait => {}
             Beat::Dead => {
-                context.lose_coordinator("no answer to heartbeats within session.timeout.ms", None);
+                context.lose_coordinator("no heartbeat response within session.timeout.ms", None);
             }
             Beat::Due => {
                 if let Some(id) = context.ask(Request::Heartbeat(self.who())) {
@@ -192,7 +192,7 @@ impl Classic {
             return;
         }
         self.state = State::Unjoined;
-        self.want_rejoin("a request was not answered");
+        self.want_rejoin("a request got no response");
         self.retry.failed(context);
     }
 
@@ -372,7 +372,7 @@ impl Membership for Classic {
             return;
         };
         if topics.look(context.cluster, exclude_internal) {
-            self.want_rejoin("other topics match the pattern");
+            self.want_rejoin("the topics matching the pattern changed");
         }
         if self.leader.sees_change(context.cluster) {
             self.want_rejoin("partitions of the group's topics changed");
@@ -481,7 +481,7 @@ impl Membership for Classic {
                         None => GroupError::Unsupported { group, source },
                     });
                 } else {
-                    context.lose_coordinator("a request was not answered", Some(error));
+                    context.lose_coordinator("a request got no response", Some(error));
                 }
                 return;
             }
@@ -495,7 +495,7 @@ impl Membership for Classic {
             Answer::SyncGroup(Ok(assignment)) => self.synced(assignment, context),
             Answer::SyncGroup(Err(error)) => {
                 self.state = State::Unjoined;
-                self.want_rejoin("the assignment was refused");
+                self.want_rejoin("SyncGroup was rejected");
                 self.in_trouble(error, String::new(), context);
             }
             Answer::Done(error) => self.heard(error, context),
@@ -508,7 +508,7 @@ impl Membership for Classic {
         match error {
             ErrorCode::NONE => {}
             ErrorCode::REBALANCE_IN_PROGRESS => {
-                self.want_rejoin("the group is being rebalanced");
+                self.want_rejoin("the group is rebalancing");
                 if !matches!(self.state, State::Stable) {
                     self.retry.ended(context);
                 }
@@ -518,13 +518,13 @@ impl Membership for Classic {
                     self.member_id = "".into();
                 }
                 context.log(Note::Fenced(error));
-                self.want_rejoin("the coordinator does not know this member any more");
+                self.want_rejoin("the member was removed from the group");
                 self.forget_generation(context);
                 // at once, but not again and again
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
-                context.lose_coordinator("it is not the coordinator", None);
+                context.lose_coordinator("the broker is not the coordinator", None);
                 if !matches!(self.state, State::Stable) {
                     self.retry.ended(context);
                 }

@@ -507,7 +507,7 @@ impl Membership for Consumer {
                     });
                 } else {
                     self.retry.failed(context);
-                    context.lose_coordinator("a request was not answered", Some(error));
+                    context.lose_coordinator("a request got no response", Some(error));
                 }
             }
         }
@@ -530,7 +530,7 @@ impl Membership for Consumer {
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
                 self.next_heartbeat = None;
-                context.lose_coordinator("it is not the coordinator", None);
+                context.lose_coordinator("the broker is not the coordinator", None);
             }
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
                 // not for ever: somebody may grant it

@@ -164,7 +164,7 @@ pub(super) fn refused(context: &Context<'_>, error: ErrorCode) -> GroupError {
             ErrorCode::GROUP_AUTHORIZATION_FAILED => "grant Read on the group",
             ErrorCode::INVALID_GROUP_ID => "check group.id",
             ErrorCode::GROUP_ID_NOT_FOUND => {
-                "its members use another group.protocol, and the brokers' group.consumer.migration.policy does not convert it"
+                "the other members use another group.protocol, and the brokers' group.consumer.migration.policy forbids converting the group"
             }
             ErrorCode::INCONSISTENT_GROUP_PROTOCOL => {
                 "all members must have an assignor of partition.assignment.strategy in common, and the same group.protocol unless the group is being converted"
@@ -174,7 +174,7 @@ pub(super) fn refused(context: &Context<'_>, error: ErrorCode) -> GroupError {
             }
             ErrorCode::GROUP_MAX_SIZE_REACHED => "the brokers' group.max.size is reached",
             ErrorCode::UNRELEASED_INSTANCE_ID => {
-                "another member with this group.instance.id is in the group; every running member needs an id of its own"
+                "another member with this group.instance.id is in the group; every running member needs a unique id"
             }
             ErrorCode::UNSUPPORTED_ASSIGNOR => {
                 "group.remote.assignor must be one of the brokers' group.consumer.assignors"

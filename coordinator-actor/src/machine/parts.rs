@@ -152,12 +152,12 @@ impl Parts<'_> {
     fn learn(&mut self, error: ErrorCode, failed: Option<WireError>, context: &mut Context<'_>) {
         match error {
             ErrorCode::NETWORK_EXCEPTION => {
-                context.lose_coordinator("a request was not answered", failed);
+                context.lose_coordinator("a request got no response", failed);
             }
             ErrorCode::REQUEST_TIMED_OUT
             | ErrorCode::NOT_COORDINATOR
             | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
-                context.lose_coordinator("it is not the coordinator", None);
+                context.lose_coordinator("the broker is not the coordinator", None);
             }
             ErrorCode::REBALANCE_IN_PROGRESS
             | ErrorCode::UNKNOWN_MEMBER_ID

@@ -96,8 +96,9 @@ impl TcpConnect {
     async fn attempt(&self, host: &str, port: u16) -> io::Result<TcpStream> {
         let resolved = self.resolver.resolve(host, port).await;
         let mut addresses = resolved.map_err(|error| {
-            let text =
-                format!("the name {host:?} does not resolve ({error}); check it and the resolver");
+            let text = format!(
+                "the name {host:?} does not resolve ({error}); check the host name and DNS"
+            );
             io::Error::new(io::ErrorKind::NotFound, text)
         })?;
         let limit = self.setup_timeout(host, port);
@@ -116,7 +117,7 @@ impl TcpConnect {
                 Ok(Err(error)) => failed.push((address, error)),
                 Err(_) => {
                     let text = format!(
-                        "no answer within {} ms (socket.connection.setup.timeout.ms)",
+                        "timed out after {} ms (socket.connection.setup.timeout.ms)",
                         limit.as_millis()
                     );
                     failed.push((address, io::Error::new(io::ErrorKind::TimedOut, text)));

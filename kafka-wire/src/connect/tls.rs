@@ -71,19 +71,16 @@ pub struct TlsOptions {
 #[non_exhaustive]
 pub enum TlsOptionsError {
     /// The trust store has no usable certificate.
-    #[error("there is no certificate that could be trusted")]
+    #[error("the trust store has no usable certificate")]
     NothingTrusted,
     /// An unknown or unsupported cipher suite.
-    #[error(
-        "{name} is not one of the cipher suites that are offered: {}",
-        offered()
-    )]
+    #[error("{name} is not one of the supported cipher suites: {}", offered())]
     CipherSuite {
         /// The name as given.
         name: String,
     },
     /// No enabled cipher suite matches an enabled TLS version.
-    #[error("no cipher suite that is allowed belongs to a version of TLS that is allowed")]
+    #[error("no enabled cipher suite matches an enabled TLS version")]
     NothingAllowed,
     /// The key does not match the certificate, or its type is unsupported.
     #[error("the key and the certificate cannot be used together: {0}")]
@@ -210,7 +207,7 @@ fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     let name = host.strip_suffix('.').unwrap_or(host);
     ServerName::try_from(name.to_owned()).map_err(|_| {
         super::Refusal::error(format!(
-            "{host:?} is not a name that a certificate can be for; write it as the DNS has it (RFC 5890)"
+            "{host:?} is not a valid TLS server name; use its ASCII DNS form (RFC 5890)"
         ))
     })
 }

@@ -211,7 +211,7 @@ async fn a_name_that_is_not_utf8_is_an_error_that_names_the_call() {
         assert!(
             error
                 .to_string()
-                .contains("an answer to Metadata v12 that cannot be decoded"),
+                .contains("a response to Metadata v12 that cannot be decoded"),
             "{error}"
         );
         assert!(client.failure().is_some());
@@ -234,7 +234,7 @@ async fn f038_a_peer_that_vanishes_ends_all_calls_at_the_first_deadline() {
             assert_eq!(
                 error.to_string(),
                 "broker 1 at b1:9092 did not complete ListOffsets within 5000 ms; \
-                 it is overloaded, frozen or out of reach (request.timeout.ms)"
+                 it is overloaded, stalled or unreachable (request.timeout.ms)"
             );
             assert!(error.is_retriable());
         }
@@ -351,7 +351,7 @@ async fn what_cannot_be_sent_leaves_the_connection_as_it_was() {
         assert!(
             error
                 .to_string()
-                .contains("ApiVersions v5 cannot carry the request"),
+                .contains("cannot encode the ApiVersions v5 request"),
             "{error}"
         );
 

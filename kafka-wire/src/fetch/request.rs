@@ -110,7 +110,7 @@ impl FetchRequest<'_> {
 #[non_exhaustive]
 pub enum EncodeError {
     /// A version that this client does not speak.
-    #[error("this client does not speak Fetch v{0}")]
+    #[error("this client does not support Fetch v{0}")]
     Version(i16),
     /// A session needs v7.
     #[error("Fetch v{0} has no sessions to forget partitions from")]

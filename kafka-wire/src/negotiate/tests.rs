@@ -78,14 +78,14 @@ async fn f044_a_broker_with_fetch_4_to_17_and_join_group_2_to_9_only() {
         .expect_err("none");
     assert_eq!(
         too_old.to_string(),
-        "broker 1 at b1:9092 has Fetch 4..17, this client 0..3; upgrade the older side"
+        "broker 1 at b1:9092 supports Fetch 4..17, this client 0..3; upgrade the older side"
     );
     let missing = versions
         .choose(ApiKey::ListOffsets, range(1, 10))
         .expect_err("none");
     assert_eq!(
         missing.to_string(),
-        "broker 1 at b1:9092 does not have ListOffsets, this client 1..10; upgrade it"
+        "broker 1 at b1:9092 does not support ListOffsets (this client needs 1..10); upgrade the broker"
     );
     assert!(!missing.is_retriable());
 }
@@ -143,7 +143,7 @@ async fn b192_a_broker_that_keeps_lowering_what_it_accepts_ends_it() {
     let error = error.await.expect_err("no agreement");
     assert_eq!(
         error.to_string(),
-        "broker 1 at b1:9092 has ApiVersions 0..0, this client 0..4; upgrade the older side"
+        "broker 1 at b1:9092 supports ApiVersions 0..0, this client 0..4; upgrade the older side"
     );
 }
 
@@ -193,7 +193,7 @@ async fn another_error_is_told_as_it_is() {
     ));
     assert_eq!(
         error.to_string(),
-        "broker 1 at b1:9092 answered ApiVersions v4 with INVALID_REQUEST (42)"
+        "broker 1 at b1:9092 rejected ApiVersions v4: INVALID_REQUEST (42)"
     );
 }
 
@@ -233,7 +233,7 @@ async fn f017_an_answer_that_claims_billions_is_malformed() {
     let error = error.await.expect_err("malformed");
     assert_eq!(
         error.to_string(),
-        "broker 1 at b1:9092 sent a malformed answer: ApiVersionsResponse v4, byte 2, api_keys: \
+        "broker 1 at b1:9092 sent a malformed response: ApiVersionsResponse v4, byte 2, api_keys: \
          claims 4294967294 entries of at least 7 bytes each, 0 bytes are left; the connection was closed"
     );
 }
@@ -256,7 +256,7 @@ async fn f077_whoever_closes_or_stays_silent_is_named() {
     assert_eq!(
         error.to_string(),
         "broker 1 at b1:9092 did not complete ApiVersions within 30000 ms; \
-         it is overloaded, frozen or out of reach (socket.connection.setup.timeout.ms, socket.connection.setup.timeout.max.ms)"
+         it is overloaded, stalled or unreachable (socket.connection.setup.timeout.ms, socket.connection.setup.timeout.max.ms)"
     );
 
     let http = negotiated(|mut broker| async move {

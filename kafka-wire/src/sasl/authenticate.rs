@@ -95,7 +95,7 @@ impl Authenticator {
             Credentials::OAuthBearer(source) => {
                 let given = guarded(|| source.token()).await;
                 let given =
-                    given.unwrap_or_else(|said| Err(format!("its source panicked: {said}")));
+                    given.unwrap_or_else(|said| Err(format!("the token source panicked: {said}")));
                 token =
                     given.map_err(|reason| self.failed(AuthenticationError::NoToken(reason)))?;
                 Box::new(OAuthBearer::new(&token))
@@ -187,7 +187,7 @@ fn renewal(lifetime: Duration, random: f64) -> Duration {
 fn refusal(code: ErrorCode, message: Option<&str>) -> AuthenticationError {
     match code {
         ErrorCode::SASL_AUTHENTICATION_FAILED => {
-            AuthenticationError::Refused(shown(message.unwrap_or("it does not say why")))
+            AuthenticationError::Refused(shown(message.unwrap_or("no error message")))
         }
         ErrorCode::ILLEGAL_SASL_STATE => AuthenticationError::NotWanted,
         code => AuthenticationError::Failed(code),

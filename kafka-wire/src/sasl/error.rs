@@ -1,39 +1,38 @@
 use std::fmt::Write as _;
 
-/// Why this client and a broker are not sure of each other. No password and no token is in it.
+/// Why SASL authentication failed. Contains no password or token.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AuthenticationError {
-    /// The broker does not take the credentials.
+    /// The broker rejected the credentials.
     #[error(
-        "it refuses the credentials ({0}); check sasl.jaas.config, and whether the user is known there"
+        "the broker rejected the credentials ({0}); check sasl.jaas.config and that the user exists"
     )]
     Refused(String),
-    /// The broker does not have the mechanism on this listener.
-    #[error("it does not have this mechanism, but {}; set sasl.mechanism", listed(.offered))]
+    /// The mechanism is not enabled on this listener.
+    #[error("the listener does not enable this mechanism (enabled: {}); set sasl.mechanism", listed(.offered))]
     Mechanism {
-        /// Those that it has.
+        /// The enabled mechanisms.
         offered: Vec<String>,
     },
-    /// The broker does not know the password either, or says what no broker says: nothing secret was told to it by a mechanism that can
-    /// find this out.
-    #[error("the exchange was broken off, it may not be the broker it says: {0}")]
+    /// The broker failed to prove that it knows the password, or violated the SCRAM exchange. The password was not sent.
+    #[error("cannot verify the broker's identity: {0}")]
     Impostor(&'static str),
-    /// The listener asks nobody who they are.
+    /// The listener does not use SASL.
     #[error(
-        "nobody authenticates on this listener; set security.protocol to PLAINTEXT or SSL, or use another port"
+        "the listener does not use SASL; set security.protocol to PLAINTEXT or SSL, or use another port"
     )]
     NotWanted,
-    /// There is no token to show at the moment.
-    #[error("there is no token: {0}")]
+    /// The token source returned no token.
+    #[error("no token is available: {0}")]
     NoToken(String),
-    /// Another error than one of credentials.
-    #[error("it answered with {0}")]
+    /// The broker returned an error unrelated to the credentials.
+    #[error("the broker returned {0}")]
     Failed(crate::ErrorCode),
 }
 
 impl AuthenticationError {
-    /// Whether it may pass without anything being done about it.
+    /// Whether a retry may succeed without intervention.
     pub const fn is_retriable(&self) -> bool {
         match self {
             Self::NoToken(_) => true,

@@ -52,10 +52,12 @@ impl<'a, D: EagerHash + Digest> Scram<'a, D> {
         let challenge = Challenge::parse(said)?;
         let theirs = challenge.nonce.strip_prefix(&*self.nonce);
         if theirs.is_none_or(str::is_empty) {
-            return Err(AuthenticationError::Impostor("it answers another question"));
+            return Err(AuthenticationError::Impostor(
+                "the server nonce does not extend the client nonce",
+            ));
         }
         if !ITERATIONS.contains(&challenge.iterations) {
-            let reason = "it wants the password hashed less than 4,096 or more than 100,000 times";
+            let reason = "the iteration count is outside 4,096 to 100,000";
             return Err(AuthenticationError::Impostor(reason));
         }
         let mut salted = vec![0; <D as Digest>::output_size()];
@@ -91,7 +93,9 @@ impl<D: EagerHash + Digest> Exchange for Scram<'_, D> {
                 self.state = State::Sure;
                 Ok(None)
             }
-            State::Sure => Err(AuthenticationError::Impostor("it does not come to an end")),
+            State::Sure => Err(AuthenticationError::Impostor(
+                "unexpected extra SCRAM message",
+            )),
         }
     }
 }
@@ -107,9 +111,7 @@ fn verify(signature: &[u8], said: &[u8]) -> Result<(), AuthenticationError> {
     match theirs {
         // it is no secret any more, so it does not matter how long this takes
         Some(theirs) if theirs == signature => Ok(()),
-        _ => Err(AuthenticationError::Impostor(
-            "it cannot prove that it knows the password",
-        )),
+        _ => Err(AuthenticationError::Impostor("invalid server signature")),
     }
 }
 
@@ -139,9 +141,7 @@ impl<'a> Challenge<'a> {
                 iterations: first_value(rest).parse().ok()?,
             })
         });
-        parsed.ok_or(AuthenticationError::Impostor(
-            "its challenge cannot be read",
-        ))
+        parsed.ok_or(AuthenticationError::Impostor("malformed SCRAM challenge"))
     }
 }
 

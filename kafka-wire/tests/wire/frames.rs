@@ -31,9 +31,9 @@ fn f017_frame_lengths_that_are_negative_absurd_or_too_short() {
             0x7fff_ffff,
             "broker 3 at b3.example:9092 closed the connection inside a frame: 2147483643 of 2147483647 bytes are missing",
         ),
-        (-1, "claims a frame of -1 bytes"),
-        (0, "claims a frame of 0 bytes"),
-        (3, "claims a frame of 3 bytes"),
+        (-1, "announced a frame of -1 bytes"),
+        (0, "announced a frame of 0 bytes"),
+        (3, "announced a frame of 3 bytes"),
         (0x4854_5450, "broker 3 at b3.example:9092 is an HTTP server"),
     ] {
         let mut bytes = i32::to_be_bytes(claimed).to_vec();

@@ -113,7 +113,7 @@ pub(super) fn most_out(input: &[u8]) -> Option<usize> {
 fn header(rest: &mut &[u8], checksum: HeaderChecksum, cap: usize) -> Result<Frame, CodecError> {
     const EARLY: &str = "a frame's header ends early";
     if take(rest).map(u32::from_le_bytes).ok_or(EARLY)? != MAGIC {
-        return Err("not the magic of a frame".into());
+        return Err("invalid frame magic".into());
     }
     let descriptor = *rest;
     let [flg, bd] = take(rest).ok_or(EARLY)?;
@@ -200,7 +200,7 @@ fn decode(
                 } else if allowed < most {
                     return Err(CodecError::TooLarge);
                 } else {
-                    return Err("a block gives more than its frame allows".into());
+                    return Err("a block decompresses to more than its frame allows".into());
                 }
             }
             Err(error) => return Err(CodecError::because(error)),

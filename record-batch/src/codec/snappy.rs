@@ -51,7 +51,7 @@ fn block(
         return Err(CodecError::TooLarge);
     }
     if claimed / MOST_OUT > block.len() / FOR_BYTES_IN {
-        return Err("a block claims more than its bytes can give".into());
+        return Err("a block declares an impossible decompressed size".into());
     }
     extend(output, end, cap);
     let room = output.get_mut(*filled..end).unwrap_or_default();

@@ -108,7 +108,7 @@ fn snappy_refuses_what_is_none() {
     assert_corrupt(
         Codec::SnappyRaw,
         b"\x80\x80\x40\0\0\0\0\0\0\0",
-        "claims more",
+        "impossible decompressed size",
     );
 }
 

@@ -82,7 +82,7 @@ fn delete(
         (Some(name), id) if id.is_nil() => Some(name.to_string()),
         (None, id) if !id.is_nil() => cluster.topics.name_of(id).map(|name| name.to_string()),
         _ => {
-            let message = "A topic must be named or given by its id, one of both.";
+            let message = "Specify either the topic name or the topic id.";
             return failed(topic, ResponseError::InvalidRequest, message);
         }
     };
@@ -91,14 +91,14 @@ fn delete(
         None => ResponseError::UnknownTopicId,
     };
     let Some(name) = name else {
-        return failed(topic, unknown, "There is no topic of this id.");
+        return failed(topic, unknown, "Unknown topic id.");
     };
     let forced = context.forced_at_topic(&name);
     if let Some(forced) = forced.filter(|forced| !forced.after_applying) {
         return failed(topic, forced.error, "Injected.");
     }
     let Some(deleted) = cluster.delete_topic(&name) else {
-        return failed(topic, unknown, "There is no topic of this name.");
+        return failed(topic, unknown, "Unknown topic name.");
     };
     if let Some(forced) = forced {
         return failed(topic, forced.error, "Injected.");

@@ -177,7 +177,7 @@ fn append(
     }
     let log_start_offset = partition.log.log_start_offset();
     let refuse = |error: AppendError| {
-        tracing::debug!(topic = name, partition = index, %error, "a batch is refused");
+        tracing::debug!(topic = name, partition = index, %error, "batch rejected");
         let refused = failed(index, error.response_error());
         let message = error
             .message()

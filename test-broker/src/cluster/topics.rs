@@ -94,7 +94,7 @@ impl Topics {
     pub(crate) fn plan(&self, topic: &NewTopic, live: &[i32]) -> Result<Vec<Vec<i32>>, TopicError> {
         check_name(&topic.name)?;
         if self.by_name.contains_key(topic.name.as_str()) {
-            let message = format!("Topic '{}' exists already.", topic.name);
+            let message = format!("Topic '{}' already exists.", topic.name);
             return Err(TopicError::new(ResponseError::TopicAlreadyExists, message));
         }
         let collides = |other: &&Arc<str>| other.replace('.', "_") == topic.name.replace('.', "_");
@@ -180,13 +180,13 @@ pub(crate) fn check_name(name: &str) -> Result<(), TopicError> {
             format!("it has {} characters, {MAX_NAME} are allowed", name.len())
         }
         _ if !name.chars().all(legal) => {
-            format!("'{name}' has other characters than ASCII letters, digits, '.', '_' and '-'")
+            format!("'{name}' has characters other than ASCII letters, digits, '.', '_' and '-'")
         }
         _ => return Ok(()),
     };
     Err(TopicError::new(
         ResponseError::InvalidTopicException,
-        format!("The name of a topic is wrong: {message}"),
+        format!("Topic name is invalid: {message}"),
     ))
 }
 
@@ -199,7 +199,7 @@ fn check_assignment(assignment: &[Vec<i32>], live: &[i32]) -> Result<Vec<Vec<i32
         let alike = assignment.first().map(Vec::len) == Some(replicas.len());
         if replicas.is_empty() || !known || !alike || distinct.len() != replicas.len() {
             let message = format!(
-                "{replicas:?}: different live brokers are needed, as many for each partition."
+                "{replicas:?}: each partition needs the same number of distinct live brokers."
             );
             return Err(TopicError::new(
                 ResponseError::InvalidReplicaAssignment,
@@ -219,7 +219,7 @@ fn assign(topic: &NewTopic, live: &[i32]) -> Result<Vec<Vec<i32>>, TopicError> {
     let replicas = usize::try_from(topic.replication_factor).unwrap_or(0);
     if replicas == 0 || replicas > live.len() {
         let message = format!(
-            "{} replicas per partition are asked for, 1 to {} can be had.",
+            "Replication factor is {}, but must be 1 to {}.",
             topic.replication_factor,
             live.len()
         );

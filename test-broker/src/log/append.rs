@@ -29,7 +29,7 @@ pub(crate) struct Appended {
 pub(crate) enum AppendError {
     #[error(transparent)]
     Batch(#[from] BatchError),
-    #[error("a partition must be given one whole record batch of magic 2, and no more")]
+    #[error("a Produce request needs exactly one record batch of magic 2 per partition")]
     NotOneBatch,
     #[error("the base offset of a produced batch is {0}, it must be 0")]
     BaseOffset(i64),
@@ -52,7 +52,7 @@ pub(crate) enum AppendError {
         "an entry of offsets up to {last_offset} cannot be appended to a log that ends at {log_end}"
     )]
     BehindTheEnd { last_offset: i64, log_end: i64 },
-    #[error("the bytes end within an entry: {present} bytes of it are there")]
+    #[error("truncated entry: only {present} bytes are present")]
     Cut { present: usize },
 }
 

@@ -56,7 +56,7 @@ impl Budget {
 /// Checks the body of a request of `api`, which must be one that the broker answers in `version`.
 pub(crate) fn check(api: ApiKey, version: i16, body: &[u8]) -> Result<(), Malformed> {
     let Some(layout) = layout_of(api) else {
-        return Err(Malformed::Undecodable(format!("{api:?} is not served")));
+        return Err(Malformed::Undecodable(format!("{api:?} is not supported")));
     };
     layout.check(&mut Reader::new(body), version, &mut Budget::default())
 }

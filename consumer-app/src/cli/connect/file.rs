@@ -16,7 +16,7 @@ pub(super) fn read(path: &Path) -> Result<ConsumerConfig, WrongUsage> {
         _ => {
             return Err(wrong(
                 path,
-                "the name must end in .properties, .toml or .json",
+                "the file name must end in .properties, .toml or .json",
             ));
         }
     };

@@ -268,7 +268,7 @@ fn no_secret_is_shown() {
         "=hunter2",
     ] {
         let error = refused(&["-b", "a:1", "-X", word]);
-        assert!(error.contains("write KEY=VALUE"), "{error}");
+        assert!(error.contains("expected KEY=VALUE"), "{error}");
         assert!(!error.contains(SECRET), "{error}");
     }
 }

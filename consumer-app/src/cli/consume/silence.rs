@@ -149,21 +149,18 @@ impl Silence {
 fn explain(stage: &Stage, is_throttled: bool) -> Option<(Cause, String)> {
     let views = match stage {
         Stage::Topics(topics) => {
-            let text = format!(
-                "waiting: no broker has told which partitions there are of {}",
-                topics.join(", ")
-            );
+            let text = format!("waiting: no metadata for {}", topics.join(", "));
             return Some((Cause::NoTopics, text));
         }
         Stage::Reading(views) => views,
     };
     let cause = views.iter().map(|view| view.cause(is_throttled)).min()?;
     let mut text = String::from(match cause {
-        Cause::NoTopics | Cause::NoPosition => "waiting: no leader has told the position of ",
-        Cause::NoAnswer => "waiting: no leader has answered a fetch of ",
-        Cause::Stuck => "waiting: there is more, but nothing comes of ",
+        Cause::NoTopics | Cause::NoPosition => "waiting: no position yet for ",
+        Cause::NoAnswer => "waiting: no Fetch response for ",
+        Cause::Stuck => "waiting: records exist but are not arriving from ",
         Cause::Throttled => "waiting: the broker throttles this client (quota); reading ",
-        Cause::AtEnd => "waiting at the end: nothing newer in ",
+        Cause::AtEnd => "waiting at the end: no new records in ",
     });
     let concerned = || {
         views

@@ -42,7 +42,7 @@ fn duration(time: nix::sys::time::TimeVal) -> Duration {
 impl Cost {
     /// Since the process began.
     pub(super) fn so_far() -> anyhow::Result<Self> {
-        anyhow::bail!("CPU time and memory of the process are told by Unix systems only")
+        anyhow::bail!("measuring CPU time and memory requires a Unix system")
     }
 }
 

@@ -25,22 +25,22 @@ struct Partition {
 /// What was read is not what was produced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Mismatch {
-    #[error("offset {got} of partition {partition} came where {expected} was due")]
+    #[error("partition {partition}: received offset {got}, expected {expected}")]
     OutOfOrder {
         partition: i32,
         expected: i64,
         got: i64,
     },
-    #[error("offset {got} of partition {partition} came, of which only {end} were produced")]
+    #[error("partition {partition}: received offset {got}, but only {end} records were produced")]
     NeverProduced { partition: i32, end: i64, got: i64 },
-    #[error("partition {partition} ended at offset {got}, {end} were produced")]
+    #[error("partition {partition} ended at offset {got}, but {end} records were produced")]
     Missing {
         partition: usize,
         end: i64,
         got: i64,
     },
     #[error(
-        "the checksum is {got} over {got_bytes} bytes, that of what was produced {expected} over {expected_bytes}"
+        "the checksum is {got} over {got_bytes} bytes, expected {expected} over {expected_bytes}"
     )]
     Checksum {
         expected: u64,

@@ -81,11 +81,11 @@ fn f072_a_time_without_a_zone_is_refused_with_what_to_write() {
     for text in ["2023-11-14T22:13:20", "2023-11-14 22:13:20"] {
         assert_eq!(
             read(text).unwrap_err().to_string(),
-            "the time has no zone: write 2023-11-14T22:13:20Z, or with an offset like +02:00"
+            "the time has no zone: use 2023-11-14T22:13:20Z, or a UTC offset such as +02:00"
         );
     }
     let message = read("2023-11-14").unwrap_err().to_string();
-    assert!(message.contains("write 2023-11-14T00:00:00Z"), "{message}");
+    assert!(message.contains("use 2023-11-14T00:00:00Z"), "{message}");
 }
 
 #[test]
@@ -113,11 +113,11 @@ fn f072_a_number_that_looks_like_a_time_says_how_it_was_read() {
     let seconds = StartFrom::Offset(1_700_000_000).note().unwrap();
     assert_eq!(
         seconds,
-        "1700000000 is taken for an offset; if it is meant as seconds since 1970, write 2023-11-14T22:13:20Z"
+        "1700000000 is interpreted as an offset, not as seconds since 1970 (2023-11-14T22:13:20Z)"
     );
     let millis = StartFrom::Offset(1_700_000_000_123).note().unwrap();
     assert!(
-        millis.contains("milliseconds") && millis.ends_with("write 2023-11-14T22:13:20.123Z"),
+        millis.contains("milliseconds") && millis.ends_with("(2023-11-14T22:13:20.123Z)"),
         "{millis}"
     );
     for offset in [

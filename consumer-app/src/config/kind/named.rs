@@ -41,7 +41,7 @@ impl Kind for Assignors {
 
     fn allowed(&self) -> String {
         let names = OneOf::<Assignor>::exactly().allowed();
-        format!("one or more of {names}, or their Java classes, none twice")
+        format!("one or more of {names}, or their Java classes, no duplicates")
     }
 
     fn parse(&self, text: &str) -> Result<Self::Value, Refusal> {
@@ -53,7 +53,7 @@ impl Kind for Assignors {
                 .map(|(_, assignor)| *assignor);
             let assignor = of_class.map_or_else(|| OneOf::exactly().parse(item), Ok)?;
             if assignors.contains(&assignor) {
-                return Err(Some(format!("{assignor} is named twice")));
+                return Err(Some(format!("{assignor} is listed twice")));
             }
             assignors.push(assignor);
         }
@@ -126,7 +126,7 @@ impl Kind for Servers {
     }
 
     fn allowed(&self) -> String {
-        "host:port or [IPv6 address]:port, with commas between them".to_owned()
+        "host:port or [IPv6 address]:port, comma-separated".to_owned()
     }
 
     fn parse(&self, text: &str) -> Result<BootstrapServers, Refusal> {

@@ -64,8 +64,8 @@ fn f078_one_bad_name_is_a_warning_and_the_others_are_used() {
     assert_eq!(
         texts,
         [
-            "bootstrap.servers: left out broker-1: the port is missing, write host:port (Kafka's usual one is 9092)",
-            "bootstrap.servers: left out c d:9092: not the name of a host",
+            "bootstrap.servers: ignoring broker-1: the port is missing, write host:port (Kafka's default is 9092)",
+            "bootstrap.servers: ignoring c d:9092: invalid host name",
         ]
     );
     assert!(
@@ -79,32 +79,29 @@ fn f078_one_bad_name_is_a_warning_and_the_others_are_used() {
 fn f078_all_bad_is_an_error_that_says_what_is_wrong_with_each() {
     let cases = [
         ("a", "the port is missing, write host:port"),
-        ("a:", "the port is no number from 1 to 65535"),
-        ("a:0", "the port is no number"),
-        ("a:65536", "the port is no number"),
-        ("a:+9092", "the port is no number"),
-        ("a:9092/", "the port is no number"),
-        ("a: 9092", "the port is no number"),
+        ("a:", "the port must be a number from 1 to 65535"),
+        ("a:0", "the port must be a number"),
+        ("a:65536", "the port must be a number"),
+        ("a:+9092", "the port must be a number"),
+        ("a:9092/", "the port must be a number"),
+        ("a: 9092", "the port must be a number"),
         (":9092", "the host is missing"),
         (
             "::1:9092",
-            "an IPv6 address stands in brackets, write [address]:port",
+            "an IPv6 address needs brackets, write [address]:port",
         ),
-        ("2001:db8::1", "an IPv6 address stands in brackets"),
+        ("2001:db8::1", "an IPv6 address needs brackets"),
         ("[::1]", "the port is missing, write [address]:port"),
         ("[::1", "the bracket is not closed"),
         ("[::1]9092", "the port is missing"),
-        ("[a]:9092", "only an IPv6 address stands in brackets"),
-        (
-            "[127.0.0.1]:9092",
-            "only an IPv6 address stands in brackets",
-        ),
-        ("a b:9092", "not the name of a host"),
-        ("a;b:9092", "not the name of a host"),
+        ("[a]:9092", "brackets are only for IPv6 addresses"),
+        ("[127.0.0.1]:9092", "brackets are only for IPv6 addresses"),
+        ("a b:9092", "invalid host name"),
+        ("a;b:9092", "invalid host name"),
         ("bücher.example:9092", "xn--"),
         ("SSL://a", "the port is missing"),
-        ("", "no broker is named"),
-        (" , ,", "no broker is named"),
+        ("", "the list is empty"),
+        (" , ,", "the list is empty"),
     ];
     for (list, reason) in cases {
         let error = BootstrapServers::parse(list).unwrap_err();
@@ -117,13 +114,13 @@ fn f078_all_bad_is_an_error_that_says_what_is_wrong_with_each() {
     }
     let both = BootstrapServers::parse("a,b:x").unwrap_err();
     assert!(
-        both.contains("a: the port is missing") && both.contains("b:x: the port is no number"),
+        both.contains("a: the port is missing") && both.contains("b:x: the port must be a number"),
         "{both}"
     );
     let long = "a".repeat(255) + ":9092";
     assert_eq!(
         BootstrapServers::parse(&long).unwrap_err().chars().count(),
-        80 + "…: not the name of a host".chars().count()
+        80 + "…: invalid host name".chars().count()
     );
 }
 

@@ -127,9 +127,9 @@ fn the_error_tells_all_that_is_wrong() {
         assert!(message.contains(part), "{part}: {message}");
     }
     let twice = error(r#"{"fetch.min.bytes": 1, "fetch": {"min": {"bytes": 2}}}"#);
-    assert!(twice.contains("fetch.min.bytes is given twice"), "{twice}");
-    assert!(error(r#"{"fetch.min.bytes": 1, "fetch.min.bytes": 2}"#).contains("given twice"));
-    assert!(error(r#"{"bootstrap.servers": [null]}"#).contains("no place in a list"));
+    assert!(twice.contains("fetch.min.bytes is set twice"), "{twice}");
+    assert!(error(r#"{"fetch.min.bytes": 1, "fetch.min.bytes": 2}"#).contains("set twice"));
+    assert!(error(r#"{"bootstrap.servers": [null]}"#).contains("must not contain null"));
     assert!(error(r#"{"bootstrap.servers": [["a:1"]]}"#).contains("nested too deeply"));
     assert!(error(r#"{"bootstrap.servers": [{"a": 1}]}"#).contains("nested too deeply"));
     assert!(error("[1]").contains("a table of configuration keys"));

@@ -9,15 +9,15 @@ use crate::config::{ConfigKey, client, fetch, group, refused, sasl, tls, tokens}
 const HEAD: &str = "\
 # Configuration
 
-Every key of the Java consumer (4.4) is known by its own name, as are librdkafka's `enable.partition.eof` and `enable.auto.offset.store`,
+Every key of the Java consumer (4.4) is recognized, as are librdkafka's `enable.partition.eof` and `enable.auto.offset.store`,
 and three of our own: `buffer.memory`, `max.decompressed.batch.bytes` and
 `io.threads`. Keys come from code, a `.properties` file, a TOML or JSON table (flat dotted keys or nested tables), or from the environment
-(`KAFKA_FETCH_MIN_BYTES` for `fetch.min.bytes`). An unknown key, and a value that is not valid, is an error; all errors are told at once.
+(`KAFKA_FETCH_MIN_BYTES` for `fetch.min.bytes`). Unknown keys and invalid values are errors, and are reported together.
 
-What is *refused* or *not yet* there is an error when asked for, never ignored: only the values in the column *valid* are taken, or the defaults. Keys of
-groups have no effect without `group.id`, as in Java, nor those of TLS and SASL unless `security.protocol` asks for them.
+A key marked *rejected* or *not yet* accepts only its default or the values under *valid*; anything else is an error. Group keys have no effect
+without `group.id`, as in Java; TLS and SASL keys have none unless `security.protocol` enables them.
 
-This page is written from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
+This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
 ";
 
 fn page() -> String {
@@ -28,7 +28,7 @@ fn page() -> String {
         ("TLS", tls::KEYS),
         ("SASL", sasl::KEYS),
         ("Tokens (OAUTHBEARER)", tokens::KEYS),
-        ("Known, without effect", refused::KEYS),
+        ("Unsupported keys", refused::KEYS),
     ];
     let mut page = HEAD.to_owned();
     for (title, keys) in sections {
@@ -37,7 +37,7 @@ fn page() -> String {
             let status = match key.status() {
                 KeyStatus::Supported => "supported".to_owned(),
                 KeyStatus::NotYet(what) => format!("not yet: {what}"),
-                KeyStatus::Refused(reason) => format!("refused: {reason}"),
+                KeyStatus::Refused(reason) => format!("rejected: {reason}"),
             };
             let default = match key.default_value() {
                 None => "none".to_owned(),

@@ -373,20 +373,20 @@ fn the_message_names_key_value_what_is_allowed_and_the_default() {
     let message = |key, value| with(key, value).unwrap_err().to_string();
     assert_eq!(
         message("fetch.min.bytes", "-1"),
-        "fetch.min.bytes=\"-1\": not allowed; allowed is int: 0 to 2147483647; default is 1"
+        "fetch.min.bytes=\"-1\": invalid value; expected int: 0 to 2147483647; default is 1"
     );
     assert_eq!(
         message("isolation.level", "committed"),
-        "isolation.level=\"committed\": not allowed; allowed is string: read_uncommitted, read_committed; \
+        "isolation.level=\"committed\": invalid value; expected string: read_uncommitted, read_committed; \
          default is read_uncommitted"
     );
     assert_eq!(
         message("interceptor.classes", "com.example.Audit"),
-        "interceptor.classes: not supported: it names classes of the JVM; only an empty value is taken"
+        "interceptor.classes: not supported: JVM classes cannot be loaded; only an empty value is accepted"
     );
     assert_eq!(
         message("enable.metrics.push", "true"),
-        "enable.metrics.push: not supported yet: metrics sent to the brokers (KIP-714); only false is taken"
+        "enable.metrics.push: not supported yet: client telemetry (KIP-714); only false is accepted"
     );
 }
 

@@ -10,15 +10,15 @@ use super::left_out;
 const HEAD: &str = "\
 # Metrics
 
-`consumer.metrics()` reads all counters at one moment: typed fields, and by the names of the Java client (4.4) through `Metrics::iter`. With the
-feature `metrics` (on by default) `MetricsExporter::record` and `ConsumerHandle::export_metrics` hand the same values to the recorder of the
-[metrics](https://docs.rs/metrics) crate, and so to any exporter: `consumer-app/examples/prometheus.rs` is one. There a name is
+`consumer.metrics()` returns a snapshot: as typed fields, and under the Java client's names (4.4) through `Metrics::iter`. With the
+feature `metrics` (on by default) `MetricsExporter::record` and `ConsumerHandle::export_metrics` pass the same values to the recorder of the
+[metrics](https://docs.rs/metrics) crate, and so to any exporter; see `consumer-app/examples/prometheus.rs`. Exported names are
 `kafka.<group>.<name>`, which Prometheus shows as `kafka_consumer_fetch_manager_metrics_records_lag_max`, and tags are labels.
 
-Totals count since the consumer was made. Averages, extremes and rates are of the last 30 to 60 s: two windows of 30 s, Java's defaults. What is not
-known has no value, where Java has NaN or -1. Counting costs nothing per record: it is done once per response, and once per poll and partition.
+Totals count since the consumer was created. Averages, extremes and rates cover the last 30 to 60 s: two windows of 30 s, Java's defaults. An unknown
+value is absent, where Java reports NaN or -1. Counting costs nothing per record: it is done once per response, and once per poll and partition.
 
-This page is written from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
+This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
 ";
 
 fn page() -> String {
@@ -31,7 +31,7 @@ fn page() -> String {
         }
     }
     for (is_java, group) in groups {
-        let of = if is_java { "" } else { ", of our own" };
+        let of = if is_java { "" } else { ", additional" };
         write!(
             page,
             "\n## {group}{of}\n\n| name | tags | type | unit | meaning |\n|---|---|---|---|---|\n"
@@ -50,7 +50,9 @@ fn page() -> String {
             writeln!(page, "| `{name}` | {tags} | {kind} | {unit} | {meaning} |").unwrap();
         }
     }
-    page.push_str("\n## What Java has and this has not\n\n| group | names | tags | why |\n|---|---|---|---|\n");
+    page.push_str(
+        "\n## Java metrics not provided\n\n| group | names | tags | why |\n|---|---|---|---|\n",
+    );
     let mut reasons: BTreeMap<(String, String, &str), Vec<String>> = BTreeMap::new();
     for ((group, name, tags), reason) in left_out() {
         reasons.entry((group, tags, reason)).or_default().push(name);

@@ -16,7 +16,7 @@ pub(super) const JCEKS: [u8; 4] = [0xce, 0xce, 0xce, 0xce];
 const HASH: usize = 20;
 /// The name of the key's protection among algorithms.
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
-const DAMAGED: &str = "it is a damaged JKS store";
+const DAMAGED: &str = "the JKS store is damaged";
 
 /// What is in a store.
 #[derive(Default)]
@@ -39,7 +39,9 @@ impl Jks {
                 .chain_update("Mighty Aphrodite")
                 .chain_update(content);
             if hashed.finalize()[..] != hash[..] {
-                return Err("it cannot be read as JKS with the password given for it".to_owned());
+                return Err(
+                    "the store cannot be read as JKS with the configured password".to_owned(),
+                );
             }
         }
         Self::entries(content).ok_or_else(|| DAMAGED.to_owned())
@@ -76,10 +78,10 @@ impl Jks {
     /// The first key, and its certificates.
     pub(super) fn identity(self, password: &str) -> Result<Identity, String> {
         let first = self.keys.into_iter().find(|entry| !entry.chain.is_empty());
-        let Protected { key, chain } = first.ok_or("there is no key with a certificate in it")?;
-        let hidden = protected(&key).ok_or("its key is protected in a way that is not known")?;
+        let Protected { key, chain } = first.ok_or("no key with a certificate found")?;
+        let hidden = protected(&key).ok_or("the key uses an unknown protection algorithm")?;
         let key = revealed(hidden, password).ok_or(
-            "its key cannot be decrypted; give its password as ssl.key.password if it is not that of the store",
+            "the key cannot be decrypted; set ssl.key.password if it differs from the store password",
         )?;
         Ok(Identity {
             chain,

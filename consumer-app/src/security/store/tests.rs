@@ -111,7 +111,7 @@ fn what_cannot_be_used_says_why_and_what_to_do() {
         (
             fixture!("encrypted.pem"),
             NONE,
-            "give the password as ssl.key.password",
+            "encrypted; set ssl.key.password",
         ),
         (
             fixture!("encrypted.pem"),
@@ -122,12 +122,12 @@ fn what_cannot_be_used_says_why_and_what_to_do() {
         (
             fixture!("keytool.p12"),
             wrong,
-            "with the password given for it",
+            "with the configured password",
         ),
         (
             fixture!("keytool.p12"),
             NONE,
-            "with the password given for it",
+            "with the configured password",
         ),
         (
             fixture!("keytool-trust.p12"),
@@ -137,7 +137,7 @@ fn what_cannot_be_used_says_why_and_what_to_do() {
         (
             fixture!("keytool.jks"),
             wrong,
-            "with the password given for it",
+            "with the configured password",
         ),
         (
             fixture!("keytool-trust.jks"),
@@ -150,7 +150,7 @@ fn what_cannot_be_used_says_why_and_what_to_do() {
         (
             b"-----BEGIN PRIVATE KEY-----\nhunter2",
             NONE,
-            "a section has no end",
+            "a section has no END line",
         ),
     ];
     for (store, passwords, expected) in cases {
@@ -202,7 +202,7 @@ fn a_key_that_would_take_hours_to_decrypt_is_refused() {
         BASE64_STANDARD.encode(&encrypted)
     );
     let error = private_key(&text, Some("changeit")).unwrap_err();
-    assert!(error.contains("more work"), "{error}");
+    assert!(error.contains("derivation cost"), "{error}");
 }
 
 proptest! {

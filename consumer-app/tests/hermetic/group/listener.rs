@@ -194,7 +194,7 @@ fn b174_lost_after_the_session_is_over() {
         assert_eq!(told.calls(), [("lost", vec![0]), ("assigned", vec![0])]);
         assert_eq!(told.positions(), [Some(2)]);
         let result = told.commits().remove(0);
-        assert!(result.unwrap_err().contains("not in the group any more"));
+        assert!(result.unwrap_err().contains("no longer in the group"));
         assert_eq!(committed(&broker, 0), None);
         assert_eq!(offsets_of(&records, 0), [0]);
     });

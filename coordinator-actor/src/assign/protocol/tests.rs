@@ -192,7 +192,7 @@ fn f022_every_cut_is_refused_and_names_its_field() {
     assert!(
         refused
             .to_string()
-            .contains("rack id: it needs 5 bytes where 4 are left"),
+            .contains("rack id: it needs 5 bytes, 4 are left"),
         "{refused}"
     );
 }

@@ -101,7 +101,7 @@ impl Classic {
         member_id: Arc<str>,
         context: &mut Context<'_>,
     ) {
-        self.want_rejoin("joining was refused");
+        self.want_rejoin("JoinGroup was rejected");
         if error == ErrorCode::MEMBER_ID_REQUIRED {
             if !self.member_id.is_empty() || member_id.is_empty() {
                 // whoever has an id is not asked for one, and an empty one is none
@@ -121,7 +121,7 @@ impl Classic {
             .any(|used| *used.name() == *joined.protocol);
         if joined.generation < 0 {
             self.state = State::Unjoined;
-            self.want_rejoin("the coordinator gave no generation");
+            self.want_rejoin("the coordinator returned no generation");
             self.retry.failed(context);
             return;
         }
@@ -242,7 +242,7 @@ impl Classic {
         if !gone.is_empty() {
             // KIP-429: what moves is free in the next generation
             self.seat.take_away(gone, false, context);
-            self.want_rejoin("partitions were given up");
+            self.want_rejoin("partitions were revoked");
         }
         self.seat.give(new, context);
     }

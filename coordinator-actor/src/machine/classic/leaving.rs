@@ -68,7 +68,7 @@ impl Classic {
 
     /// The connection is taken until all members have joined, or the leader has assigned.
     pub(super) fn give_up_joining(&mut self, context: &mut Context<'_>) {
-        context.lose_coordinator("a join is given up to leave the group", None);
+        context.lose_coordinator("JoinGroup was abandoned to leave the group", None);
         self.state = State::Unjoined;
     }
 

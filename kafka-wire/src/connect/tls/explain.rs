@@ -10,8 +10,8 @@ use crate::connect::Refusal;
 pub(super) fn handshake(error: io::Error) -> io::Error {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         // a plaintext listener takes our greeting for a frame that is too long, and hangs up
-        let text = "the broker closed the connection in the middle of the TLS handshake; \
-            is it the port of a plaintext listener (security.protocol)?";
+        let text = "the broker closed the connection during the TLS handshake; is it the port of a plaintext listener \
+                    (security.protocol)?";
         return io::Error::new(error.kind(), text);
     }
     later(error)
@@ -54,7 +54,7 @@ fn reason(error: &Error) -> String {
         Error::InvalidCertificate(error) => certificate(error),
         Error::AlertReceived(alert) => refused(*alert),
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            "what listens there does not speak it; check the port, and security.protocol".to_owned()
+            "the listener does not use TLS; check the port and security.protocol".to_owned()
         }
         Error::PeerIncompatible(_) => format!(
             "{error}; broker and client have no version or cipher suite in common (ssl.enabled.protocols, ssl.cipher.suites)"
@@ -65,11 +65,11 @@ fn reason(error: &Error) -> String {
 
 fn certificate(error: &CertificateError) -> String {
     match error {
-        CertificateError::UnknownIssuer => "the broker's certificate is signed by nobody who is trusted; \
-            add the certificate of its authority to ssl.truststore.location or ssl.truststore.certificates"
+        CertificateError::UnknownIssuer => "the broker's certificate is signed by an untrusted CA; add the CA certificate \
+                                            to ssl.truststore.location or ssl.truststore.certificates"
             .to_owned(),
-        CertificateError::BadSignature => "the broker's certificate is not signed with the key of the authority that is trusted under that name; \
-            if the authority was made anew, renew its certificate in ssl.truststore.*"
+        CertificateError::BadSignature => "the signature of the broker's certificate does not match the trusted CA of that name; if \
+                                           the CA was regenerated, update its certificate in ssl.truststore.*"
             .to_owned(),
         CertificateError::NotValidForNameContext {
             expected,
@@ -82,19 +82,19 @@ fn certificate(error: &CertificateError) -> String {
                 format!("for {}", listed(presented))
             };
             format!(
-                "the broker's certificate is {names}, and not for {expected}; connect to a name that is in it \
-                 (bootstrap.servers, advertised.listeners), or get it one with that name"
+                "hostname verification failed: the broker's certificate is {names}, and not for {expected}; connect to a \
+                 name that it lists (bootstrap.servers, advertised.listeners), or reissue it"
             )
         }
         CertificateError::ExpiredContext { time, not_after } => format!(
-            "the broker's certificate expired {} ago; renew it, or set this machine's clock",
+            "the broker's certificate expired {} ago; renew it, or check this machine's clock",
             span(time.as_secs().saturating_sub(not_after.as_secs()))
         ),
         CertificateError::NotValidYetContext { time, not_before } => format!(
             "the broker's certificate is not valid before {} from now; is this machine's clock right?",
             span(not_before.as_secs().saturating_sub(time.as_secs()))
         ),
-        error => format!("the broker's certificate cannot be used: {error}"),
+        error => format!("the broker's certificate is invalid: {error}"),
     }
 }
 
@@ -129,8 +129,8 @@ fn span(seconds: u64) -> String {
 /// What the broker thinks of us.
 fn refused(alert: AlertDescription) -> String {
     match alert {
-        AlertDescription::CertificateRequired => "the broker wants a certificate of this client; \
-            give it one with ssl.keystore.location or ssl.keystore.key"
+        AlertDescription::CertificateRequired => "the broker requires a client certificate (mTLS); set \
+                                                  ssl.keystore.location or ssl.keystore.key"
             .to_owned(),
         AlertDescription::BadCertificate
         | AlertDescription::CertificateUnknown
@@ -141,14 +141,14 @@ fn refused(alert: AlertDescription) -> String {
         // signed with another key than that of the authority of that name
         | AlertDescription::DecryptError
         | AlertDescription::UnknownCA => format!(
-            "the broker does not take this client's certificate ({alert:?}); give it one with ssl.keystore.location or \
-             ssl.keystore.key, or check the dates and the authority of the one that is there"
+            "the broker rejected the client certificate ({alert:?}); set ssl.keystore.location or ssl.keystore.key, or \
+             check the certificate's validity period and CA"
         ),
         AlertDescription::ProtocolVersion
         | AlertDescription::HandshakeFailure
         | AlertDescription::InsufficientSecurity => format!(
-            "the broker refuses the handshake ({alert:?}); it may have no version or cipher suite in common with this client \
-             (ssl.enabled.protocols, ssl.cipher.suites), or want a certificate of it (ssl.keystore.location)"
+            "the broker rejected the handshake ({alert:?}); it may have no version or cipher suite in common with this client \
+             (ssl.enabled.protocols, ssl.cipher.suites), or require a client certificate (ssl.keystore.location)"
         ),
         alert => format!("the broker ended the connection with the alert {alert:?}"),
     }

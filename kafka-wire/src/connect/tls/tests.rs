@@ -159,8 +159,8 @@ async fn who_is_not_trusted_is_refused_also_where_names_are_not_checked() {
     let authority = authority();
     // the second is what is left when an authority is made anew
     for (name, expected) in [
-        ("another", "signed by nobody who is trusted"),
-        ("tests", "not signed with the key of the authority"),
+        ("another", "signed by an untrusted CA"),
+        ("tests", "does not match the trusted CA"),
     ] {
         for checks_names in [true, false] {
             let stranger = Authority::new(name).unwrap();
@@ -224,10 +224,7 @@ async fn a_broker_that_wants_a_certificate_is_given_ours() {
     assert!(opened.is_ok(), "{}", opened.err().unwrap());
 
     let error = refused(open_to(Arc::clone(&server), with(None), "b1.test").await);
-    assert!(
-        error.contains("wants a certificate of this client"),
-        "{error}"
-    );
+    assert!(error.contains("requires a client certificate"), "{error}");
     assert!(error.contains("ssl.keystore.location"), "{error}");
 
     for name in ["another", "tests"] {
@@ -239,10 +236,7 @@ async fn a_broker_that_wants_a_certificate_is_given_ours() {
             "b1.test",
         );
         let error = refused(opened.await);
-        assert!(
-            error.contains("does not take this client's certificate"),
-            "{error}"
-        );
+        assert!(error.contains("rejected the client certificate"), "{error}");
     }
 }
 
@@ -300,8 +294,8 @@ fn options_that_cannot_work_say_why() {
         cipher_suites: vec!["TLS_AES_256_GCM_SHA384".to_owned()],
         ..trusting(&trusted)
     };
-    assert!(error(apart).contains("no cipher suite that is allowed"));
-    assert!(error(trusting("")).contains("no certificate that could be trusted"));
+    assert!(error(apart).contains("no enabled cipher suite"));
+    assert!(error(trusting("")).contains("no usable certificate"));
     let (one, other) = (
         Certificate::self_signed(&["a"]).unwrap(),
         Certificate::self_signed(&["a"]).unwrap(),
@@ -348,8 +342,8 @@ async fn what_does_not_speak_tls_is_told_so() {
     // a plaintext listener of Kafka takes the greeting for a frame that is too long, and closes; HTTP answers in its own way
     let answers: [(&[u8], &str); 3] = [
         (b"", "plaintext listener"),
-        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not speak it"),
-        (b"\0\0\0\x0a\0\0\0\0\0\x23\0\0\0\0", "does not speak it"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not use TLS"),
+        (b"\0\0\0\x0a\0\0\0\0\0\x23\0\0\0\0", "does not use TLS"),
     ];
     for (answer, expected) in answers {
         let (once, mut other) = Once::new();

@@ -38,7 +38,7 @@ fn f077_nothing_is_said_before_some_seconds_and_once_after() {
     assert_eq!(silence.next_look(), start + PATIENCE);
     assert_eq!(
         silence.look(start + PATIENCE, at_end).as_deref(),
-        Some("waiting at the end: nothing newer in orders-0 at offset 17")
+        Some("waiting at the end: no new records in orders-0 at offset 17")
     );
     for second in 1..100 {
         assert_eq!(
@@ -67,25 +67,19 @@ fn f077_each_cause_is_said_when_it_comes() {
     let mut silence = Silence::new(now);
     now += PATIENCE;
     let stages: [(&dyn Fn() -> Stage, &str); 5] = [
-        (
-            &topics,
-            "waiting: no broker has told which partitions there are of orders, bills",
-        ),
-        (
-            &unknown,
-            "waiting: no leader has told the position of orders-0",
-        ),
+        (&topics, "waiting: no metadata for orders, bills"),
+        (&unknown, "waiting: no position yet for orders-0"),
         (
             &unanswered,
-            "waiting: no leader has answered a fetch of orders-0 at offset 3",
+            "waiting: no Fetch response for orders-0 at offset 3",
         ),
         (
             &stuck,
-            "waiting: there is more, but nothing comes of orders-0 at offset 17 of 20",
+            "waiting: records exist but are not arriving from orders-0 at offset 17 of 20",
         ),
         (
             &at_end,
-            "waiting at the end: nothing newer in orders-0 at offset 17",
+            "waiting at the end: no new records in orders-0 at offset 17",
         ),
     ];
     for (stage, text) in stages {
@@ -107,14 +101,14 @@ fn f077_the_worst_is_said_with_a_few_names() {
     let stage = || Stage::Reading(views.clone());
     assert_eq!(
         silence.look(start + PATIENCE, stage).as_deref(),
-        Some("waiting: there is more, but nothing comes of orders-7 at offset 5 of 9")
+        Some("waiting: records exist but are not arriving from orders-7 at offset 5 of 9")
     );
     views[7].end = Some(5);
     let stage = || Stage::Reading(views.clone());
     assert_eq!(
         silence.look(start + PATIENCE + SECOND, stage).as_deref(),
         Some(
-            "waiting at the end: nothing newer in orders-0 at offset 5, orders-1 at offset 5, orders-2 at offset 5 and 7 more"
+            "waiting at the end: no new records in orders-0 at offset 5, orders-1 at offset 5, orders-2 at offset 5 and 7 more"
         )
     );
 }
