@@ -377,6 +377,7 @@ impl<D> BufferMachine<D> {
                 continue;
             }
             partition.paused = paused;
+            partition.withdraw_transient_error();
             tells_again |= partition.blocked && !paused;
             partition.eager = !paused && !mutated!(self, ResumeIsNoEvent);
             changed = true;
@@ -473,6 +474,13 @@ impl<D> BufferMachine<D> {
         {
             return;
         }
+        partition.has_transient_error = matches!(
+            error,
+            PartitionError::FetchFailed { .. }
+                | PartitionError::LeaderUnavailable { .. }
+                | PartitionError::LookupFailed { .. }
+                | PartitionError::UnknownPartition { .. }
+        );
         partition.queue.push_back(Item::Error(error));
         self.list(id);
     }

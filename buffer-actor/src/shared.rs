@@ -234,6 +234,8 @@ struct Inner {
     /// Revoked partitions whose offsets the member may still commit.
     revoked: DashMap<TopicPartition, Arc<PartitionState>>,
     stores_manually: AtomicBool,
+    /// Offsets that this consumer committed for a topic whose name now stands for another.
+    stale_commits: DashMap<TopicPartition, i64>,
     consumed: Mutex<ConsumedByTopic>,
     changes: AtomicU64,
     notices: notices::Notices,
@@ -268,6 +270,25 @@ impl SharedState {
         let state = self.get(name).filter(|state| state.lock().revoke())?;
         self.0.revoked.insert(name.clone(), Arc::clone(&state));
         Some(state)
+    }
+
+    /// The id of the partition's topic has changed. If the position was reset, a later assignment must not undo that.
+    pub(crate) fn topic_id_changed(&self, state: &PartitionState) {
+        let mut progress = state.lock();
+        match (progress.offsets.given, progress.committed) {
+            (Some(_), _) => progress.has_foreign_epochs = true,
+            (None, Some(offset)) => drop(self.0.stale_commits.insert(state.name.clone(), offset)),
+            (None, None) => {}
+        }
+    }
+
+    pub(crate) fn is_stale_commit(&self, name: &TopicPartition, offset: i64) -> bool {
+        self.0.stale_commits.get(name).as_deref() == Some(&offset)
+    }
+
+    /// A commit has replaced whatever was committed for an earlier topic of this name.
+    pub fn committed(&self, name: &TopicPartition) {
+        self.0.stale_commits.remove(name);
     }
 
     /// Ends the ownership of a revoked partition.

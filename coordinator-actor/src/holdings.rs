@@ -75,6 +75,7 @@ impl Holdings {
     /// The coordinator has stored these offsets.
     pub(crate) fn acknowledge(&self, offsets: &[(TopicPartition, i64)]) {
         for (name, offset) in offsets {
+            self.shared.committed(name);
             let assigned = self.shared.get(name);
             let states = [
                 assigned.as_ref(),
@@ -206,7 +207,7 @@ impl Holdings {
 
     fn check(
         &self,
-        chosen: Offsets,
+        mut chosen: Offsets,
         is_own: impl Fn(&TopicPartition) -> bool,
     ) -> Result<Offsets, GroupError> {
         for (partition, offset) in &chosen {
@@ -222,20 +223,13 @@ impl Holdings {
                 });
             }
         }
-        // The next automatic commit must not undo this one.
-        for (
-            name,
-            &OffsetAndMetadata {
-                offset,
-                leader_epoch,
-                ..
-            },
-        ) in &chosen
-        {
+        for (name, next) in &mut chosen {
             if let Some(state) = self.shared.owned(name) {
+                next.leader_epoch.take_if(|_| state.has_foreign_epochs());
+                // The next automatic commit must not undo this one.
                 state.store(CommittedOffset {
-                    offset,
-                    leader_epoch,
+                    offset: next.offset,
+                    leader_epoch: next.leader_epoch,
                 });
             }
         }
@@ -267,7 +261,7 @@ pub fn given<'a>(states: impl IntoIterator<Item = &'a Arc<PartitionState>>) -> O
 
 fn entry(state: &PartitionState, next: CommittedOffset) -> (TopicPartition, OffsetAndMetadata) {
     let offset = OffsetAndMetadata {
-        leader_epoch: next.leader_epoch,
+        leader_epoch: next.leader_epoch.filter(|_| !state.has_foreign_epochs()),
         ..next.offset.into()
     };
     (state.name().clone(), offset)

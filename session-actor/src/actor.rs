@@ -377,6 +377,7 @@ impl Handler<CloseLane> for SessionActor {
     /// Ends the session at the broker, best effort, then stops. What is in flight is given up.
     fn handle(&mut self, message: CloseLane, ctx: &mut Context<Self>) {
         self.watch.armed = false;
+        self.detect_stall(|stalls, _| stalls.succeeded());
         self.stalls = None;
         let mut plan = None;
         self.run(ctx, |machine, _, effects| plan = machine.close(effects));

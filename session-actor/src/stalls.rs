@@ -40,6 +40,9 @@ pub(crate) struct Stalls {
     /// A streak without a retry for this long is over: its partitions were paused or have moved.
     max_gap: Duration,
     attempt: Option<Attempt>,
+    last_attempt: Option<Instant>,
+    /// The last response was throttled, so the partitions that it omits may still fail.
+    pub(crate) is_throttled: bool,
     broker: Option<Streak<WireError>>,
     partitions: BTreeMap<PartitionId, Streak<FetchEpoch>>,
 }
@@ -57,6 +60,8 @@ impl Stalls {
             interval,
             max_gap: max_backoff.saturating_mul(2).saturating_add(GRACE),
             attempt: None,
+            last_attempt: None,
+            is_throttled: false,
             broker: None,
             partitions: BTreeMap::new(),
         }
@@ -64,9 +69,10 @@ impl Stalls {
 
     fn forget_abandoned(&mut self, now: Instant) {
         let max_gap = self.max_gap;
-        self.broker
-            .take_if(|streak| now - streak.last_failure > max_gap);
+        self.last_attempt = Some(now);
         if !self.partitions.is_empty() {
+            // A retry may have to wait for memory or for a quota.
+            let max_gap = max_gap.max(self.interval);
             self.partitions
                 .retain(|_, streak| now - streak.last_failure <= max_gap);
         }
@@ -132,6 +138,7 @@ impl Stalls {
             return None;
         }
         let mut before = std::mem::take(&mut self.partitions);
+        let retried_at = self.last_attempt.unwrap_or(now);
         let mut stalled = Vec::new();
         for reply in replies {
             let code = ErrorCode(reply.error_code);
@@ -140,7 +147,11 @@ impl Stalls {
             }
             // An offset out of range is a stall only if resets, which change the epoch, do not help.
             let earlier = before.remove(&reply.partition).filter(|streak| {
-                code != ErrorCode::OFFSET_OUT_OF_RANGE || streak.detail != reply.epoch
+                if streak.detail == reply.epoch {
+                    code != ErrorCode::OFFSET_OUT_OF_RANGE
+                } else {
+                    retried_at - streak.last_failure <= self.max_gap
+                }
             });
             let mut streak = Streak {
                 since: earlier.map_or(now, |streak| streak.since),
@@ -152,20 +163,29 @@ impl Stalls {
             }
             self.partitions.insert(reply.partition, streak);
         }
-        before.retain(|partition, _| !was_requested(*partition));
+        before.retain(|partition, _| {
+            (self.is_throttled && replies.is_empty()) || !was_requested(*partition)
+        });
         self.partitions.append(&mut before);
         (!stalled.is_empty()).then_some(FetchStalled::Partitions(stalled))
     }
 
     /// A report that falls due during a late attempt does not wait for that attempt to time out.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        let Attempt { began, late_at } = self.attempt.filter(|_| self.lane == Lane::Session)?;
+        let Some(Attempt { began, late_at }) = self.attempt.filter(|_| self.lane == Lane::Session)
+        else {
+            return self.broker.as_ref()?.last_failure.checked_add(self.max_gap);
+        };
         let since = self.broker.as_ref().map_or(began, |streak| streak.since);
         Some(since.checked_add(self.interval)?.max(late_at))
     }
 
     pub(crate) fn timeout(&mut self, now: Instant) -> Option<FetchStalled> {
         self.poll_timeout().filter(|due| *due <= now)?;
+        if self.attempt.is_none() {
+            // Nothing is fetched from this broker any more.
+            return self.succeeded();
+        }
         let streak = self.broker.get_or_insert_with(|| Streak {
             since: now,
             last_failure: now,

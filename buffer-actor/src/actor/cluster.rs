@@ -42,11 +42,14 @@ impl Handler<TopicIdChanged> for BufferActor {
             .collect();
         let shared = self.shared.clone();
         Self::handle(self, ctx, |machine, now, effects| {
-            if machine.topic_id_changed(now, partitions, change, effects) {
+            if machine.topic_id_changed(now, partitions.clone(), change, effects) {
                 shared.add_notices(errors);
                 machine.wake_reader(effects);
             }
         });
+        for state in partitions.iter().filter_map(|id| self.state(*id)) {
+            shared.topic_id_changed(state);
+        }
     }
 }
 
@@ -73,7 +76,12 @@ impl Handler<EpochsEnd> for BufferActor {
 impl Handler<CommittedFound> for BufferActor {
     type Result = ();
 
-    fn handle(&mut self, message: CommittedFound, ctx: &mut Context<Self>) {
+    fn handle(&mut self, mut message: CommittedFound, ctx: &mut Context<Self>) {
+        for (id, _, found) in &mut message.0 {
+            if let Some(state) = self.state(*id) {
+                found.take_if(|found| self.shared.is_stale_commit(state.name(), found.offset));
+            }
+        }
         Self::handle(self, ctx, |machine, now, effects| {
             machine.committed_found(now, message.0, effects);
         });

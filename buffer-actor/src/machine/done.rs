@@ -144,6 +144,7 @@ impl<D> BufferMachine<D> {
             return;
         }
         partition.on_trial = false;
+        partition.withdraw_transient_error();
         if reply.high_watermark >= 0 {
             partition.high_watermark = reply.high_watermark;
             partition.last_stable_offset = reply.last_stable_offset;

@@ -96,6 +96,8 @@ pub(super) struct Partition<D> {
     /// Was answered with an error: until an answer without one it is asked for on lane 2 alone, where an error at once ends
     /// nobody's long poll.
     pub(super) on_trial: bool,
+    /// The queue may hold an error that recovery makes stale.
+    pub(super) has_transient_error: bool,
     /// Not before then.
     pub(super) backoff_until: Option<Instant>,
     /// Errors in a row.
@@ -132,6 +134,13 @@ pub(super) struct Partition<D> {
 }
 
 impl<D> Partition<D> {
+    /// Drops the report of a failure that may have healed. One that lasts is reported again.
+    pub(super) fn withdraw_transient_error(&mut self) {
+        if std::mem::take(&mut self.has_transient_error) {
+            self.queue.retain(|item| !matches!(item, Item::Error(_)));
+        }
+    }
+
     pub(super) fn new(name: TopicPartition, epoch: FetchEpoch, position: Position) -> Self {
         Self {
             name,
@@ -146,6 +155,7 @@ impl<D> Partition<D> {
             quick_failed: false,
             asked: false,
             on_trial: false,
+            has_transient_error: false,
             backoff_until: None,
             failures: 0,
             blocked: false,

@@ -20,6 +20,10 @@ pub(super) struct Progress {
     undecoded: Vec<i64>,
     /// A delivered batch proved corrupt: nothing after it is delivered before a seek.
     is_blocked: bool,
+    /// The topic id has changed since the last seek, so a leader epoch may be one of the old topic.
+    pub(super) has_foreign_epochs: bool,
+    /// The offset that the coordinator stored last.
+    pub(super) committed: Option<i64>,
 }
 
 /// `enable.auto.offset.store`.
@@ -45,6 +49,8 @@ impl Progress {
             store: Store::Automatic,
             undecoded: Vec::new(),
             is_blocked: false,
+            has_foreign_epochs: false,
+            committed: None,
         }
     }
 
@@ -73,6 +79,7 @@ impl Progress {
         };
         self.undecoded.clear();
         self.is_blocked = false;
+        self.has_foreign_epochs = false;
         self.rewind();
     }
 
@@ -217,6 +224,7 @@ impl PartitionState {
     /// The coordinator has stored `offset`.
     pub fn acknowledge(&self, offset: i64) {
         let mut progress = self.lock();
+        progress.committed = Some(offset);
         progress.uncommitted.start = progress.uncommitted.start.max(offset);
         progress.undecoded.retain(|first| *first >= offset);
         if let Store::Manual(stored) = &mut progress.store {
@@ -239,6 +247,11 @@ impl PartitionState {
         let mut progress = self.lock();
         let uncommitted = std::mem::take(&mut progress.uncommitted);
         !uncommitted.is_empty() && !matches!(progress.store, Store::Manual(None))
+    }
+
+    /// Whether a commit must omit the leader epoch, which the next owner could not validate after a change of the topic id.
+    pub fn has_foreign_epochs(&self) -> bool {
+        self.lock().has_foreign_epochs
     }
 
     /// Whether the group has revoked the partition.

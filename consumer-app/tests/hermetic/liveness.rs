@@ -2,6 +2,7 @@
 //! waits has a reason, and who has nothing to do does nothing.
 
 mod fault_matrix;
+mod healed;
 mod idle;
 mod lone_records;
 mod nodes;

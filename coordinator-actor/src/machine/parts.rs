@@ -116,11 +116,13 @@ impl Parts<'_> {
             self.health.clear(Activity::Membership, context);
         }
         let seat = self.member.seat();
-        let waits_for_listener = (seat.is_handing_over() || seat.is_announcing())
-            && self.member.identity(context).is_err();
+        let is_outside = self.member.identity(context).is_err();
+        let waits_for_listener = is_outside && (seat.is_handing_over() || seat.is_announcing());
         let is_background = |activity| match activity {
             Activity::Membership => !waits_for_listener,
-            Activity::Lookup => self.committed.has_positions(),
+            Activity::Lookup => {
+                self.committed.has_positions() || (is_outside && !waits_for_listener)
+            }
             Activity::Commit => self.auto_commit.is_some(),
         };
         self.health.act(is_background, context);

@@ -331,6 +331,9 @@ impl SessionActor {
                 {
                     recipient.do_send(Throttled::new(self.node, now + answer.throttle));
                 }
+                if let Some((stalls, _)) = &mut self.stalls {
+                    stalls.is_throttled = !answer.throttle.is_zero();
+                }
                 let code = ErrorCode(answer.error_code);
                 if !code.is_ok() {
                     let (peer, api) = (self.peer.clone(), ApiKey::Fetch);

@@ -31,6 +31,7 @@ fn reports(lane: Lane, events: &str) -> Vec<u32> {
             diverging: None,
             fetched: None,
         };
+        stalls.timeout(now);
         stalls.waiting(now, Duration::ZERO);
         stalls.stop_waiting();
         let reply = match event {
@@ -67,6 +68,7 @@ fn only_uninterrupted_failures_are_reported_and_once_per_interval() {
     ] {
         assert!(reports(Lane::Session, events).is_empty(), "{events}");
     }
+    assert_eq!(reports(Lane::Session, "e   e   e"), [4, 8]);
     assert!(reports(Lane::Quick, "xxxxxxxxxx").is_empty());
     assert_eq!(reports(Lane::Quick, "eeeeeeeeee"), [4, 8]);
 }
@@ -85,5 +87,6 @@ fn a_long_poll_stalls_only_after_its_maximum_wait() {
         Some(FetchStalled::Broker(WireError::NoResponse { .. }))
     ));
     stalls.stop_waiting();
+    stalls.succeeded();
     assert_eq!(stalls.poll_timeout(), None);
 }

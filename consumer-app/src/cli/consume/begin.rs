@@ -121,7 +121,10 @@ async fn bounded(
     let from = match (arguments.from, consumer.config().auto_offset_reset()) {
         (Some(from), _) => from,
         (None, OffsetReset::Earliest) => StartFrom::Beginning,
-        (None, OffsetReset::Latest) => StartFrom::Latest,
+        (None, OffsetReset::Latest) => {
+            log::note("auto.offset.reset=latest skips all records; use --from beginning");
+            StartFrom::Latest
+        }
         (None, reset) => {
             return Err(WrongUsage::new(format_args!(
                 "auto.offset.reset is {reset}: --exit-at-end needs --from then"

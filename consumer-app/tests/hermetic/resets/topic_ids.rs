@@ -8,7 +8,7 @@ use consumer_app::{Consumer, Error, PartitionError};
 use test_broker::TestBroker;
 use tokio::time::{Instant, sleep};
 
-use crate::group::support::{automatic, committed, each, manual};
+use crate::group::support::{Protocol, automatic, committed, each, manual};
 use crate::support::pipes::Pipe;
 use crate::support::{broker, builder, consumer, offsets, produce, read, run, tp};
 
@@ -220,5 +220,43 @@ fn a_changed_topic_id_is_reported_across_a_rebalance() {
         primary.kill_node(1).await.unwrap();
         sleep(Duration::from_secs(20)).await;
         assert_reported_once(&drain(&mut consumer).await.1);
+    });
+}
+
+#[test]
+fn a_rebalance_does_not_bring_back_the_offset_of_the_old_topic() {
+    run(async {
+        let broker = broker(1);
+        produce(&broker, 0, 10);
+        let mut consumer = manual(&broker, Protocol::Eager).spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read(&mut consumer, 10).await;
+        recreate(&broker, 15);
+        consumer.commit().await.unwrap();
+        sleep(Duration::from_secs(5)).await;
+        for expected in [0..15, 15..15] {
+            consumer.enforce_rebalance("test").unwrap();
+            assert_eq!(drain(&mut consumer).await.0, Vec::from_iter(expected));
+            consumer.commit().await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_leader_epoch_of_the_old_topic_is_not_committed() {
+    run(async {
+        let broker = broker(1);
+        produce(&broker, 0, 10);
+        let builder = manual(&broker, Protocol::Eager).set("auto.offset.reset", "latest");
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.assign_at([(tp(0), 0)]).await.unwrap();
+        read(&mut consumer, 10).await;
+        recreate(&broker, 10);
+        assert_reported_once(&drain(&mut consumer).await.1);
+        consumer.commit().await.unwrap();
+        assert_eq!(
+            consumer.all_committed().await.unwrap()[&tp(0)],
+            Some(10.into())
+        );
     });
 }
