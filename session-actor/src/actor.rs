@@ -297,12 +297,12 @@ impl SessionActor {
                 self.neighbours.refresh.do_send(RefreshMetadata { node });
             }
             Effect::LeadersTold(told) => {
-                debug!(peer = %self.peer, ?told, "the broker names new leaders");
+                debug!(peer = %self.peer, ?told, "the broker reported new leaders");
                 self.neighbours.leaders.do_send(LeadersTold(told));
             }
             Effect::SessionTrouble(reason) => {
                 self.options.stats.session_lost();
-                debug!(peer = %self.peer, lane = %self.lane, reason, "fetch session starts over");
+                debug!(peer = %self.peer, lane = %self.lane, reason, "fetch session reset");
             }
         }
     }
@@ -328,7 +328,7 @@ impl SessionActor {
         self.detect_stall(|stalls, now| stalls.failed(now, error.clone()));
         if !self.warned {
             self.warned = true;
-            warn!(lane = %self.lane, %error, "fetching fails; it is tried again with growing pauses");
+            warn!(lane = %self.lane, %error, "Fetch failed; retrying with backoff");
         }
         self.neighbours.reached.do_send(NodeReached {
             node: self.node,

@@ -77,7 +77,7 @@ impl SessionActor {
         debug!(peer = %self.peer, lane = %self.lane, version = newest, "connected");
         if self.warned {
             self.warned = false;
-            info!(peer = %self.peer, "reached again");
+            info!(peer = %self.peer, "reconnected");
         }
         self.neighbours.reached.do_send(NodeReached {
             node: self.node,
@@ -299,11 +299,7 @@ impl SessionActor {
                 expected: Some(expected),
                 got: got.unwrap_or(-1),
             };
-            self.failed(
-                error,
-                "an answer with another request's correlation id",
-                ctx,
-            );
+            self.failed(error, "response with an unexpected correlation id", ctx);
             return;
         }
         let decoded = decode(&mut self.decoder, version, &body, self.machine.session());
@@ -351,7 +347,7 @@ impl SessionActor {
                     peer: self.peer.clone(),
                     source: error,
                 };
-                self.failed(error, "an answer that cannot be read", ctx);
+                self.failed(error, "malformed response", ctx);
             }
         }
     }

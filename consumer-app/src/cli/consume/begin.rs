@@ -28,7 +28,7 @@ pub(super) async fn begin(
     if arguments.group.is_some() {
         let ends = if arguments.exit_at_end {
             let ends = consumer.end_offsets(&partitions).await;
-            Some(Ends::new(ends.context("cannot find where it ends now")?))
+            Some(Ends::new(ends.context("cannot look up the end offsets")?))
         } else {
             None
         };
@@ -127,7 +127,7 @@ async fn bounded(
         }
         (None, reset) => {
             return Err(WrongUsage::new(format_args!(
-                "auto.offset.reset is {reset}: --exit-at-end needs --from then"
+                "auto.offset.reset is {reset}, so --exit-at-end needs --from"
             ))
             .into());
         }
@@ -141,7 +141,7 @@ async fn bounded(
         .collect();
     let mut ends = Vec::new();
     for (partition, end) in sought {
-        let end = end.await.context("cannot find where it ends now")?;
+        let end = end.await.context("cannot look up the end offsets")?;
         ends.push((partition, end));
     }
     let begun: Vec<_> = ends
@@ -150,7 +150,9 @@ async fn bounded(
         .map(|(partition, _)| consumer.seek_to_beginning(partition))
         .collect();
     for begun in begun {
-        begun.await.context("cannot find where it begins")?;
+        begun
+            .await
+            .context("cannot look up the beginning offsets")?;
     }
     if let StartFrom::Offset(offset) = from {
         for (partition, end) in &ends {
@@ -158,7 +160,7 @@ async fn bounded(
                 consumer.seek(partition, offset).await?;
             } else {
                 log::note(format_args!(
-                    "{partition}: nothing at offset {offset}, it ends at {end}"
+                    "{partition}: no record at offset {offset}; the end offset is {end}"
                 ));
             }
         }
