@@ -15,7 +15,7 @@ use crate::config::{ConfigError, ConfigErrors, ConsumerConfig, OffsetReset};
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 use crate::facade;
-use crate::group::{Membership, RebalanceListener, group_config};
+use crate::group::{Membership, RebalanceListener};
 use crate::security::secured;
 
 /// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors together.
@@ -179,7 +179,7 @@ impl ConsumerBuilder {
         Ok(consumer)
     }
 
-    fn check(mut self) -> Result<Plan> {
+    pub(crate) fn check(mut self) -> Result<Plan> {
         let warnings = match self.config.validate() {
             Ok(warnings) => warnings,
             Err(errors) => {
@@ -223,11 +223,11 @@ impl std::fmt::Debug for ConsumerBuilder {
 }
 
 /// A consumer that can be started: nothing about it can fail any more.
-struct Plan {
-    config: ConsumerConfig,
-    policy: Policy,
-    connector: Arc<dyn Connect>,
-    membership: Membership,
+pub(crate) struct Plan {
+    pub(crate) config: ConsumerConfig,
+    pub(crate) policy: Policy,
+    pub(crate) connector: Arc<dyn Connect>,
+    pub(crate) membership: Membership,
 }
 
 impl Plan {
@@ -241,10 +241,8 @@ impl Plan {
 
     /// `ended` is dropped when the last actor has stopped, and what `ending` looks at after that.
     fn start(self, ended: oneshot::Sender<()>, ending: watch::Receiver<()>) -> Result<Consumer> {
-        let group = group_config(&self.config, &self.membership);
-        let group = group.map(|group| (group, self.membership));
-        let started = facade::start(&self.config, self.policy, self.connector, group, ended)?;
-        Ok(Consumer::new(started, self.config, ending))
+        let config = self.config.clone();
+        Ok(Consumer::new(facade::start(self, ended)?, config, ending))
     }
 }
 

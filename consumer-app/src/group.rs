@@ -9,4 +9,4 @@ mod store;
 pub(crate) use self::config::{Membership, group_config};
 pub(crate) use self::listener::Callbacks;
 pub use self::listener::{RebalanceContext, RebalanceListener};
-pub(crate) use self::rebalances::Rebalances;
+pub(crate) use self::rebalances::{GroupPort, Rebalances};

@@ -4,11 +4,10 @@ use std::sync::Arc;
 
 use coordinator_actor::assign::{Assignor, CooperativeSticky, Range, RoundRobin, Sticky};
 use coordinator_actor::{GroupConfig, GroupProtocol};
-use kafka_types::Address;
 
 use super::Callbacks;
 use crate::config::{self, ConsumerConfig};
-use crate::facade::{reconnect, retry};
+use crate::facade::{bootstrap, reconnect, retry};
 
 /// What a key cannot say.
 #[derive(Clone, Default)]
@@ -23,7 +22,6 @@ pub(crate) fn group_config(
     config: &ConsumerConfig,
     membership: &Membership,
 ) -> Option<GroupConfig> {
-    let bootstrap = config.bootstrap_servers().iter();
     Some(GroupConfig {
         group_id: config.group_id()?.into(),
         instance_id: config.group_instance_id().map(Into::into),
@@ -41,9 +39,7 @@ pub(crate) fn group_config(
         reconnect: reconnect(config),
         request_timeout: config.request_timeout(),
         api_timeout: config.default_api_timeout(),
-        bootstrap: bootstrap
-            .map(|server| Address::new(server.host(), server.port()))
-            .collect(),
+        bootstrap: bootstrap(config),
     })
 }
 

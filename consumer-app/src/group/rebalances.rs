@@ -15,11 +15,16 @@ use super::{Callbacks, RebalanceContext};
 use crate::consumer::ConsumerHandle;
 use crate::metrics::application::{Callback as Called, clock};
 
+/// The reader's connection to the coordinator.
+pub(crate) struct GroupPort {
+    pub(crate) events: mpsc::UnboundedReceiver<Rebalance>,
+    pub(crate) poll_clock: PollClock,
+    pub(crate) failure: LastingFailure,
+    pub(crate) listener: Option<Arc<dyn Callbacks>>,
+}
+
 pub(crate) struct Rebalances {
-    events: mpsc::UnboundedReceiver<Rebalance>,
-    poll_clock: PollClock,
-    failure: LastingFailure,
-    listener: Option<Arc<dyn Callbacks>>,
+    port: GroupPort,
     handle: ConsumerHandle,
     /// What was seen and not dealt with.
     noticed: VecDeque<Rebalance>,
@@ -42,38 +47,42 @@ impl Drop for Running {
     }
 }
 
-impl Rebalances {
-    pub(crate) fn new(
-        events: mpsc::UnboundedReceiver<Rebalance>,
-        poll_clock: PollClock,
-        failure: LastingFailure,
-        listener: Option<Arc<dyn Callbacks>>,
-        handle: ConsumerHandle,
-    ) -> Self {
-        Self {
+impl GroupPort {
+    pub(crate) fn new() -> (mpsc::UnboundedSender<Rebalance>, Self) {
+        let (sender, events) = mpsc::unbounded_channel();
+        let port = Self {
             events,
-            poll_clock,
-            failure,
-            listener,
+            poll_clock: PollClock::new(clock()),
+            failure: LastingFailure::default(),
+            listener: None,
+        };
+        (sender, port)
+    }
+
+    pub(crate) fn rebalances(self, handle: ConsumerHandle) -> Rebalances {
+        Rebalances {
+            port: self,
             handle,
             noticed: VecDeque::new(),
             running: None,
         }
     }
+}
 
+impl Rebalances {
     /// A poll begins, to take until `deadline`.
     pub(crate) fn enter(&self, now: Instant, deadline: Instant) -> Polling {
-        self.poll_clock.enter(now, deadline)
+        self.port.poll_clock.enter(now, deadline)
     }
 
     /// Why the group is of no use, if it is not.
     pub(crate) fn failure(&self) -> Option<GroupError> {
-        self.failure.get()
+        self.port.failure.get()
     }
 
     /// A failure that is being retried and that no poll has returned yet.
     pub(crate) fn take_retried(&self) -> Option<GroupError> {
-        self.failure.take_retried()
+        self.port.failure.take_retried()
     }
 
     /// Looks what happened. Returns whether there is something to deal with, a call of the listener that has not ended included.
@@ -81,7 +90,7 @@ impl Rebalances {
     /// The coordinator tells the buffer first. So whoever hears from the buffer after this knows that nothing more is given of
     /// what goes, and may [`catch_up`](Self::catch_up): what is confirmed there is committed.
     pub(crate) fn notice(&mut self) -> bool {
-        while let Ok(rebalance) = self.events.try_recv() {
+        while let Ok(rebalance) = self.port.events.try_recv() {
             self.noticed.push_back(rebalance);
         }
         self.running.is_some() || !self.noticed.is_empty()
@@ -108,17 +117,17 @@ impl Rebalances {
 
     async fn see_out(&mut self) {
         self.catch_up().await;
-        while let Some(rebalance) = self.events.recv().await {
+        while let Some(rebalance) = self.port.events.recv().await {
             self.begin(rebalance);
             self.finish_call().await;
         }
     }
 
     fn begin(&mut self, Rebalance { id, event, going }: Rebalance) {
-        match (&self.listener, Called::of(&event)) {
+        match (&self.port.listener, Called::of(&event)) {
             (Some(listener), Some(kind)) => {
                 let began = clock();
-                self.poll_clock.calls(began);
+                self.port.poll_clock.calls(began);
                 let context = RebalanceContext::new(self.handle.clone(), going);
                 self.running = Some(Running {
                     id,

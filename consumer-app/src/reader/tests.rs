@@ -11,10 +11,9 @@ use buffer_actor::{
     Start, TicketId,
 };
 use coordinator_actor::messages::Rebalance;
-use coordinator_actor::{EventId, LastingFailure, PollClock, RebalanceEvent};
+use coordinator_actor::{EventId, RebalanceEvent};
 use kafka_types::TopicPartition;
 use test_broker::BatchBuilder;
-use tokio::sync::mpsc;
 use tokio::task::LocalSet;
 
 use super::*;
@@ -230,14 +229,8 @@ async fn b151_a_revocation_that_is_confirmed_has_reached_the_buffer() {
                 .bootstrap_servers("localhost:1")
                 .spawn_local()
                 .unwrap();
-            let (coordinator, events) = mpsc::unbounded_channel();
-            world.reader.join(Rebalances::new(
-                events,
-                PollClock::new(clock()),
-                LastingFailure::default(),
-                None,
-                consumer.handle(),
-            ));
+            let (coordinator, port) = crate::group::GroupPort::new();
+            world.reader.join(port.rebalances(consumer.handle()));
             world.reader.seen = world.shared.changes();
             world
                 .buffer

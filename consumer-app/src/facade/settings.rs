@@ -1,0 +1,102 @@
+//! Maps the consumer's configuration to the settings of each actor.
+
+use std::time::Duration;
+
+use actor_kit::Backoff;
+use buffer_actor::{BufferConfig, Policy, ResetPolicy};
+use kafka_types::Address;
+use metadata_actor::MetadataConfig;
+use record_batch::DecodeOptions;
+use session_actor::machine::SessionConfig;
+
+use crate::config::{ConsumerConfig, MetadataRecoveryStrategy, OffsetReset};
+use crate::reader::ReaderOptions;
+
+pub(super) fn reader(config: &ConsumerConfig) -> ReaderOptions {
+    ReaderOptions {
+        max_poll_records: size(config.max_poll_records()),
+        isolation_level: config.isolation_level(),
+        decode: DecodeOptions {
+            check_crcs: config.check_crcs(),
+            max_decompressed_bytes: size(config.max_decompressed_batch_bytes()),
+        },
+        retry: retry(config),
+    }
+}
+
+pub(super) fn session(config: &ConsumerConfig) -> SessionConfig {
+    SessionConfig {
+        fetch_max_wait: config.fetch_max_wait(),
+        request_timeout: config.request_timeout(),
+        reconnect: reconnect(config),
+        max_idle: config.connections_max_idle(),
+    }
+}
+
+pub(super) fn buffer(config: &ConsumerConfig, policy: Policy) -> BufferConfig {
+    BufferConfig {
+        buffer_memory: config.buffer_memory(),
+        fetch_min_bytes: unsigned(config.fetch_min_bytes()),
+        fetch_max_bytes: unsigned(config.fetch_max_bytes()),
+        max_partition_fetch_bytes: unsigned(config.max_partition_fetch_bytes()),
+        retry: retry(config),
+        request_timeout: config.request_timeout(),
+        metadata_max_age: config.metadata_max_age(),
+        unasked_limit: unasked_limit(config),
+        reset: match config.auto_offset_reset() {
+            OffsetReset::Earliest => ResetPolicy::Earliest,
+            OffsetReset::Latest => ResetPolicy::Latest,
+            OffsetReset::ByDuration(age) => ResetPolicy::Since(age),
+            OffsetReset::None => ResetPolicy::None,
+        },
+        policy,
+    }
+}
+
+/// The longest normal gap between fetches of a partition: two long polls, plus a request timeout or two reconnect backoffs.
+fn unasked_limit(config: &ConsumerConfig) -> Duration {
+    let backoffs = config.reconnect_backoff_max().saturating_mul(2);
+    let long_polls = config.fetch_max_wait().saturating_mul(2);
+    long_polls.saturating_add(config.request_timeout().max(backoffs))
+}
+
+pub(super) fn metadata(config: &ConsumerConfig) -> MetadataConfig {
+    MetadataConfig {
+        bootstrap: bootstrap(config),
+        rebootstrap: (config.metadata_recovery_strategy() == MetadataRecoveryStrategy::Rebootstrap)
+            .then(|| config.metadata_recovery_rebootstrap_trigger()),
+        retry: retry(config),
+        reconnect: reconnect(config),
+        request_timeout: config.request_timeout(),
+        api_timeout: config.default_api_timeout(),
+        max_age: config.metadata_max_age(),
+    }
+}
+
+pub(crate) fn bootstrap(config: &ConsumerConfig) -> Vec<Address> {
+    let servers = config.bootstrap_servers().iter();
+    servers.map(|s| Address::new(s.host(), s.port())).collect()
+}
+
+pub(crate) fn retry(config: &ConsumerConfig) -> Backoff {
+    Backoff {
+        base: config.retry_backoff(),
+        max: config.retry_backoff_max(),
+    }
+}
+
+pub(crate) fn reconnect(config: &ConsumerConfig) -> Backoff {
+    Backoff {
+        base: config.reconnect_backoff(),
+        max: config.reconnect_backoff_max(),
+    }
+}
+
+/// Validation has rejected negative values.
+fn unsigned(value: i32) -> u32 {
+    u32::try_from(value).unwrap_or(0)
+}
+
+fn size(value: i32) -> usize {
+    usize::try_from(value).unwrap_or(0)
+}

@@ -1,0 +1,147 @@
+//! The actor that keeps the other actors alive, reports their failures and stops them in order. It is not on the data path.
+
+use std::time::{Duration, Instant};
+
+use actix::prelude::*;
+use actor_kit::{ActorFailed, Command, Stop};
+use buffer_actor::messages::WakeReader;
+use coordinator_actor::LeaveOption;
+use coordinator_actor::messages::{self, GroupFailed};
+use fetch_actor::messages::CloseAll;
+use tokio::sync::oneshot;
+use tracing::{debug, error};
+
+use super::Ports;
+
+/// Upper limit on the time to close the fetch sessions.
+const LONGEST_CLOSE: Duration = Duration::from_secs(30);
+
+/// How long a failed consumer may take to commit and call its listener before it leaves the group.
+const FAILED_CLOSE: Duration = Duration::from_secs(5);
+
+pub(crate) struct FacadeActor {
+    pub(super) ports: Ports,
+    /// Dropped to signal that shutdown is complete.
+    pub(super) ended: Option<oneshot::Sender<()>>,
+}
+
+impl Actor for FacadeActor {
+    type Context = Context<Self>;
+}
+
+impl Handler<ActorFailed> for FacadeActor {
+    type Result = ();
+
+    fn handle(&mut self, failed: ActorFailed, ctx: &mut Context<Self>) {
+        if ctx.state() != ActorState::Running {
+            // the runtime was dropped with all actors in it
+            return;
+        }
+        let ActorFailed { actor, state } = failed;
+        error!(
+            target: "consumer_app::facade",
+            actor, state, "an actor panicked; the consumer has failed and must be recreated"
+        );
+        self.ports.status.fail();
+        if let Some(coordinator) = &self.ports.coordinator
+            && !self.ports.status.is_closed()
+        {
+            // Heartbeats would keep partitions that nobody reads.
+            coordinator.do_send(messages::Close {
+                option: LeaveOption::Default,
+                timeout: FAILED_CLOSE,
+                done: oneshot::channel().0,
+            });
+        }
+        self.ports.buffer.do_send(WakeReader);
+    }
+}
+
+/// Handle -> Facade: commit and leave the group, close the fetch sessions, then stop the remaining actors.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "()")]
+pub(crate) struct Close {
+    /// How long to wait for the brokers.
+    pub(crate) timeout: Duration,
+    /// Whether to leave the group.
+    pub(crate) option: LeaveOption,
+}
+
+impl<M> Handler<Command<M>> for FacadeActor
+where
+    Self: Handler<M>,
+    M: Message + Send + 'static,
+    M::Result: Send,
+{
+    type Result = ();
+
+    fn handle(&mut self, command: Command<M>, ctx: &mut Context<Self>) {
+        command.handle_by(self, ctx);
+    }
+}
+
+impl Handler<Close> for FacadeActor {
+    type Result = ();
+
+    fn handle(&mut self, message: Close, ctx: &mut Context<Self>) {
+        debug!(target: "consumer_app::facade", "closing the consumer");
+        let until = tokio::time::Instant::now().checked_add(message.timeout);
+        let left = self.ports.coordinator.clone().map(|coordinator| {
+            let (done, left) = oneshot::channel();
+            coordinator.do_send(messages::Close {
+                option: message.option,
+                timeout: message.timeout,
+                done,
+            });
+            (coordinator, left)
+        });
+        let fetch = self.ports.fetch.clone();
+        let closing = async move {
+            if let Some((coordinator, left)) = left {
+                // The coordinator must outlive its timeout to report lost partitions to the listener.
+                let _ = left.await;
+                coordinator.do_send(Stop);
+            }
+            let (done, closed) = oneshot::channel();
+            fetch.do_send(CloseAll { done });
+            let longest = tokio::time::Instant::now() + LONGEST_CLOSE;
+            let until = until.map_or(longest, |until| until.min(longest));
+            // dropped by the planner when the last lane has closed
+            let _ = tokio::time::timeout_at(until, closed).await;
+        };
+        ctx.spawn(closing.into_actor(self).map(|(), actor, ctx| {
+            actor.ports.fetch.do_send(Stop);
+            actor.ports.metadata.do_send(Stop);
+            actor.ports.buffer.do_send(Stop);
+            actor.ended = None;
+            ctx.stop();
+        }));
+    }
+}
+
+/// Consumer -> Facade: drop `wake` at this time.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "()")]
+pub(crate) struct WakeAt {
+    pub(crate) at: Instant,
+    pub(crate) wake: oneshot::Sender<()>,
+}
+
+impl Handler<WakeAt> for FacadeActor {
+    type Result = ();
+
+    fn handle(&mut self, WakeAt { at, mut wake }: WakeAt, ctx: &mut Context<Self>) {
+        ctx.spawn(actix::fut::wrap_future(async move {
+            let _ = tokio::time::timeout_at(at.into(), wake.closed()).await;
+        }));
+    }
+}
+
+impl Handler<GroupFailed> for FacadeActor {
+    type Result = ();
+
+    fn handle(&mut self, GroupFailed(error): GroupFailed, _: &mut Context<Self>) {
+        self.ports.status.set_failure(error.into());
+        self.ports.buffer.do_send(WakeReader);
+    }
+}

@@ -1,0 +1,174 @@
+//! One start function per actor.
+
+use std::sync::Arc;
+
+use actix::{Actor, Addr, Context, Handler, Message, Recipient};
+use actor_kit::Vital;
+use buffer_actor::{BufferActor, Lane};
+use coordinator_actor::assign::AssignError;
+use coordinator_actor::{CoordinatorActor, GroupConfig, LinkOptions};
+use fetch_actor::{FetchActor, LaneReports, OpenLane};
+use kafka_types::{Address, NodeId, Peer};
+use metadata_actor::MetadataActor;
+use session_actor::{LaneNeighbours, LaneOptions, SessionActor};
+
+use super::{Ports, settings};
+use crate::builder::Plan;
+use crate::group::GroupPort;
+
+/// Selects the recipient of messages addressed to an actor. Test harnesses substitute a probe.
+pub(crate) trait Route {
+    fn to<A, M>(&self, actor: &Addr<A>) -> Recipient<M>
+    where
+        A: Actor<Context = Context<A>> + Handler<M>,
+        M: Message<Result = ()> + Send + 'static,
+    {
+        actor.clone().recipient()
+    }
+}
+
+pub(super) struct Direct;
+
+impl Route for Direct {}
+
+pub(crate) struct Wiring<R> {
+    pub(crate) plan: Plan,
+    pub(crate) ports: Ports,
+    pub(crate) route: R,
+}
+
+impl<R: Route> Wiring<R> {
+    pub(crate) fn start_coordinator(
+        &self,
+        context: Context<CoordinatorActor>,
+        group: GroupConfig,
+    ) -> Result<GroupPort, AssignError> {
+        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let (events, port) = GroupPort::new();
+        let link = LinkOptions {
+            client_id: config.client_id().into(),
+            setup_timeout: config.socket_connection_setup_timeout(),
+            connector: Arc::clone(&self.plan.connector),
+        };
+        let neighbours = coordinator_actor::Neighbours {
+            assign: route.to(&ports.buffer),
+            found: route.to(&ports.buffer),
+            report: route.to(&ports.buffer),
+            wake_reader: route.to(&ports.buffer),
+            watch: route.to(&ports.metadata),
+            failed: route.to(&ports.facade),
+            lasting: port.failure.clone(),
+            events,
+        };
+        // The member generates its own id (KIP-1082).
+        let id = uuid::Builder::from_random_bytes(fastrand::u128(..).to_be_bytes());
+        let (id, seed) = (id.into_uuid().to_string().into(), fastrand::u64(..));
+        let (shared, clock) = (ports.shared.clone(), port.poll_clock.clone());
+        let mut actor = CoordinatorActor::new(group, link, neighbours, shared, clock, id, seed)?
+            .with_max_idle(config.connections_max_idle());
+        if !config.enable_auto_offset_store() {
+            actor.store_offsets_manually();
+        }
+        context.run(actor.watched(self.vital("coordinator")));
+        Ok(port)
+    }
+
+    pub(crate) fn start_buffer(&self, context: Context<BufferActor>) -> Addr<BufferActor> {
+        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let neighbours = buffer_actor::Neighbours {
+            granted: route.to(&ports.fetch),
+            read_from: route.to(&ports.fetch),
+            assignment: vec![route.to(&ports.fetch), route.to(&ports.metadata)],
+            look_up: route.to(&ports.metadata),
+            look_up_committed: ports.coordinator.as_ref().map(|actor| route.to(actor)),
+            metadata_stale: route.to(&ports.metadata),
+        };
+        let config = settings::buffer(config, self.plan.policy);
+        let (memory, shared) = (ports.memory.clone(), ports.shared.clone());
+        let mut actor = BufferActor::new(config, fastrand::u64(..), memory, shared, neighbours);
+        if let Some(ends) = &ports.ends {
+            actor = actor.reporting_ends(ends.clone());
+        }
+        context.run(actor.watched(self.vital("buffer")))
+    }
+
+    pub(crate) fn start_fetch(&self, context: Context<FetchActor>, open: OpenLane) {
+        let (ports, route) = (&self.ports, &self.route);
+        let neighbours = fetch_actor::Neighbours {
+            reserve: route.to(&ports.buffer),
+            withdraw: route.to(&ports.buffer),
+            leaders_changed: route.to(&ports.buffer),
+            leader_unknown: route.to(&ports.metadata),
+        };
+        let actor = FetchActor::new(self.plan.policy.uses_quick_lane(), neighbours, open);
+        context.run(actor.watched(self.vital("fetch")));
+    }
+
+    pub(crate) fn start_session(
+        &self,
+        id: NodeId,
+        lane: Lane,
+        address: Address,
+        reports: LaneReports,
+    ) -> Addr<SessionActor> {
+        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let options = LaneOptions {
+            config: settings::session(config),
+            client_id: config.client_id().into(),
+            client_rack: config.client_rack().into(),
+            fetch_min_bytes: config.fetch_min_bytes(),
+            isolation_level: config.isolation_level(),
+            setup_timeout: config.socket_connection_setup_timeout(),
+            connector: Arc::clone(&self.plan.connector),
+            memory: ports.memory.clone(),
+            stats: Arc::clone(&ports.stats),
+        };
+        let neighbours = LaneNeighbours {
+            done: route.to(&ports.buffer),
+            need_memory: route.to(&ports.buffer),
+            idle: reports.idle,
+            unavailable: reports.unavailable,
+            lost: reports.lost,
+            refresh: route.to(&ports.metadata),
+            leaders: route.to(&ports.metadata),
+            reached: route.to(&ports.metadata),
+        };
+        let interval = metadata_actor::report_interval(config.default_api_timeout());
+        let [retry, reconnect] = [settings::retry(config), settings::reconnect(config)]
+            .map(|backoff| backoff.base.max(backoff.max));
+        let node = Some(id.0);
+        SessionActor::new(id, lane, Peer { node, address }, options, neighbours)
+            .reporting_stalls(route.to(&ports.metadata), interval, retry.max(reconnect))
+            .reporting_throttles(route.to(&ports.buffer))
+            .start()
+    }
+
+    pub(crate) fn start_metadata(&self, context: Context<MetadataActor>) -> Addr<MetadataActor> {
+        let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
+        let options = metadata_actor::Options {
+            client_id: config.client_id().into(),
+            isolation_level: config.isolation_level(),
+            auto_create: config.allow_auto_create_topics(),
+            setup_timeout: config.socket_connection_setup_timeout(),
+            request_timeout: config.request_timeout(),
+            max_idle: config.connections_max_idle(),
+            connector: Arc::clone(&self.plan.connector),
+        };
+        let coordinator = ports.coordinator.iter().map(|actor| route.to(actor));
+        let neighbours = metadata_actor::Neighbours {
+            snapshot: coordinator.chain([route.to(&ports.fetch)]).collect(),
+            found: route.to(&ports.buffer),
+            epochs_end: route.to(&ports.buffer),
+            recreated: route.to(&ports.buffer),
+            report: route.to(&ports.buffer),
+            wake_reader: route.to(&ports.buffer),
+        };
+        let status = Box::new(ports.status.clone());
+        let actor = MetadataActor::new(settings::metadata(config), options, neighbours, status);
+        context.run(actor.watched(self.vital("metadata")))
+    }
+
+    fn vital(&self, actor: &'static str) -> Vital {
+        Vital::new(actor, self.route.to(&self.ports.facade))
+    }
+}
