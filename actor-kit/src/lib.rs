@@ -5,6 +5,8 @@ mod backoff;
 mod command;
 mod derived;
 mod samples;
+#[cfg(any(test, feature = "test-util"))]
+pub mod testing;
 mod vital;
 
 pub use alarm::Alarm;

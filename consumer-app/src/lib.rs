@@ -52,6 +52,8 @@
 //! | `cli` | the command-line tool, which depends on clap and the test broker |
 
 pub mod config;
+#[cfg(feature = "test-util")]
+pub mod testing;
 
 mod builder;
 mod consumer;
@@ -105,5 +107,5 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
 #[doc = include_str!("../../docs/guide/getting-started.md")]
 #[doc = include_str!("../../docs/guide/security.md")]
-#[doc = include_str!("../../docs/testing-actors.md")]
+#[doc = include_str!("../../docs/guide/testing.md")]
 struct Examples;

@@ -1,0 +1,64 @@
+//! Test support (feature `test-util`): an in-memory broker, a paused clock and a [`Harness`] for each actor.
+//!
+//! Invalid set-up panics, which fails the test. See `docs/guide/testing.md` for examples.
+
+mod harness;
+
+use std::io;
+use std::sync::Arc;
+
+pub use actor_kit::testing::{Probe, paused_runtime, run};
+pub use test_broker::{self, ApiKey, Fault, ResponseError, TestBroker};
+pub use tokio::{sync::oneshot, time::sleep};
+pub use {buffer_actor, coordinator_actor, fetch_actor, metadata_actor, session_actor};
+
+pub use self::harness::{Harness, snapshot};
+use crate::connect::{Connect, ConnectFuture, Stream};
+use crate::{Consumer, ConsumerBuilder, OffsetReset};
+
+/// The messages of all actors, and the most common types in them.
+pub mod messages {
+    pub use actor_kit::{ActorFailed, Stop};
+    pub use buffer_actor::{Lane, LeasedItem, NodeId, Outcome, PartitionId, Start, messages::*};
+    pub use coordinator_actor::{RebalanceEvent, Subscription, messages::*};
+    pub use fetch_actor::messages::*;
+    pub use kafka_types::TopicPartition;
+    pub use metadata_actor::messages::*;
+    pub use session_actor::messages::*;
+}
+
+/// Starts an in-memory broker with one topic on node 1. [`TestBroker::builder`] has more options.
+pub fn broker(topic: &str, partitions: i32) -> TestBroker {
+    let builder = TestBroker::builder().topic(topic, partitions);
+    builder.start_in_memory().expect("invalid test topic")
+}
+
+/// A builder that connects to `broker` in memory and reads from the earliest offset. Under [`run`], finish it with
+/// [`spawn_local`](ConsumerBuilder::spawn_local), so that the actors share the paused clock.
+pub fn builder(broker: &TestBroker) -> ConsumerBuilder {
+    Consumer::builder()
+        .bootstrap_servers(&broker.bootstrap_servers())
+        .auto_offset_reset(OffsetReset::Earliest)
+        .connector(Arc::new(Pipe::new(broker)))
+}
+
+/// Connects to a [`TestBroker`] in memory. Connections to unknown addresses and stopped nodes are refused.
+#[derive(Debug, Clone)]
+pub struct Pipe(TestBroker);
+
+impl Pipe {
+    /// A connector for the nodes of `broker`.
+    pub fn new(broker: &TestBroker) -> Self {
+        Self(broker.clone())
+    }
+}
+
+impl Connect for Pipe {
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            let refused = io::ErrorKind::ConnectionRefused;
+            let node = self.0.node_at(host, port).ok_or(refused)?;
+            Ok(Box::new(self.0.connect(node).map_err(|_| refused)?) as Stream)
+        })
+    }
+}
