@@ -38,6 +38,9 @@ use crate::messages::{
 };
 use crate::model::OffsetSpec;
 
+/// A request that cannot fail over to another broker is logged after this time.
+const SLOW_RESPONSE: Duration = Duration::from_secs(5);
+
 /// The tracing target, which log filters on `consumer_app` must match.
 const LOG: &str = "consumer_app::metadata::actor";
 
@@ -256,6 +259,11 @@ impl MetadataActor {
         let asking = async move {
             let request = request_metadata(link, &options, peer.clone(), &topics, creates);
             if limit >= options.request_timeout {
+                tokio::pin!(request);
+                if let Ok(response) = tokio::time::timeout(SLOW_RESPONSE, &mut request).await {
+                    return response;
+                }
+                warn!(target: LOG, %peer, "no Metadata response yet; waiting for request.timeout.ms");
                 return request.await;
             }
             // not a deadline of the connection, which would abort the lookups on it
