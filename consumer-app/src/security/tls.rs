@@ -29,7 +29,13 @@ pub(super) fn around(
     };
     let connect = TlsConnect::new(connector, options).map_err(|error| {
         let key = match &error {
+            TlsOptionsError::NothingTrusted if config.ssl_truststore_certificates().is_some() => {
+                "ssl.truststore.certificates"
+            }
             TlsOptionsError::NothingTrusted => "ssl.truststore.location",
+            TlsOptionsError::Identity(_) if config.ssl_keystore_key().is_some() => {
+                "ssl.keystore.key"
+            }
             TlsOptionsError::Identity(_) => "ssl.keystore.location",
             _ => "ssl.cipher.suites",
         };

@@ -256,6 +256,11 @@ fn a_broker_that_wants_certificates_is_shown_the_one_of_the_key_store() {
         let error = refusal(builder()).await;
         assert!(error.contains("requires a client certificate"), "{error}");
         let ours = AUTHORITY.issue(&["client"], Validity::Now).unwrap();
+        let mismatched = builder()
+            .set("ssl.keystore.key", &ours.key)
+            .set("ssl.keystore.certificate.chain", &AUTHORITY.pem());
+        let error = mismatched.spawn_local().unwrap_err().to_string();
+        assert!(error.contains("ssl.keystore.key"), "{error}");
         let mut consumer = builder()
             .set("ssl.keystore.key", &ours.key)
             .set("ssl.keystore.certificate.chain", &ours.certificate)
