@@ -300,6 +300,7 @@ impl WireError {
             | Self::Truncated { .. }
             | Self::Correlation { .. }
             | Self::ShutDown { .. } => true,
+            Self::Rejected { code, .. } if *code == ErrorCode::UNKNOWN_SERVER_ERROR => true,
             Self::Refused { code, .. } | Self::Rejected { code, .. } => code.is_retriable(),
             Self::Authentication { reason, .. } => reason.is_retriable(),
             Self::FrameLength { .. }
