@@ -29,14 +29,19 @@ pub use actor::{BufferActor, Neighbours};
 pub use actor_kit::{
     ActorFailed, Alarm, Backoff, Command, Commands, Derived, Jitter, Sampled, Samples, Stop, Vital,
 };
-pub use consumed::{Consumed, ConsumedCounts, Portion};
+#[doc(hidden)]
+pub use consumed::Consumed;
+pub use consumed::{ConsumedCounts, Portion};
 pub use error::PartitionError;
 pub use ids::{FetchEpoch, Lane, PartitionId, TakeId, TicketId};
 pub use kafka_types::NodeId;
-pub use memory::{BatchBuffers, Claim, Memory, ReplyBuffer, lend};
+#[doc(hidden)]
+pub use memory::{BatchBuffers, ReplyBuffer, lend};
+pub use memory::{Claim, Memory};
 pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
+#[doc(hidden)]
 pub use take_slot::TakeSlot;
 pub use ticket::Ticket;

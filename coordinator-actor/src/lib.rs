@@ -18,10 +18,13 @@ mod stats;
 pub use actor::{CoordinatorActor, LinkOptions, Neighbours};
 pub use config::{GroupConfig, GroupProtocol};
 pub use error::GroupError;
+#[doc(hidden)]
 pub use holdings::given;
+#[doc(hidden)]
 pub use lasting_failure::LastingFailure;
 pub use model::{
     EventId, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, RebalanceEvent, Subscription,
 };
+#[doc(hidden)]
 pub use poll_clock::{PollClock, Polling};
 pub use stats::{GroupCounts, Timing};

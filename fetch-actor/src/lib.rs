@@ -9,4 +9,6 @@ mod actor;
 pub mod machine;
 pub mod messages;
 
-pub use actor::{CountMessages, FetchActor, LaneHandle, LaneReports, Neighbours, OpenLane};
+#[doc(hidden)]
+pub use actor::CountMessages;
+pub use actor::{FetchActor, LaneHandle, LaneReports, Neighbours, OpenLane};

@@ -22,10 +22,9 @@ mod turns;
 mod view;
 mod watch;
 
+pub use actor::MetadataActor;
 #[doc(hidden)]
-pub use actor::{
-    AskPartitions, ListOffsets, ListTopics, MetadataActor, Neighbours, Options, Status,
-};
+pub use actor::{AskPartitions, ListOffsets, ListTopics, Neighbours, Options, Status};
 #[doc(hidden)]
 pub use failure::report_interval;
 #[doc(hidden)]
