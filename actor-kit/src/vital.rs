@@ -41,28 +41,14 @@ impl Vital {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::{Arc, Mutex};
+    use std::time::Duration;
 
     use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message};
-    use tokio::task::LocalSet;
 
     use super::*;
+    use crate::testing::{Probe, run};
 
-    type Heard = Arc<Mutex<Vec<(&'static str, String)>>>;
-
-    struct Parent(Heard);
-
-    impl Actor for Parent {
-        type Context = Context<Self>;
-    }
-
-    impl Handler<ActorFailed> for Parent {
-        type Result = ();
-
-        fn handle(&mut self, failed: ActorFailed, _: &mut Context<Self>) {
-            self.0.lock().unwrap().push((failed.actor, failed.state));
-        }
-    }
+    const WAIT: Duration = Duration::from_secs(1);
 
     struct Child {
         machine: u32,
@@ -112,26 +98,21 @@ mod tests {
             (End::PanicInHandler, vec![("child", "8".to_owned())]),
             (End::PanicInFuture, vec![("child", "8".to_owned())]),
         ] {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .build()
-                .unwrap();
-            let heard = Heard::default();
-            LocalSet::new().block_on(&runtime, async {
-                let parent = Parent(Arc::clone(&heard)).start();
+            run(async {
+                let parent = Probe::default();
                 let child = Child {
                     machine: 7,
-                    vital: Vital::new("child", parent.clone().recipient()),
+                    vital: Vital::new("child", parent.recipient()),
                 };
                 let child = child.start();
                 child.do_send(end);
-                // until everybody has done what there is to do
-                for _ in 0..100 {
-                    tokio::task::yield_now().await;
+                let mut heard = Vec::new();
+                while let Some(ActorFailed { actor, state }) = parent.next_within(WAIT).await {
+                    heard.push((actor, state));
                 }
                 assert!(!child.connected());
-                drop(parent);
+                assert_eq!(heard, told, "{end:?}");
             });
-            assert_eq!(*heard.lock().unwrap(), told, "{end:?}");
         }
     }
 }

@@ -1,34 +1,17 @@
 //! Allocations, counted: how often a poll and the reading of what it gives allocate does not depend on how many records that are, and
 //! what seeks leave allocated does not depend on how many they were. A target of its own, since it replaces the allocator.
 
-use std::io;
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use allocation_counter::measure;
-use consumer_app::connect::{Connect, ConnectFuture, Stream};
-use consumer_app::{Consumer, RebalanceListener, Records, TopicPartition};
+use consumer_app::{Consumer, RebalanceListener, Records, TopicPartition, testing};
 use record_batch::Compression;
-use test_broker::{ApiKey, ProducerRecord, TestBroker};
-use tokio::task::LocalSet;
+use test_broker::{ApiKey, ProducerRecord};
 
 mod allocations {
     mod seeks;
-}
-
-struct Pipe(TestBroker);
-
-impl Connect for Pipe {
-    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
-        Box::pin(async move {
-            let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-            let node = self.0.node_at(host, port).ok_or_else(refused)?;
-            let stream = self.0.connect(node).map_err(|_| refused())?;
-            Ok(Box::new(stream) as Stream)
-        })
-    }
 }
 
 /// A poll that finds its records in hand.
@@ -64,10 +47,7 @@ impl RebalanceListener for Deaf {}
 /// Allocations of a poll of so many records out of a lease, and of reading them: as a member of a group that commits by itself and
 /// has a listener, or with partitions assigned by hand.
 async fn allocations(codec: Compression, max_poll_records: usize, protocol: Option<&str>) -> u64 {
-    let broker = TestBroker::builder()
-        .topic("t", 1)
-        .start_in_memory()
-        .unwrap();
+    let broker = testing::broker("t", 1);
     let records = (0..21_000).map(|n| {
         ProducerRecord::new(format!("value {n}"))
             .key("key")
@@ -75,11 +55,7 @@ async fn allocations(codec: Compression, max_poll_records: usize, protocol: Opti
             .timestamp(1_700_000_000_000 + n)
     });
     broker.produce_compressed("t", 0, codec, records).unwrap();
-    let builder = Consumer::builder()
-        .bootstrap_servers(&broker.bootstrap_servers())
-        .set("auto.offset.reset", "earliest")
-        .set("max.poll.records", &max_poll_records.to_string())
-        .connector(Arc::new(Pipe(broker.clone())));
+    let builder = testing::builder(&broker).set("max.poll.records", &max_poll_records.to_string());
     let mut consumer = match protocol {
         None => builder,
         Some(protocol) => builder
@@ -117,11 +93,6 @@ async fn allocations(codec: Compression, max_poll_records: usize, protocol: Opti
 
 #[test]
 fn polls_and_iteration_allocate_no_more_for_more_records() {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .unwrap();
     let none = Compression::None;
     for (codec, protocol) in [
         (none, None),
@@ -132,10 +103,7 @@ fn polls_and_iteration_allocate_no_more_for_more_records() {
     ] {
         let counts: Vec<u64> = [1, 10, 1000, 10_000]
             .into_iter()
-            .map(|records| {
-                let counted = allocations(codec, records, protocol);
-                LocalSet::new().block_on(&runtime, counted)
-            })
+            .map(|records| testing::run(allocations(codec, records, protocol)))
             .collect();
         assert!(
             counts.iter().all(|&count| count == counts[0]),

@@ -54,8 +54,6 @@ async fn reads_committed_records_over_sasl(kafka: &Cluster) -> Result<()> {
     let mut committed = Tally::default();
     for codec in [Codec::None, Gzip, Snappy, Lz4, Zstd] {
         let produced = kafka.produce(ProduceSpec {
-            topic: "codecs".into(),
-            records: 900,
             codec,
             transactions: Some(Transactions {
                 id: format!("{codec:?}"),
@@ -63,7 +61,7 @@ async fn reads_committed_records_over_sasl(kafka: &Cluster) -> Result<()> {
                 outcomes: vec![Outcome::Commit, Outcome::Abort],
                 leave_open: false,
             }),
-            ..ProduceSpec::default()
+            ..ProduceSpec::new("codecs", 900)
         })?;
         committed.merge(&produced.committed);
     }
@@ -85,11 +83,7 @@ async fn reads_committed_records_over_sasl(kafka: &Cluster) -> Result<()> {
 /// A second member continues where the first committed. The setting's value also names the topic and the group.
 async fn resumes(kafka: &Cluster, (key, value): (&str, &str)) -> Result<()> {
     kafka.create_topic(value, 1, 1, &[])?;
-    kafka.produce(ProduceSpec {
-        topic: value.into(),
-        records: 10,
-        ..ProduceSpec::default()
-    })?;
+    kafka.produce(ProduceSpec::new(value, 10))?;
     for offset in 0..2 {
         let mut consumer = Consumer::builder()
             .bootstrap_servers(kafka.bootstrap_servers())

@@ -116,10 +116,8 @@ impl TokenSource for Unsigned {
 
 fn produce(topic: &str, records: u64) -> Result<()> {
     KAFKA.kafka.produce(ProduceSpec {
-        topic: topic.into(),
-        records,
         values: vec![Value::Text(100)],
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, records)
     })?;
     Ok(())
 }

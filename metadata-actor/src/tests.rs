@@ -1,6 +1,5 @@
 //! Tables for the machine.
 
-mod broker;
 mod epochs;
 mod lookups;
 mod queries;
@@ -100,6 +99,12 @@ fn lookup(partition: i32, epoch: u64) -> Lookup {
 }
 
 impl World {
+    fn assigned(partitions: i32) -> Self {
+        let mut world = Self::new();
+        world.assign(partitions);
+        world
+    }
+
     /// One partition assigned; bootstrap servers at ports 91 and 92.
     fn new() -> Self {
         let config = MetadataConfig {
@@ -213,8 +218,7 @@ fn nothing_is_asked_before_something_is_assigned() {
 
 #[test]
 fn b031_a_leader_epoch_that_goes_backwards_is_ignored_unless_the_topic_is_new() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
@@ -233,8 +237,7 @@ fn b031_a_leader_epoch_that_goes_backwards_is_ignored_unless_the_topic_is_new() 
 /// The broker was replaced by one of an older version, which tells none.
 #[test]
 fn b031_a_leader_without_an_epoch_is_the_leader() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
@@ -245,8 +248,7 @@ fn b031_a_leader_without_an_epoch_is_the_leader() {
 
 #[test]
 fn f025_a_passing_error_of_a_topic_keeps_what_was_known_of_it() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
@@ -258,8 +260,7 @@ fn f025_a_passing_error_of_a_topic_keeps_what_was_known_of_it() {
 
 #[test]
 fn f012_b120_who_reads_a_topic_hears_that_it_was_made_anew_before_anybody_asks_for_it() {
-    let mut world = World::new();
-    world.assign(2);
+    let mut world = World::assigned(2);
     world.answer(view(&[(1, 5), (1, 5)]));
     let answer = |world: &mut World, id| {
         world.stale();
@@ -286,8 +287,7 @@ fn f012_b120_who_reads_a_topic_hears_that_it_was_made_anew_before_anybody_asks_f
 
 #[test]
 fn b120_a_topic_that_stays_unknown_is_not_fetched_any_more() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 5)]));
     world.stale();
     let begin = world.now;
@@ -316,8 +316,7 @@ fn b120_a_topic_that_stays_unknown_is_not_fetched_any_more() {
 
 #[test]
 fn a_missing_topic_is_reported_after_four_seconds_and_again_while_it_lasts() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     let missing = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     let effects = world.answer(failed_view(missing));
     let said = |effect: &Effect| matches!(effect, Effect::Missing(_, error) if *error == missing);
@@ -350,8 +349,7 @@ fn a_missing_topic_is_reported_after_four_seconds_and_again_while_it_lasts() {
 
 #[test]
 fn b041_partitions_beyond_the_topic_are_reported_too() {
-    let mut world = World::new();
-    world.assign(2);
+    let mut world = World::assigned(2);
     let effects = world.answer(view(&[(1, 0)]));
     assert!(
         effects
@@ -362,8 +360,7 @@ fn b041_partitions_beyond_the_topic_are_reported_too() {
 
 #[test]
 fn nobody_reachable_for_default_api_timeout_ms_is_told_and_told_again() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     let begin = world.now;
     let mut told = Vec::new();
     let mut tries = 0;
@@ -389,8 +386,7 @@ fn nobody_reachable_for_default_api_timeout_ms_is_told_and_told_again() {
 
 #[test]
 fn b193_what_is_no_broker_is_told_after_one_round() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     let http = |port| WireError::HttpServer {
         peer: Peer {
             node: None,
@@ -407,8 +403,7 @@ fn b193_what_is_no_broker_is_told_after_one_round() {
 
 #[test]
 fn an_answer_with_nonsense_indices_sizes_nothing() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     let mut nonsense = view(&[(1, 0), (1, 0)]);
     nonsense.topics[0].partitions[1].index = i32::MAX;
     nonsense.topics[0].partitions.push(PartitionView {

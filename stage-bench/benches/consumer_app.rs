@@ -9,12 +9,9 @@
 //! | iterate | key, value, offset and time of each of them | 4.1 ns per record | 6.3 |
 
 use std::cell::{Cell, RefCell};
-use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
-use consumer_app::connect::{Connect, ConnectFuture, Stream};
-use consumer_app::{Consumer, Records, TopicPartition};
+use consumer_app::{Consumer, Records, TopicPartition, testing};
 use stage_bench::{Per, Stages};
 use test_broker::{ProducerRecord, TestBroker};
 use tokio::runtime::Runtime;
@@ -25,19 +22,6 @@ const PARTITIONS: i32 = 500;
 
 /// Records that a poll gives out of a lease: `max.poll.records`.
 const RECORDS: u64 = 500;
-
-struct Pipe(TestBroker);
-
-impl Connect for Pipe {
-    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
-        Box::pin(async move {
-            let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-            let node = self.0.node_at(host, port).ok_or_else(refused)?;
-            let stream = self.0.connect(node).map_err(|_| refused())?;
-            Ok(Box::new(stream) as Stream)
-        })
-    }
-}
 
 /// A consumer of all partitions of topic `t`, and all that it needs.
 struct World {
@@ -51,11 +35,7 @@ impl World {
     fn new(partitions: i32, max_poll_records: u64) -> Self {
         // for jitter
         fastrand::seed(1);
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .start_paused(true)
-            .build()
-            .expect("a runtime");
+        let runtime = testing::paused_runtime();
         let local = LocalSet::new();
         let (broker, consumer) = local.block_on(&runtime, async {
             // its port numbers and ids follow from it
@@ -64,11 +44,8 @@ impl World {
                 .topic("t", partitions)
                 .start_in_memory()
                 .expect("a broker");
-            let consumer = Consumer::builder()
-                .bootstrap_servers(&broker.bootstrap_servers())
-                .set("auto.offset.reset", "earliest")
+            let consumer = testing::builder(&broker)
                 .set("max.poll.records", &max_poll_records.to_string())
-                .connector(Arc::new(Pipe(broker.clone())))
                 .spawn_local()
                 .expect("a consumer");
             let all = (0..partitions).map(|partition| TopicPartition::new("t", partition));

@@ -55,6 +55,17 @@ pub(super) struct World {
 pub(super) const NODE: NodeId = NodeId(1);
 
 impl World {
+    fn seek_to(&mut self, partition: i32, offset: i64) -> Effects<u32> {
+        self.run(|machine, now, out| machine.seek(now, &tp(partition), offset, out).unwrap())
+    }
+
+    /// The default configuration, with the first request in flight.
+    fn fetching(partitions: i32) -> (Self, Grant) {
+        let mut world = Self::new(config(), partitions);
+        let first = world.reserve(Lane::Session).unwrap();
+        (world, first)
+    }
+
     /// `partitions` partitions at offset 0; the reader knows of them.
     pub(super) fn new(config: BufferConfig, partitions: i32) -> Self {
         let mut world = Self::empty(config);

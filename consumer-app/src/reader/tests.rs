@@ -2,39 +2,16 @@
 
 use std::time::Duration;
 
-use actix::{Actor, Addr, Context, Handler};
-use buffer_actor::messages::{
-    Assign, AssignmentChanged, Granted, LookUp, MetadataStale, ReadFrom, Seek, SeekTo,
-};
-use buffer_actor::{
-    BufferActor, BufferConfig, Completed, FetchedRecords, Origin, PartitionId, Policy, ResetPolicy,
-    Start, TicketId,
-};
+use actix::Addr;
+use buffer_actor::messages::{Assign, Seek, SeekTo};
+use buffer_actor::{BufferActor, Completed, FetchedRecords, Origin, PartitionId, Start, TicketId};
 use coordinator_actor::messages::Rebalance;
 use coordinator_actor::{EventId, RebalanceEvent};
 use kafka_types::TopicPartition;
 use test_broker::BatchBuilder;
-use tokio::task::LocalSet;
 
 use super::*;
-
-/// Whoever the buffer tells something that does not matter here.
-struct Deaf;
-
-impl Actor for Deaf {
-    type Context = Context<Self>;
-}
-
-macro_rules! deaf_to {
-    ($($message:ty),*) => {
-        $(impl Handler<$message> for Deaf {
-            type Result = ();
-
-            fn handle(&mut self, _: $message, _: &mut Context<Self>) {}
-        })*
-    };
-}
-deaf_to!(Granted, ReadFrom, AssignmentChanged, LookUp, MetadataStale);
+use crate::testing::{Harness, broker, builder, run};
 
 /// What comes between.
 #[derive(Debug, Clone, Copy)]
@@ -56,61 +33,12 @@ fn tp(partition: i32) -> TopicPartition {
 impl World {
     /// Partitions 0 and 1 of a topic, assigned at offset 0, the reader holding two records of each.
     async fn new() -> Self {
-        let shared = SharedState::default();
-        let memory = Memory::new(1 << 20);
-        let retry = Backoff {
-            base: Duration::from_millis(100),
-            max: Duration::from_secs(1),
-        };
-        let deaf = Deaf.start();
-        let config = BufferConfig {
-            buffer_memory: 1 << 20,
-            fetch_min_bytes: 1,
-            fetch_max_bytes: 1 << 20,
-            max_partition_fetch_bytes: 1 << 20,
-            retry,
-            request_timeout: Duration::from_secs(30),
-            metadata_max_age: Duration::from_secs(300),
-            unasked_limit: Duration::from_secs(31),
-            reset: ResetPolicy::Earliest,
-            policy: Policy::ReadAhead,
-        };
-        let neighbours = buffer_actor::Neighbours {
-            granted: deaf.clone().recipient(),
-            read_from: deaf.clone().recipient(),
-            assignment: Vec::new(),
-            look_up: deaf.clone().recipient(),
-            look_up_committed: None,
-            metadata_stale: deaf.recipient(),
-        };
-        let buffer = BufferActor::new(config, 0, memory.clone(), shared.clone(), neighbours);
-        let buffer = buffer.start();
-        let options = ReaderOptions {
-            max_poll_records: 3,
-            isolation_level: IsolationLevel::ReadUncommitted,
-            decode: DecodeOptions {
-                check_crcs: true,
-                max_decompressed_bytes: 1 << 20,
-            },
-            retry,
-        };
-        let port = BufferPort {
-            take: buffer.clone().recipient(),
-            block: buffer.clone().recipient(),
-            gone: buffer.clone().recipient(),
-        };
-        let status = Status::default();
+        let builder = builder(&broker("t", 2)).set("max.poll.records", "3");
+        let wiring = Harness::buffer(builder).wiring;
         let mut world = Self {
-            reader: Reader::new(
-                options,
-                port,
-                shared.clone(),
-                status,
-                memory,
-                ApplicationStats::default(),
-            ),
-            buffer,
-            shared,
+            reader: wiring.ports.reader(&wiring.plan.config),
+            buffer: wiring.ports.buffer,
+            shared: wiring.ports.shared,
         };
         world.assign(&[0, 1]).await;
         let held = [0, 1].map(|partition| world.held(partition));
@@ -168,98 +96,87 @@ impl World {
     }
 }
 
-#[tokio::test]
-async fn b151_records_that_do_not_count_as_given_are_not_given() {
+#[test]
+fn b151_records_that_do_not_count_as_given_are_not_given() {
     for between in [Between::Unassignment, Between::Seek] {
-        LocalSet::new()
-            .run_until(async {
-                let mut world = World::new().await;
-                let state = world.shared.get(&tp(0)).unwrap();
-                let before = state.offsets();
-                world.happens(between).await;
-                let records = world.reader.gather(clock()).unwrap().unwrap();
-                let given: Vec<_> = records
-                    .iter()
-                    .map(|record| (record.partition(), record.offset()))
-                    .collect();
-                // what is left out makes room for the others
-                assert_eq!(given, [(1, 0), (1, 1)], "{between:?}");
-                assert_eq!(records.len(), 2);
-                let moved: Vec<_> = records.next_offsets().into_keys().collect();
-                assert_eq!(moved, [tp(1)]);
-                let given = match between {
-                    Between::Unassignment => before.given,
-                    Between::Seek => Some(40),
-                };
-                assert_eq!(state.offsets().given, given, "{between:?}");
-                // and the reader does not keep them for the next poll
-                assert!(world.reader.gather(clock()).is_none());
-            })
-            .await;
+        run(async {
+            let mut world = World::new().await;
+            let state = world.shared.get(&tp(0)).unwrap();
+            let before = state.offsets();
+            world.happens(between).await;
+            let records = world.reader.gather(clock()).unwrap().unwrap();
+            let given: Vec<_> = records
+                .iter()
+                .map(|record| (record.partition(), record.offset()))
+                .collect();
+            // what is left out makes room for the others
+            assert_eq!(given, [(1, 0), (1, 1)], "{between:?}");
+            assert_eq!(records.len(), 2);
+            let moved: Vec<_> = records.next_offsets().into_keys().collect();
+            assert_eq!(moved, [tp(1)]);
+            let given = match between {
+                Between::Unassignment => before.given,
+                Between::Seek => Some(40),
+            };
+            assert_eq!(state.offsets().given, given, "{between:?}");
+            // and the reader does not keep them for the next poll
+            assert!(world.reader.gather(clock()).is_none());
+        });
     }
 }
 
-#[tokio::test]
-async fn b151_batches_that_do_not_count_as_given_are_not_given() {
+#[test]
+fn b151_batches_that_do_not_count_as_given_are_not_given() {
     for between in [Between::Unassignment, Between::Seek] {
-        LocalSet::new()
-            .run_until(async {
-                let mut world = World::new().await;
-                world.happens(between).await;
-                let batches = world.reader.gather_batches(clock()).unwrap().unwrap();
-                let given: Vec<_> = batches
-                    .into_partitions()
-                    .map(|batches| batches.topic_partition().partition())
-                    .collect();
-                assert_eq!(given, [1], "{between:?}");
-                assert!(world.reader.gather_batches(clock()).is_none());
-            })
-            .await;
+        run(async {
+            let mut world = World::new().await;
+            world.happens(between).await;
+            let batches = world.reader.gather_batches(clock()).unwrap().unwrap();
+            let given: Vec<_> = batches
+                .into_partitions()
+                .map(|batches| batches.topic_partition().partition())
+                .collect();
+            assert_eq!(given, [1], "{between:?}");
+            assert!(world.reader.gather_batches(clock()).is_none());
+        });
     }
 }
 
 /// The coordinator has told the buffer, which has not acted upon it, and the reader, whose change word has not moved: its thread
 /// is that quick.
-#[tokio::test]
-async fn b151_a_revocation_that_is_confirmed_has_reached_the_buffer() {
-    LocalSet::new()
-        .run_until(async {
-            let mut world = World::new().await;
-            let mut consumer = crate::Consumer::builder()
-                .bootstrap_servers("localhost:1")
-                .spawn_local()
-                .unwrap();
-            let (coordinator, port) = crate::group::GroupPort::new();
-            world.reader.join(port.rebalances(consumer.handle()));
-            world.reader.seen = world.shared.changes();
-            world
-                .buffer
-                .do_send(Assign(vec![(tp(1), Start::Offset(0))]));
-            let revoked = Rebalance {
-                id: EventId(1),
-                event: RebalanceEvent::Checkpoint,
-                going: Vec::new(),
-            };
-            coordinator.send(revoked).unwrap();
-            let records = world.reader.poll(Duration::from_secs(1)).await.unwrap();
-            let given: Vec<_> = records.iter().map(|record| record.partition()).collect();
-            assert_eq!(given, [1, 1]);
-            consumer.close(Duration::from_secs(1)).await.unwrap();
-        })
-        .await;
+#[test]
+fn b151_a_revocation_that_is_confirmed_has_reached_the_buffer() {
+    run(async {
+        let mut world = World::new().await;
+        let mut consumer = builder(&broker("t", 2)).spawn_local().unwrap();
+        let (coordinator, port) = crate::group::GroupPort::new();
+        world.reader.join(port.rebalances(consumer.handle()));
+        world.reader.seen = world.shared.changes();
+        world
+            .buffer
+            .do_send(Assign(vec![(tp(1), Start::Offset(0))]));
+        let revoked = Rebalance {
+            id: EventId(1),
+            event: RebalanceEvent::Checkpoint,
+            going: Vec::new(),
+        };
+        coordinator.send(revoked).unwrap();
+        let records = world.reader.poll(Duration::from_secs(1)).await.unwrap();
+        let given: Vec<_> = records.iter().map(|record| record.partition()).collect();
+        assert_eq!(given, [1, 1]);
+        consumer.close(Duration::from_secs(1)).await.unwrap();
+    });
 }
 
-#[tokio::test]
-async fn what_is_given_back_begins_behind_the_leader_epoch_that_was_read() {
-    LocalSet::new()
-        .run_until(async {
-            let mut world = World::new().await;
-            world.reader.gather(clock()).unwrap().unwrap();
-            let Some(Held::Part(part)) = world.reader.parts.pop_front() else {
-                panic!("three of four records were given");
-            };
-            let left = part.give_back();
-            assert_eq!((left.from, left.from_epoch), (1, Some(7)));
-        })
-        .await;
+#[test]
+fn what_is_given_back_begins_behind_the_leader_epoch_that_was_read() {
+    run(async {
+        let mut world = World::new().await;
+        world.reader.gather(clock()).unwrap().unwrap();
+        let Some(Held::Part(part)) = world.reader.parts.pop_front() else {
+            panic!("three of four records were given");
+        };
+        let left = part.give_back();
+        assert_eq!((left.from, left.from_epoch), (1, Some(7)));
+    });
 }

@@ -1,15 +1,11 @@
 //! Seeks leave no piece of memory allocated, whatever it belongs to.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use allocation_counter::measure;
-use consumer_app::{Consumer, TopicPartition};
+use consumer_app::{Consumer, TopicPartition, testing};
 use test_broker::TestBroker;
-use tokio::runtime::{Builder, Runtime};
 use tokio::task::LocalSet;
-
-use crate::Pipe;
 
 /// Batches of one record in each partition.
 const RECORDS: i64 = 300;
@@ -46,27 +42,18 @@ async fn seek(consumer: &mut Consumer, broker: &TestBroker, times: i64) {
 
 #[test]
 fn f068_ten_thousand_seeks_leave_no_more_allocated_than_a_hundred() {
-    let runtime: Runtime = Builder::new_current_thread()
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .unwrap();
+    let runtime = testing::paused_runtime();
     let local = LocalSet::new();
     let (broker, mut consumer) = local.block_on(&runtime, async {
-        let broker = TestBroker::builder()
-            .topic("t", 2)
-            .start_in_memory()
-            .unwrap();
+        let broker = testing::broker("t", 2);
         for partition in 0..2 {
             for _ in 0..RECORDS {
                 broker.produce("t", partition, [vec![b'x'; 500]]).unwrap();
             }
         }
-        let consumer = Consumer::builder()
-            .bootstrap_servers(&broker.bootstrap_servers())
+        let consumer = testing::builder(&broker)
             .set("max.poll.records", "5")
             .set("max.partition.fetch.bytes", "10000")
-            .connector(Arc::new(Pipe(broker.clone())))
             .spawn_local()
             .unwrap();
         consumer

@@ -76,8 +76,7 @@ fn f073_exits_with_a_producer_running_and_prints_all_that_was_there() {
 
 #[test]
 fn f073_what_is_produced_after_the_start_is_not_printed() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 10);
+    let broker = Broker::with_records("t", 1, 10);
     broker.inject(Fault::delay(Duration::from_secs(2)).on(ApiKey::Fetch));
     let words = ["consume", "-b", &broker.address, "-t", "t", "-e"];
     let program = Program::start(&words);
@@ -254,8 +253,7 @@ fn responses_without_records_do_not_end_a_partition() {
         (Fault::records(Vec::new()), "records exist"),
     ];
     let running = cases.map(|(fault, note)| {
-        let broker = Broker::with_topic("t", 1);
-        broker.fill("t", 0, 4);
+        let broker = Broker::with_records("t", 1, 4);
         broker.inject(Fault::delay(Duration::from_millis(100)).on(ApiKey::Fetch));
         // The first response establishes the session and reports the high watermark.
         broker.inject(Fault::records(Vec::new()).on(ApiKey::Fetch));
@@ -278,8 +276,7 @@ fn responses_without_records_do_not_end_a_partition() {
 #[test]
 fn a_group_member_prints_and_commits_up_to_the_end_at_its_start() {
     for protocol in ["group.protocol=classic", "group.protocol=consumer"] {
-        let broker = Broker::with_topic("t", 2);
-        broker.fill("t", 0, 3);
+        let broker = Broker::with_records("t", 2, 3);
         let member = ["-g", "g", "-X", protocol];
         let held = broker.inject(Fault::close().on(ApiKey::Fetch));
         let words = ["consume", "-b", &broker.address, "-t", "t", "-e"];

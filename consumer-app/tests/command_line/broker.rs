@@ -17,6 +17,13 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
+    /// A topic with `count` records in partition 0.
+    pub(crate) fn with_records(name: &str, partitions: i32, count: usize) -> Self {
+        let broker = Self::with_topic(name, partitions);
+        broker.fill(name, 0, count);
+        broker
+    }
+
     /// One node, with this topic.
     pub(crate) fn with_topic(name: &str, partitions: i32) -> Self {
         Self::start(TestBroker::builder().topic(name, partitions))

@@ -5,8 +5,7 @@ use crate::process::run;
 
 #[test]
 fn f078_servers_are_read_as_people_write_them() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 1);
+    let broker = Broker::with_records("t", 1, 1);
     let (_, port) = broker.address.rsplit_once(':').unwrap();
     for servers in [
         broker.address.clone(),
@@ -52,8 +51,7 @@ fn f078_servers_are_read_as_people_write_them() {
 
 #[test]
 fn settings_come_from_a_file_too() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 10);
+    let broker = Broker::with_records("t", 1, 10);
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("client.properties");
     let text = format!("bootstrap.servers={}\nmax.poll.records=1\n", broker.address);

@@ -54,8 +54,7 @@ fn f074_each_record_is_printed_before_the_next_one_is_there() {
 
 #[test]
 fn f074_ends_quietly_when_its_reader_has_enough() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 1);
+    let broker = Broker::with_records("t", 1, 1);
     // first with nothing more to print ever, then with a lot
     for more in [0, 200_000] {
         if more > 0 {
@@ -78,8 +77,7 @@ fn f074_ends_quietly_when_its_reader_has_enough() {
 
 #[test]
 fn f074_a_pipe_of_a_shell_ends_with_its_last_program() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 3);
+    let broker = Broker::with_records("t", 1, 3);
     let program = env!("CARGO_BIN_EXE_consumer-app");
     let words = consume(&broker, &[]).join(" ");
     let line = format!("{{ timeout 60 '{program}' {words}; echo ended $? >&2; }} | head -1");
@@ -245,8 +243,7 @@ fn f076_count_prints_a_number_and_max_records_is_exact() {
 
 #[test]
 fn f076_an_output_that_cannot_be_written_is_a_failure() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 10);
+    let broker = Broker::with_records("t", 1, 10);
     for more in [
         ["-e"].as_slice(),
         &["--group", "g"],

@@ -83,8 +83,7 @@ fn a_pass_is_a_line_of_json_with_exactly_these_numbers() {
 
 #[test]
 fn a_pass_ends_with_the_record_that_was_asked_for() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 10);
+    let broker = Broker::with_records("t", 1, 10);
     let ended = run(&[
         "perf",
         "-b",
@@ -102,8 +101,7 @@ fn a_pass_ends_with_the_record_that_was_asked_for() {
 
 #[test]
 fn a_pass_that_is_interrupted_is_a_failure_and_ends_its_sessions() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 10);
+    let broker = Broker::with_records("t", 1, 10);
     let program = Program::start(&[
         "perf",
         "-b",

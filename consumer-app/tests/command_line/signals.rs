@@ -71,8 +71,7 @@ fn f064_a_signal_ends_it_while_no_broker_answers() {
 
 #[test]
 fn f064_a_broker_that_hangs_does_not_hold_it_up() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 1);
+    let broker = Broker::with_records("t", 1, 1);
     let program = Program::start(&consume(&broker));
     program.wait_for_lines(1);
     broker.freeze_node(1).unwrap();
@@ -103,8 +102,7 @@ fn f064_a_second_signal_ends_it_in_a_pipe_that_nobody_reads() {
 
 #[test]
 fn f076_an_interrupt_before_an_end_that_was_asked_for_is_a_failure() {
-    let broker = Broker::with_topic("t", 1);
-    broker.fill("t", 0, 5);
+    let broker = Broker::with_records("t", 1, 5);
     let words = [consume(&broker).as_slice(), &["--max-records", "6"]].concat();
     let program = Program::start(&words);
     program.wait_for_lines(5);

@@ -2,17 +2,17 @@
 //! metadata tells last.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use consumer_app::Consumer;
-use consumer_app::connect::{Connect, ConnectFuture, Stream};
+use consumer_app::connect::{Connect, ConnectFuture};
+use consumer_app::testing::Pipe;
 use test_broker::{ApiKey, TestBroker};
 
 use crate::support::delivered::Delivered;
 use crate::support::traffic::count;
-use crate::support::{broker_of, builder, partitions, poll, produce, run};
+use crate::support::{broker_of, builder, partitions, poll, produce, produce_each, run};
 
 /// Connects to whichever node has the address, and counts the attempts.
 struct Doors {
@@ -39,10 +39,7 @@ impl Connect for Doors {
         Box::pin(async move {
             let address = (host.to_owned(), port);
             *self.attempts.lock().unwrap().entry(address).or_default() += 1;
-            let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-            let node = self.broker.node_at(host, port).ok_or_else(refused)?;
-            let stream = self.broker.connect(node).map_err(|_| refused())?;
-            Ok(Box::new(stream) as Stream)
+            Pipe::new(&self.broker).connect(host, port).await
         })
     }
 }
@@ -67,9 +64,7 @@ async fn round(
     count: i32,
 ) {
     let wanted = delivered.records + count as usize;
-    for partition in 0..count {
-        produce(broker, partition, 1);
-    }
+    produce_each(broker, 0..count, 1);
     let mut polls = 0;
     while delivered.records < wanted {
         delivered.take(&poll(consumer).await);
@@ -183,9 +178,7 @@ fn b121_brokers_that_share_an_address_stop_nobody_else() {
         assert!(metadata <= 100, "{metadata} questions in 30 s");
         broker.advertise(2, "its-own", 9092).unwrap();
         tokio::time::sleep(Duration::from_secs(6)).await;
-        while delivered.records < shared + 31 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, shared + 31).await;
         round(&broker, &mut consumer, &mut delivered, 2).await;
     });
 }

@@ -9,8 +9,8 @@ use test_broker::{ApiKey, Fault, TestBroker};
 use crate::support::crafted::{self, FETCH_BY_NAME};
 use crate::support::delivered::Delivered;
 use crate::support::{
-    broker, broker_of, builder, consumer, offsets_of, partitions, poll, poll_error, produce,
-    produce_batches, run, tp,
+    broker, broker_of, broker_with, builder, configured, consumer, offsets_of, older_broker,
+    partitions, poll, poll_error, produce, produce_batches, reader_of, run, tp,
 };
 
 const APIS: [ApiKey; 4] = [
@@ -22,14 +22,12 @@ const APIS: [ApiKey; 4] = [
 
 /// Two partitions of three records, and a consumer that has not begun.
 fn begin() -> (TestBroker, Consumer) {
-    let broker = broker(2);
-    produce(&broker, 0, 3);
-    produce(&broker, 1, 3);
-    let consumer = builder(&broker)
-        .set("request.timeout.ms", "5000")
-        .set("default.api.timeout.ms", "5000")
-        .spawn_local()
-        .unwrap();
+    let broker = broker_with(&[3, 3]);
+    let settings = [
+        ("request.timeout.ms", "5000"),
+        ("default.api.timeout.ms", "5000"),
+    ];
+    let consumer = configured(&broker, &settings);
     (broker, consumer)
 }
 
@@ -173,11 +171,7 @@ fn f013_garbage_takes_nothing_off_what_is_counted() {
 fn f039_a_frame_that_never_comes_holds_the_other_nodes_up_for_a_while_only() {
     run(async {
         let broker = broker_of(2, 2);
-        let mut consumer = builder(&broker)
-            .set("request.timeout.ms", "5000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[("request.timeout.ms", "5000")]).await;
         assert!(poll(&mut consumer).await.is_empty());
         let lie = 0x6fff_ffff_u32.to_be_bytes().to_vec();
         broker.inject(Fault::answer_raw(lie).on(ApiKey::Fetch).node(1).times(1));
@@ -243,11 +237,7 @@ fn f017_every_byte_of_every_answer_flipped() {
 fn b087_partitions_that_come_twice_or_unasked() {
     for strangers in [false, true] {
         run(async {
-            let broker = TestBroker::builder()
-                .topic("t", 2)
-                .api_versions(ApiKey::Fetch, 4..=FETCH_BY_NAME)
-                .start_in_memory()
-                .unwrap();
+            let broker = older_broker(2, ApiKey::Fetch, 4..=FETCH_BY_NAME);
             produce(&broker, 0, 3);
             produce(&broker, 1, 3);
             let told = |partition, offset| {
@@ -268,8 +258,7 @@ fn b087_partitions_that_come_twice_or_unasked() {
                     .on(ApiKey::Fetch)
                     .times(1),
             );
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             let mut delivered = Delivered::default();
             while delivered.records < 6 {
                 let records = poll(&mut consumer).await;
@@ -287,8 +276,7 @@ fn f050_garbage_as_records_is_that_partitions_error() {
     for seed in 0..60 {
         run(async {
             let mut random = fastrand::Rng::with_seed(seed);
-            let broker = broker(2);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3, 0]);
             let length = random.usize(1..400);
             let mut bytes: Vec<u8> = (0..length).map(|_| random.u8(..)).collect();
             if random.bool() && length > 17 {
@@ -298,8 +286,7 @@ fn f050_garbage_as_records_is_that_partitions_error() {
                 bytes[16] = random.u8(0..3);
             }
             let fault = broker.inject(Fault::records(bytes).partition("t", 0));
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             produce(&broker, 1, 5);
             let (mut errors, mut others, mut own) = (0, 0, 0);
             for _ in 0..10 {

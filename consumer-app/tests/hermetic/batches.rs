@@ -7,7 +7,7 @@ use record_batch::Compression;
 use test_broker::TestBroker;
 
 use crate::group::support::{automatic, committed, each};
-use crate::support::{broker, builder, consumer, offsets, poll, poll_error, run, tp};
+use crate::support::{broker, configured, consumer, offsets, poll, poll_error, reader_of, run, tp};
 
 async fn poll_batches(consumer: &mut Consumer) -> Batches {
     consumer
@@ -49,10 +49,7 @@ fn batches_are_decoded_on_other_threads_and_the_position_moves_past_them() {
             produce_zstd(&broker, partition, 100);
         }
         // max.poll.records is of no meaning for whole batches
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "1")
-            .spawn_local()
-            .unwrap();
+        let mut consumer = configured(&broker, &[("max.poll.records", "1")]);
         consumer.assign([tp(0), tp(1)]).await.unwrap();
         let mut threads = Vec::new();
         while threads.len() < 2 {
@@ -80,11 +77,7 @@ fn what_a_poll_began_is_given_by_poll_batches_from_where_it_stands() {
     run(async {
         let broker = broker(1);
         produce_zstd(&broker, 0, 10);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "4")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "4")]).await;
         assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2, 3]);
         let batches: Vec<PartitionBatches> = poll_batches(&mut consumer)
             .await
@@ -202,8 +195,7 @@ fn f050_a_batch_that_cannot_be_decoded_is_an_error_though_its_partition_is_gone(
     run(async {
         let broker = broker(1);
         produce_one_corrupt(&broker);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let batches = poll_batches(&mut consumer).await;
         consumer.assign(None::<TopicPartition>).await.unwrap();
         for batches in batches.into_partitions() {
@@ -220,8 +212,7 @@ fn f050_of_two_batches_that_cannot_be_decoded_elsewhere_the_first_one_counts() {
         run(async {
             let broker = broker(1);
             produce_one_corrupt(&broker);
-            let mut consumer = consumer(&broker);
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[]).await;
             let mut fetched = Vec::from_iter(poll_batches(&mut consumer).await.into_partitions());
             let bad = damaged(11);
             broker.append_raw("t", 0, &bad.into()).unwrap();
@@ -249,8 +240,7 @@ fn a_seek_while_batches_are_decoded_elsewhere_wins() {
     run(async {
         let broker = broker(1);
         produce_zstd(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let batches = poll_batches(&mut consumer).await;
         consumer.seek(&tp(0), 3).await.unwrap();
         for batches in batches.into_partitions() {

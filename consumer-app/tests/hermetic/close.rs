@@ -10,13 +10,13 @@ use test_broker::{ApiKey, Fault, TestBroker};
 use crate::support::pipes::Pipe;
 use crate::support::traffic::{asked_at, session_fetches};
 use crate::support::{
-    broker_of, builder, consumer, offsets, partitions, poll, produce, run, settle, tp,
+    broker_of, builder, configured, offsets, partitions, poll, produce, reader_of, run, settle, tp,
 };
 
 /// A consumer of two partitions on two nodes that has read a record, and its way to the brokers: whoever holds that besides
 /// the test is an actor.
 async fn reading(broker: &TestBroker) -> (Consumer, Arc<dyn Connect>) {
-    let connector: Arc<dyn Connect> = Arc::new(Pipe(broker.clone()));
+    let connector: Arc<dyn Connect> = Arc::new(Pipe::new(broker));
     let mut consumer = builder(broker)
         .connector(Arc::clone(&connector))
         .spawn_local()
@@ -90,11 +90,8 @@ fn b202_a_member_that_closes_ends_its_sessions() {
     run(async {
         for protocol in ["classic", "consumer"] {
             let broker = broker_of(2, 2);
-            let mut consumer = builder(&broker)
-                .set("group.id", "g")
-                .set("group.protocol", protocol)
-                .spawn_local()
-                .unwrap();
+            let mut consumer =
+                configured(&broker, &[("group.id", "g"), ("group.protocol", protocol)]);
             consumer.subscribe(["t"]).await.unwrap();
             while broker.counters().fetch_sessions < 2 {
                 assert!(poll(&mut consumer).await.is_empty());
@@ -156,7 +153,7 @@ fn f064_b200_close_in_any_state_ends_within_its_time() {
                 let broker = broker_of(2, 2);
                 produce(&broker, 0, 10);
                 broker.inject(Fault::delay(Duration::from_millis(20)));
-                let connector: Arc<dyn Connect> = Arc::new(Pipe(broker.clone()));
+                let connector: Arc<dyn Connect> = Arc::new(Pipe::new(&broker));
                 let mut consumer = builder(&broker)
                     .connector(Arc::clone(&connector))
                     .spawn_local()
@@ -207,8 +204,7 @@ fn f061_b200_close_does_not_wait_for_brokers_that_are_frozen_or_gone() {
 fn a_poll_in_progress_ends_when_another_task_closes() {
     run(async {
         let broker = broker_of(2, 2);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         let handle = consumer.handle();
         let polling = tokio::task::spawn_local(async move {
             let ended = consumer.poll(Duration::from_secs(3600)).await;
@@ -227,8 +223,7 @@ fn f063_records_outlive_their_consumer() {
     run(async {
         let broker = broker_of(1, 1);
         produce(&broker, 0, 100);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let records = poll(&mut consumer).await;
         consumer.close(Duration::from_secs(1)).await.unwrap();
         drop(consumer);

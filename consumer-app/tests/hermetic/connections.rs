@@ -20,8 +20,8 @@ use crate::support::delivered::Delivered;
 use crate::support::pipes::{MortalPipe, Pipe};
 use crate::support::traffic::{asked_at, sessions};
 use crate::support::{
-    broker, broker_of, builder, consumer, offsets_of, partitions, poll, poll_error, produce, read,
-    run, settle, tp,
+    broker, broker_of, broker_with, builder, offsets_of, older_broker, partitions, poll,
+    poll_error, produce, read, reader_of, run, settle, tp,
 };
 
 /// A resolver that tests change, and a count of attempts by host. A host that it does not know is refused.
@@ -77,11 +77,7 @@ fn by(broker: &TestBroker, connector: Arc<dyn Connect>) -> Consumer {
 fn f037_when_every_known_address_fails_the_bootstrap_names_are_asked_again() {
     run(async {
         const VERSION: i16 = 9;
-        let broker = TestBroker::builder()
-            .topic("t", 1)
-            .api_versions(ApiKey::Metadata, 0..=VERSION)
-            .start_in_memory()
-            .unwrap();
+        let broker = older_broker(1, ApiKey::Metadata, 0..=VERSION);
         let directory = Directory::new(&broker, &[("boot", 1), ("node-1", 1)]);
         let mut consumer = builder(&broker)
             .set("bootstrap.servers", "boot:9092")
@@ -132,8 +128,7 @@ fn f037_when_every_known_address_fails_the_bootstrap_names_are_asked_again() {
 fn f039_a_slow_node_and_a_partition_that_is_not_read_hold_up_nobody() {
     run(async {
         let broker = broker_of(2, 4);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        let mut consumer = reader_of(&broker, 4, &[]).await;
         assert!(poll(&mut consumer).await.is_empty());
         broker.inject(
             Fault::delay(Duration::from_secs(20))
@@ -180,9 +175,7 @@ fn f040_connections_do_not_grow_with_restarts() {
             produce(&broker, 0, 1);
             produce(&broker, 1, 1);
             let all = usize::try_from(2 * restart).unwrap();
-            while delivered.records < all {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, all).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
             open.push(broker.counters().connections_open);
         }
@@ -199,11 +192,7 @@ fn f040_connections_do_not_grow_with_restarts() {
 fn an_outage_that_is_over_is_no_error() {
     run(async {
         let broker = broker(1);
-        let mut consumer = builder(&broker)
-            .set("default.api.timeout.ms", "20000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("default.api.timeout.ms", "20000")]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         broker.kill_node(1).await.unwrap();
@@ -272,8 +261,7 @@ fn f042_a_connection_that_a_broker_closed_while_idle_costs_nothing() {
             .connections_max_idle(Duration::from_secs(5))
             .start_in_memory()
             .unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         for round in 1..=12 {
@@ -297,7 +285,7 @@ fn b038_connections_that_live_for_a_second_for_10_minutes() {
     run(async {
         let broker = broker_of(2, 4);
         let pipe = MortalPipe {
-            pipe: Pipe(broker.clone()),
+            pipe: Pipe::new(&broker),
             seed: AtomicU64::new(38),
         };
         let mut consumer = by(&broker, Arc::new(pipe));
@@ -318,9 +306,7 @@ fn b038_connections_that_live_for_a_second_for_10_minutes() {
             );
             tokio::time::sleep(Duration::from_millis(random.u64(0..50))).await;
         }
-        while delivered.records < produced {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, produced).await;
         assert!(broker.counters().connections_accepted > 1000);
     });
 }
@@ -336,12 +322,9 @@ fn b195_answers_that_are_cut_at_every_byte() {
     ] {
         for cut in (0..200).chain([500, 1000]) {
             run(async {
-                let broker = broker(2);
-                produce(&broker, 0, 3);
-                produce(&broker, 1, 3);
+                let broker = broker_with(&[3, 3]);
                 broker.inject(Fault::truncate(cut).on(api).times(2));
-                let mut consumer = consumer(&broker);
-                consumer.assign(partitions(2)).await.unwrap();
+                let mut consumer = reader_of(&broker, 2, &[]).await;
                 let mut delivered = Delivered::default();
                 let mut errors = 0;
                 while delivered.records < 6 {
@@ -372,15 +355,13 @@ fn f038_a_request_that_is_never_answered_ends_at_its_deadline() {
         ApiKey::Fetch,
     ] {
         run(async {
-            let broker = broker(1);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3]);
             let silence = broker.inject(Fault::silence().on(api).times(1));
-            let mut consumer = builder(&broker)
-                .set("request.timeout.ms", "5000")
-                .set("socket.connection.setup.timeout.ms", "5000")
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let settings = [
+                ("request.timeout.ms", "5000"),
+                ("socket.connection.setup.timeout.ms", "5000"),
+            ];
+            let mut consumer = reader_of(&broker, 1, &settings).await;
             let begun = tokio::time::Instant::now();
             assert_eq!(read(&mut consumer, 3).await, [0, 1, 2], "{api:?}");
             assert!(
@@ -398,8 +379,7 @@ fn f038_a_request_that_is_never_answered_ends_at_its_deadline() {
 fn b195_a_node_has_three_connections_at_most() {
     run(async {
         let broker = broker_of(2, 8);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(8)).await.unwrap();
+        let mut consumer = reader_of(&broker, 8, &[]).await;
         let mut random = fastrand::Rng::with_seed(195);
         for _ in 0..300 {
             let partition = tp(random.i32(0..8));
@@ -425,10 +405,8 @@ fn b195_a_node_has_three_connections_at_most() {
 #[test]
 fn f039_a_paused_partition_with_a_full_buffer_leaves_its_neighbours_alone() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 1000);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[1000, 0]);
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         asked_at(&broker, &tp(0), 1000).await;
         consumer.pause([&tp(0)]).await.unwrap();
         for round in 0..100 {
@@ -459,8 +437,7 @@ fn b193_f017_other_servers_are_told_by_their_first_bytes() {
         run(async {
             let broker = broker(1);
             broker.inject(Fault::answer_raw(bytes));
-            let mut consumer = consumer(&broker);
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[]).await;
             let begun = tokio::time::Instant::now();
             let error = poll_error(&mut consumer).await;
             assert!(matches!(error, Error::Unreachable { .. }), "{error}");
@@ -480,8 +457,7 @@ fn b193_f017_other_servers_are_told_by_their_first_bytes() {
 fn b044_closes_at_every_api_cost_no_record() {
     run(async {
         let broker = broker_of(2, 2);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         let mut random = fastrand::Rng::with_seed(44);
         let mut delivered = Delivered::default();
         let hits = AtomicU64::new(0);
@@ -496,9 +472,7 @@ fn b044_closes_at_every_api_cost_no_record() {
             let injected = broker.inject(fault);
             produce(&broker, 0, 1);
             produce(&broker, 1, 1);
-            while delivered.records < 2 * round {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, 2 * round).await;
             hits.fetch_add(broker.fault_hits(injected), Ordering::Relaxed);
         }
         assert!(hits.into_inner() > 40);

@@ -11,8 +11,8 @@ use crate::support::serving::{CODECS, reading_from, serving};
 use crate::support::traffic::{asked_at, asked_offsets};
 use crate::support::vectors;
 use crate::support::{
-    broker, builder, consumer, offsets, offsets_of, partitions, poll, poll_error, produce, read,
-    run, tp,
+    broker, broker_with, configured, consumer, offsets, offsets_of, poll, poll_error, produce,
+    produce_many, read, reader_of, run, tp,
 };
 
 /// In the middle of a log a batch is corrupt, on its way to us only; partition 1 is sound.
@@ -20,15 +20,12 @@ use crate::support::{
 fn f050_b079_b080_b085_b190_a_corrupt_batch_is_an_error_until_the_application_seeks() {
     run(async {
         let broker = broker(2);
-        for _ in 0..3 {
-            produce(&broker, 0, 3);
-        }
+        produce_many(&broker, 0, 3, 3);
         let size = usize::try_from(broker_bytes(&broker).await).unwrap() / 3;
         // a byte of the second batch's records, in every answer
         broker.inject(Fault::flip_records(size + 70, 0x40).partition("t", 0));
         broker.clear_requests();
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2]);
         let begun = tokio::time::Instant::now();
         for telling in 0..6 {
@@ -66,8 +63,7 @@ fn f050_b079_b080_b085_b190_a_corrupt_batch_is_an_error_until_the_application_se
 /// Bytes of the records of partition 0, as the broker sends them.
 async fn broker_bytes(broker: &TestBroker) -> u64 {
     let before = broker.counters().record_bytes_sent;
-    let mut consumer = consumer(broker);
-    consumer.assign([tp(0)]).await.unwrap();
+    let mut consumer = reader_of(broker, 1, &[]).await;
     poll(&mut consumer).await;
     consumer.close(Duration::from_secs(1)).await.unwrap();
     broker.counters().record_bytes_sent - before
@@ -77,10 +73,7 @@ async fn broker_bytes(broker: &TestBroker) -> u64 {
 fn b079_without_checks_a_bad_crc_is_not_looked_at() {
     run(async {
         let broker = serving(&vectors::named("BADCRC").bytes, 3);
-        let mut consumer = builder(&broker)
-            .set("check.crcs", "false")
-            .spawn_local()
-            .unwrap();
+        let mut consumer = configured(&broker, &[("check.crcs", "false")]);
         consumer.assign_at([(tp(0), 0)]).await.unwrap();
         assert_eq!(read(&mut consumer, 4).await, [0, 1, 2, 3]);
     });
@@ -100,8 +93,7 @@ fn b081_a_bad_message_of_the_old_format_stops_there() {
         let log = [v0(0, 0), v0(1, 1), v0(2, 0)].concat();
         let broker = broker(1);
         broker.append_raw("t", 0, &Bytes::from(log)).unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         assert_eq!(offsets(&poll(&mut consumer).await), [0]);
         for _ in 0..2 {
             poll_error(&mut consumer).await;
@@ -141,17 +133,13 @@ fn f052_b086_a_bomb_is_bounded_by_the_cap_and_can_be_stepped_over() {
             continue;
         }
         run(async {
-            let broker = broker(1);
-            produce(&broker, 0, 1);
+            let broker = broker_with(&[1]);
             let bomb = BatchBuilder::new().compression(codec).base_offset(1);
             let bomb = bomb.record(vec![0_u8; 8 << 20]).build();
             broker.append_raw("t", 0, &bomb).unwrap();
             produce(&broker, 0, 1);
-            let mut consumer = builder(&broker)
-                .set("max.decompressed.batch.bytes", "1000000")
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let settings = [("max.decompressed.batch.bytes", "1000000")];
+            let mut consumer = reader_of(&broker, 1, &settings).await;
             assert_eq!(offsets(&poll(&mut consumer).await), [0]);
             let error = poll_error(&mut consumer).await;
             let Error::CorruptBatch { source, .. } = &error else {
@@ -182,11 +170,7 @@ fn f015_a_batch_that_cannot_be_read_holds_no_memory_of_the_others() {
             let record = vec![b'x'; 8 << 20];
             broker.produce("large", 0, [record]).unwrap();
         }
-        let mut consumer = builder(&broker)
-            .set("buffer.memory", "1048576")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("buffer.memory", "1048576")]).await;
         let error = poll_error(&mut consumer).await;
         assert!(matches!(error, Error::CorruptBatch { .. }), "{error}");
         consumer
@@ -261,9 +245,7 @@ fn b039_b073_answers_without_progress_do_not_spin() {
 fn b184_seek_past_what_cannot_be_read_in_the_middle_of_a_poll_loop() {
     run(async {
         let broker = broker(1);
-        for _ in 0..10 {
-            produce(&broker, 0, 10);
-        }
+        produce_many(&broker, 0, 10, 10);
         let size = usize::try_from(broker_bytes(&broker).await).unwrap() / 10;
         for batch in [2, 5] {
             // the answer that begins at offset 0 has both; after a seek the answers begin elsewhere
@@ -273,8 +255,7 @@ fn b184_seek_past_what_cannot_be_read_in_the_middle_of_a_poll_loop() {
                     .times(1),
             );
         }
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         asked_at(&broker, &tp(0), 100).await;
         let mut given = Vec::new();
         while given.len() < 90 {

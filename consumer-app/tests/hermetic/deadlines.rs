@@ -8,7 +8,7 @@ use std::time::Duration;
 use consumer_app::{Error, OffsetSpec, Result};
 use tokio::time::Instant;
 
-use crate::support::{broker, builder, produce, read, run, tp};
+use crate::support::{broker_with, produce, read, reader_of, run, tp};
 
 /// What the application asked, without the answer.
 type Question<'a> = Pin<Box<dyn Future<Output = Result<()>> + 'a>>;
@@ -18,15 +18,13 @@ const LIMIT: Duration = Duration::from_secs(7);
 #[test]
 fn every_question_ends_by_its_deadline_when_the_brokers_say_nothing() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 3);
-        let mut consumer = builder(&broker)
-            .set("group.id", "g")
-            .set("enable.auto.commit", "false")
-            .set("default.api.timeout.ms", &LIMIT.as_millis().to_string())
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[3, 0]);
+        let settings = [
+            ("group.id", "g"),
+            ("enable.auto.commit", "false"),
+            ("default.api.timeout.ms", &*LIMIT.as_millis().to_string()),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         read(&mut consumer, 3).await;
         // what an earlier answer told is told at once
         consumer.partitions_for("t").await.unwrap();

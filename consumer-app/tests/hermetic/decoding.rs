@@ -3,7 +3,7 @@
 use consumer_app::{Field, NotDecodable, Record};
 use test_broker::ProducerRecord;
 
-use crate::support::{broker, consumer, poll, run, tp};
+use crate::support::{broker, poll, reader_of, run, tp};
 
 /// Offsets 0 to 4: good, a bad value, null, a bad key, good.
 fn produce(broker: &test_broker::TestBroker) {
@@ -27,8 +27,7 @@ fn b083_b084_what_cannot_be_decoded_is_told_with_its_place_and_its_bytes_are_the
     run(async {
         let broker = broker(1);
         produce(&broker);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let records = poll(&mut consumer).await;
         let values: Vec<_> = records.iter().map(|record| record.value_str()).collect();
         assert_eq!(values[0].as_ref().unwrap(), &Some("1"));
@@ -69,8 +68,7 @@ fn values_are_decoded_by_serde_and_by_decoders_of_ones_own() {
             "17",
         ];
         broker.produce("t", 0, records).unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let records = poll(&mut consumer).await;
         let mut records = records.iter();
         let record = records.next().unwrap();

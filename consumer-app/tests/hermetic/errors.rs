@@ -8,8 +8,8 @@ use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{asked_at, asked_offsets, count, fetches, session_fetches};
 use crate::support::{
-    broker, builder, consumer, offsets, offsets_of, partitions, poll, poll_error, produce, read,
-    run, tp,
+    broker_with, configured, consumer, delay_next_fetch, offsets, offsets_of, partitions, poll,
+    poll_error, produce, read, reader_of, run, tp,
 };
 
 /// Every code that Kafka has, and some that it has not.
@@ -69,12 +69,8 @@ async fn costs_little(broker: &TestBroker, consumer: &mut Consumer, heard: bool)
 #[test]
 fn b109_out_of_range_without_a_policy_costs_little_and_lasts_until_the_application_seeks() {
     run(async {
-        let broker = broker(4);
-        produce(&broker, 0, 10);
-        let mut consumer = builder(&broker)
-            .set("auto.offset.reset", "none")
-            .spawn_local()
-            .unwrap();
+        let broker = broker_with(&[10, 0, 0, 0]);
+        let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         let starts = [(tp(0), 500), (tp(1), 0), (tp(2), 0), (tp(3), 0)];
         consumer.assign_at(starts).await.unwrap();
         let error = poll_error(&mut consumer).await;
@@ -158,15 +154,13 @@ fn b120_a_deleted_topic_costs_little_and_the_application_hears_of_it() {
 #[test]
 fn f058_b187_authorization_is_reported_and_its_return_noticed() {
     run(async {
-        let broker = broker(4);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3, 0, 0, 0]);
         let refused = broker.inject(
             Fault::error(ResponseError::TopicAuthorizationFailed)
                 .on(ApiKey::Fetch)
                 .partition("t", 0),
         );
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        let mut consumer = reader_of(&broker, 4, &[]).await;
         let error = poll_error(&mut consumer).await;
         let told = matches!(
             &error,
@@ -192,11 +186,9 @@ fn b185_b186_b188_every_code_of_a_partition_in_a_fetch() {
     let quiet = [-1, 1, 3, 6, 9, 56, 74, 75, 78, 100, 103];
     for code in all_codes() {
         run(async {
-            let broker = broker(2);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3, 0]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::Fetch).partition("t", 0));
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             let mut delivered = Delivered::default();
             produce(&broker, 1, 2);
             let errors = poll_for(&mut consumer, Duration::from_secs(20), &mut delivered).await;
@@ -238,11 +230,9 @@ fn b185_b186_b188_every_code_of_a_partition_in_a_fetch() {
 fn every_code_at_the_top_of_a_fetch_is_survived() {
     for code in all_codes() {
         run(async {
-            let broker = broker(2);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3, 0]);
             broker.inject(Fault::error(code).on(ApiKey::Fetch).times(3));
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             assert_eq!(read(&mut consumer, 3).await, [0, 1, 2], "{code:?}");
             let requests = count(&broker, 1, ApiKey::Fetch);
             assert!(requests <= 6, "{code:?}: {requests}");
@@ -255,11 +245,9 @@ fn every_code_at_the_top_of_a_fetch_is_survived() {
 fn an_error_at_the_top_of_every_fetch_does_not_spin() {
     for code in all_codes() {
         run(async {
-            let broker = broker(2);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3, 0]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::Fetch));
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             let mut delivered = Delivered::default();
             poll_for(&mut consumer, Duration::from_secs(20), &mut delivered).await;
             let requests = count(&broker, 1, ApiKey::Fetch);
@@ -280,12 +268,9 @@ fn b100_every_code_of_a_lookup() {
     let heard = [29, 43, 35];
     for code in all_codes() {
         run(async {
-            let broker = broker(2);
-            produce(&broker, 0, 3);
-            produce(&broker, 1, 3);
+            let broker = broker_with(&[3, 3]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::ListOffsets).partition("t", 0));
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             let mut delivered = Delivered::default();
             let errors = poll_for(&mut consumer, Duration::from_secs(10), &mut delivered).await;
             assert_eq!(
@@ -356,14 +341,9 @@ fn every_code_of_a_topic_in_metadata() {
 fn every_code_of_the_version_handshake() {
     for code in all_codes() {
         run(async {
-            let broker = broker(1);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3]);
             let fault = broker.inject(Fault::error(code).on(ApiKey::ApiVersions));
-            let mut consumer = builder(&broker)
-                .set("default.api.timeout.ms", "10000")
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[("default.api.timeout.ms", "10000")]).await;
             let mut delivered = Delivered::default();
             let errors = poll_for(&mut consumer, Duration::from_secs(21), &mut delivered).await;
             assert_eq!(delivered.records, 0);
@@ -388,12 +368,8 @@ fn every_code_of_the_version_handshake() {
 #[test]
 fn b189_b191_records_before_the_error_of_another_partition_come_first() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 3);
-        let mut consumer = builder(&broker)
-            .set("auto.offset.reset", "none")
-            .spawn_local()
-            .unwrap();
+        let broker = broker_with(&[3, 0]);
+        let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         consumer.assign_at([(tp(0), 0), (tp(1), 7)]).await.unwrap();
         asked_at(&broker, &tp(0), 3).await;
         let (mut given, mut errors) = (Vec::new(), 0);
@@ -416,18 +392,9 @@ fn b189_b191_records_before_the_error_of_another_partition_come_first() {
 #[test]
 fn b110_an_error_of_before_a_seek_is_not_told() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
-        broker.inject(
-            Fault::delay(Duration::from_millis(100))
-                .on(ApiKey::Fetch)
-                .after_applying()
-                .times(1),
-        );
-        let mut consumer = builder(&broker)
-            .set("auto.offset.reset", "none")
-            .spawn_local()
-            .unwrap();
+        let broker = broker_with(&[10]);
+        delay_next_fetch(&broker, Duration::from_millis(100));
+        let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         consumer.assign_at([(tp(0), 500)]).await.unwrap();
         asked_at(&broker, &tp(0), 500).await;
         consumer.seek(&tp(0), 1).await.unwrap();
@@ -441,13 +408,8 @@ fn b110_an_error_of_before_a_seek_is_not_told() {
 #[test]
 fn b110_an_error_that_waits_is_void_after_a_seek() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 3);
-        produce(&broker, 1, 3);
-        let mut consumer = builder(&broker)
-            .set("auto.offset.reset", "none")
-            .spawn_local()
-            .unwrap();
+        let broker = broker_with(&[3, 3]);
+        let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         let starts = [(tp(0), 0), (tp(1), 500)];
         consumer.assign_at(starts).await.unwrap();
         // both are in the buffer
@@ -462,13 +424,8 @@ fn b110_an_error_that_waits_is_void_after_a_seek() {
 #[test]
 fn what_was_fetched_is_given_though_the_log_begins_behind_it_now() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "3")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[10]);
+        let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;
         assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2]);
         produce(&broker, 0, 20);
         broker.delete_records("t", 0, 25).unwrap();

@@ -8,7 +8,8 @@ use consumer_app::Records;
 
 use crate::support::pipes::{FarPipe, Pipe};
 use crate::support::{
-    broker, builder, offsets_of, partitions, poll, produce, produce_batches, run, tp,
+    broker, builder, fill_each, offsets_of, partitions, poll, produce, produce_batches,
+    produce_each, reader_of, run, tp,
 };
 
 fn count(records: &Records, counts: &mut BTreeMap<i32, usize>) {
@@ -21,14 +22,8 @@ fn count(records: &Records, counts: &mut BTreeMap<i32, usize>) {
 fn b012_responses_that_fit_one_partition_turn_over_all_of_them() {
     run(async {
         let broker = broker(8);
-        for partition in 0..8 {
-            produce_batches(&broker, partition, 50, 1000);
-        }
-        let mut consumer = builder(&broker)
-            .set("fetch.max.bytes", "1100")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(8)).await.unwrap();
+        fill_each(&broker, 0..8, 50, 1000);
+        let mut consumer = reader_of(&broker, 8, &[("fetch.max.bytes", "1100")]).await;
         let mut counts: BTreeMap<i32, usize> = (0..8).map(|partition| (partition, 0)).collect();
         while counts.values().sum::<usize>() < 400 {
             count(&poll(&mut consumer).await, &mut counts);
@@ -43,14 +38,8 @@ fn b012_responses_that_fit_one_partition_turn_over_all_of_them() {
 fn polls_turn_over_the_partitions_that_have_records() {
     run(async {
         let broker = broker(8);
-        for partition in 0..8 {
-            produce(&broker, partition, 100);
-        }
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "10")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(8)).await.unwrap();
+        produce_each(&broker, 0..8, 100);
+        let mut consumer = reader_of(&broker, 8, &[("max.poll.records", "10")]).await;
         let mut turns: Vec<Vec<i32>> = Vec::new();
         for _ in 0..10 {
             let mut turn = Vec::new();
@@ -79,7 +68,7 @@ fn b033_a_hot_partition_at_its_credit_does_not_delay_a_quiet_ones_record() {
         let mut consumer = builder(&broker)
             .set("max.poll.records", "1")
             .connector(Arc::new(FarPipe {
-                pipe: Pipe(broker.clone()),
+                pipe: Pipe::new(&broker),
                 delay: round_trip,
             }))
             .spawn_local()
@@ -115,19 +104,16 @@ fn b033_a_hot_partition_at_its_credit_does_not_delay_a_quiet_ones_record() {
 fn b033_a_partition_with_endless_data_leaves_the_others_their_share() {
     run(async {
         let broker = broker(8);
-        let mut consumer = builder(&broker)
-            .set("fetch.max.bytes", "20000")
-            .set("max.partition.fetch.bytes", "20000")
-            .set("max.poll.records", "10")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(8)).await.unwrap();
+        let settings = [
+            ("fetch.max.bytes", "20000"),
+            ("max.partition.fetch.bytes", "20000"),
+            ("max.poll.records", "10"),
+        ];
+        let mut consumer = reader_of(&broker, 8, &settings).await;
         produce_batches(&broker, 0, 2000, 1000);
         let mut counts = BTreeMap::new();
         for round in 0..100 {
-            for partition in 1..8 {
-                produce(&broker, partition, 1);
-            }
+            produce_each(&broker, 1..8, 1);
             // one poll for the hot one, at most 7 for the others
             for _ in 0..8 {
                 count(&poll(&mut consumer).await, &mut counts);

@@ -8,8 +8,9 @@ use test_broker::{ApiKey, BatchBuilder, Fault, ResponseError, SessionCacheConfig
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{asked_at, asked_offsets, asks, count, fetches, session_fetches};
 use crate::support::{
-    broker, broker_of, builder, consumer, offsets, offsets_of, partitions, poll, produce,
-    produce_batches, read, run, settle, tp,
+    broker, broker_of, broker_with, configured, consumer, delay_next_fetch, fill_each, offsets,
+    offsets_of, partitions, poll, produce, produce_batches, produce_many, read, reader_of, run,
+    settle, tp,
 };
 
 /// Records 1, 2, 3 in one batch.
@@ -24,8 +25,7 @@ fn b001_what_is_sought_is_given_and_the_position_follows() {
     run(async {
         let broker = broker(1);
         append_a(&broker);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         consumer.seek(&tp(0), 0).await.unwrap();
         assert_eq!(offsets(&poll(&mut consumer).await), [1, 2, 3]);
         assert_eq!(consumer.position(&tp(0)), Some(4));
@@ -37,10 +37,7 @@ fn b003_the_next_offset_is_asked_for_as_soon_as_data_is_buffered() {
     run(async {
         let broker = broker(1);
         append_a(&broker);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "2")
-            .spawn_local()
-            .unwrap();
+        let mut consumer = configured(&broker, &[("max.poll.records", "2")]);
         consumer.assign_at([(tp(0), 1)]).await.unwrap();
         // nobody has polled
         asked_at(&broker, &tp(0), 4).await;
@@ -61,11 +58,7 @@ fn b004_two_nodes_have_a_request_in_flight_whatever_is_polled() {
         let broker = broker_of(2, 2);
         produce(&broker, 0, 3);
         produce(&broker, 1, 3);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "2")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "2")]).await;
         asked_at(&broker, &tp(0), 3).await;
         asked_at(&broker, &tp(1), 3).await;
         for _ in 0..3 {
@@ -80,10 +73,8 @@ fn b004_two_nodes_have_a_request_in_flight_whatever_is_polled() {
 #[test]
 fn b005_a_poll_gives_max_poll_records_and_what_follows_was_asked_for_before() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 500);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[500]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         asked_at(&broker, &tp(0), 500).await;
         assert_eq!(poll(&mut consumer).await.len(), 500);
     });
@@ -101,8 +92,7 @@ fn b006_what_cannot_be_fetched_or_is_buffered_does_not_hold_up_its_node() {
                 .partition("t", 1),
         );
         broker.remove_leader("t", 2).unwrap();
-        let consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        let _consumer = reader_of(&broker, 4, &[]).await;
         asked_at(&broker, &tp(0), 5).await;
         for round in 1..=50 {
             produce(&broker, 3, 1);
@@ -121,14 +111,8 @@ fn b006_what_cannot_be_fetched_or_is_buffered_does_not_hold_up_its_node() {
 #[test]
 fn b007_b008_buffered_data_of_what_is_unassigned_is_dropped_and_its_memory_freed() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 3);
-        produce(&broker, 1, 3);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "2")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[3, 3]);
+        let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "2")]).await;
         asked_at(&broker, &tp(0), 3).await;
         asked_at(&broker, &tp(1), 3).await;
         consumer.assign([tp(1)]).await.unwrap();
@@ -155,16 +139,9 @@ fn b007_b008_buffered_data_of_what_is_unassigned_is_dropped_and_its_memory_freed
 #[test]
 fn b009_a_partition_that_is_unassigned_while_it_is_fetched_gives_nothing() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 3);
-        broker.inject(
-            Fault::delay(Duration::from_millis(200))
-                .on(ApiKey::Fetch)
-                .after_applying()
-                .times(1),
-        );
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[3, 0]);
+        delay_next_fetch(&broker, Duration::from_millis(200));
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         asked_at(&broker, &tp(0), 0).await;
         consumer.assign([tp(1)]).await.unwrap();
         produce(&broker, 1, 1);
@@ -181,16 +158,9 @@ fn b009_a_partition_that_is_unassigned_while_it_is_fetched_gives_nothing() {
 fn b010_reassigned_while_it_is_fetched_a_reply_counts_only_if_the_partition_was_kept() {
     for (kept, asked) in [(true, vec![0, 3]), (false, vec![0, 0, 3])] {
         run(async {
-            let broker = broker(2);
-            produce(&broker, 0, 3);
-            broker.inject(
-                Fault::delay(Duration::from_millis(200))
-                    .on(ApiKey::Fetch)
-                    .after_applying()
-                    .times(1),
-            );
-            let mut consumer = consumer(&broker);
-            consumer.assign([tp(0)]).await.unwrap();
+            let broker = broker_with(&[3, 0]);
+            delay_next_fetch(&broker, Duration::from_millis(200));
+            let mut consumer = reader_of(&broker, 1, &[]).await;
             asked_at(&broker, &tp(0), 0).await;
             if !kept {
                 consumer.assign(partitions(0)).await.unwrap();
@@ -206,15 +176,13 @@ fn b010_reassigned_while_it_is_fetched_a_reply_counts_only_if_the_partition_was_
 #[test]
 fn b011_a_partition_without_a_position_does_not_hold_up_the_others() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5, 0]);
         broker.inject(
             Fault::error(ResponseError::OffsetNotAvailable)
                 .on(ApiKey::ListOffsets)
                 .partition("t", 1),
         );
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         let records = poll(&mut consumer).await;
         assert_eq!(offsets_of(&records, 0), [0, 1, 2, 3, 4]);
         assert_eq!(consumer.position(&tp(1)), None);
@@ -232,14 +200,8 @@ fn b012_without_a_session_a_partition_that_gave_data_is_named_last() {
             .session_cache(cache)
             .start_in_memory()
             .unwrap();
-        for partition in 0..3 {
-            produce_batches(&broker, partition, 6, 1000);
-        }
-        let mut consumer = builder(&broker)
-            .set("fetch.max.bytes", "1100")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(3)).await.unwrap();
+        fill_each(&broker, 0..3, 6, 1000);
+        let mut consumer = reader_of(&broker, 3, &[("fetch.max.bytes", "1100")]).await;
         read(&mut consumer, 18).await;
         let mut former: Option<Vec<(TopicPartition, i64)>> = None;
         let mut turns = 0;
@@ -267,16 +229,14 @@ fn b012_without_a_session_a_partition_that_gave_data_is_named_last() {
 fn b015_a_batch_larger_than_every_limit_is_delivered() {
     for limit in ["0", "1"] {
         run(async {
-            let broker = broker(1);
-            produce(&broker, 0, 1);
+            let broker = broker_with(&[1]);
             produce_batches(&broker, 0, 1, 1_000_000);
             produce(&broker, 0, 1);
-            let mut consumer = builder(&broker)
-                .set("max.partition.fetch.bytes", limit)
-                .set("fetch.max.bytes", limit)
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let settings = [
+                ("max.partition.fetch.bytes", limit),
+                ("fetch.max.bytes", limit),
+            ];
+            let mut consumer = reader_of(&broker, 1, &settings).await;
             assert_eq!(read(&mut consumer, 3).await, [0, 1, 2]);
         });
     }
@@ -289,11 +249,7 @@ fn b016_a_large_batch_that_is_not_the_first_of_a_response_comes_with_a_later_one
         produce_batches(&broker, 0, 1, 10_000);
         produce_batches(&broker, 1, 1, 500_000);
         broker.inject(Fault::delay(Duration::from_millis(100)).on(ApiKey::Fetch));
-        let mut consumer = builder(&broker)
-            .set("fetch.max.bytes", "100000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[("fetch.max.bytes", "100000")]).await;
         let first = poll(&mut consumer).await;
         assert_eq!(
             (offsets_of(&first, 0), offsets_of(&first, 1)),
@@ -309,8 +265,7 @@ fn b016_a_large_batch_that_is_not_the_first_of_a_response_comes_with_a_later_one
 fn b017_f041_an_empty_topic_costs_one_request_per_max_wait() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         for _ in 0..12 {
             assert!(poll(&mut consumer).await.is_empty());
         }
@@ -330,8 +285,7 @@ fn b018_what_is_produced_is_consumed_in_order() {
             let values = (0..10).map(|record| format!("{}", batch * 10 + record));
             broker.produce("t", 0, values).unwrap();
         }
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let mut delivered = Delivered::default();
         while delivered.records < 100 {
             let records = poll(&mut consumer).await;
@@ -349,15 +303,12 @@ fn b018_what_is_produced_is_consumed_in_order() {
 fn b019_one_poll_gives_100_000_records() {
     run(async {
         let broker = broker(1);
-        for _ in 0..100 {
-            produce(&broker, 0, 1000);
-        }
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "100000")
-            .set("max.partition.fetch.bytes", "16777216")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        produce_many(&broker, 0, 100, 1000);
+        let settings = [
+            ("max.poll.records", "100000"),
+            ("max.partition.fetch.bytes", "16777216"),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         let records = poll(&mut consumer).await;
         assert_eq!(offsets(&records), (0..100_000).collect::<Vec<_>>());
     });
@@ -400,8 +351,7 @@ fn next(records: &Records) -> Vec<(TopicPartition, i64)> {
 #[test]
 fn b022_a_poll_tells_the_next_offset_of_each_partition_that_it_moved() {
     run(async {
-        let broker = broker(3);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3, 0, 0]);
         let mut consumer = consumer(&broker);
         consumer
             .assign_at([(tp(0), 1), (tp(1), 0), (tp(2), 0)])

@@ -11,8 +11,8 @@ use crate::support::traffic::{
     asked_at, asks, count, fetches, session_fetches, session_names_again, sessions,
 };
 use crate::support::{
-    broker, broker_of, builder, consumer, offsets, offsets_of, partitions, poll, produce,
-    produce_batches, read, run, settle, tp,
+    broker, broker_of, broker_with, consumer, offsets, offsets_of, older_broker, partitions, poll,
+    produce, produce_batches, read, reader_of, run, settle, tp,
 };
 
 /// The async pattern of KAFKA-17182: small polls, an application busy in between, responses that land at any moment.
@@ -21,11 +21,7 @@ fn f011_b052_b056_a_slow_application_changes_nothing_about_the_sessions() {
     run(async {
         let broker = broker_of(2, 10);
         let mut random = fastrand::Rng::with_seed(17182);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "5")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(10)).await.unwrap();
+        let mut consumer = reader_of(&broker, 10, &[("max.poll.records", "5")]).await;
         let mut delivered = Delivered::default();
         let mut produced = 0;
         while broker.counters().fetch_requests < 1000 {
@@ -42,9 +38,7 @@ fn f011_b052_b056_a_slow_application_changes_nothing_about_the_sessions() {
                     .unwrap(),
             );
         }
-        while delivered.records < produced {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, produced).await;
         let stories = sessions(&broker);
         assert_eq!(stories.len(), 2);
         for (node, story) in &stories {
@@ -78,11 +72,7 @@ fn f011_only_what_was_paused_moved_or_unassigned_is_ever_forgotten() {
     run(async {
         let broker = broker_of(2, 10);
         let mut random = fastrand::Rng::with_seed(227);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "7")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(10)).await.unwrap();
+        let mut consumer = reader_of(&broker, 10, &[("max.poll.records", "7")]).await;
         let handle = consumer.handle();
         for _ in 0..800 {
             produce(&broker, random.i32(0..10), random.usize(1..20));
@@ -125,8 +115,7 @@ fn f011_only_what_was_paused_moved_or_unassigned_is_ever_forgotten() {
 fn f008_b045_b054_what_is_revoked_is_forgotten_and_named_anew_when_it_comes_back() {
     run(async {
         let broker = broker(3);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(3)).await.unwrap();
+        let mut consumer = reader_of(&broker, 3, &[]).await;
         asked_at(&broker, &tp(0), 0).await;
         consumer.assign([tp(0)]).await.unwrap();
         produce(&broker, 0, 1);
@@ -154,13 +143,8 @@ fn f008_b045_b054_what_is_revoked_is_forgotten_and_named_anew_when_it_comes_back
 #[test]
 fn f008_b049_what_a_broker_serves_unasked_is_not_given() {
     run(async {
-        let broker = TestBroker::builder()
-            .topic("t", 2)
-            .api_versions(ApiKey::Fetch, 4..=FETCH_BY_NAME)
-            .start_in_memory()
-            .unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = older_broker(2, ApiKey::Fetch, 4..=FETCH_BY_NAME);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         asked_at(&broker, &tp(0), 0).await;
         produce(&broker, 0, 1);
         assert_eq!(read(&mut consumer, 1).await, [0]);
@@ -192,11 +176,7 @@ fn b049_an_answer_to_a_full_request_must_be_about_what_was_asked() {
     // missing: partition 1; too many: partition 2
     for wrong in [vec![0], vec![0, 1, 2]] {
         run(async {
-            let broker = TestBroker::builder()
-                .topic("t", 3)
-                .api_versions(ApiKey::Fetch, 4..=FETCH_BY_NAME)
-                .start_in_memory()
-                .unwrap();
+            let broker = older_broker(3, ApiKey::Fetch, 4..=FETCH_BY_NAME);
             produce(&broker, 0, 3);
             produce(&broker, 1, 3);
             let told = wrong.iter().map(|&partition| {
@@ -208,8 +188,7 @@ fn b049_an_answer_to_a_full_request_must_be_about_what_was_asked() {
                     .on(ApiKey::Fetch)
                     .times(1),
             );
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             let mut delivered = Delivered::default();
             while delivered.records < 6 {
                 let records = poll(&mut consumer).await;
@@ -240,8 +219,7 @@ fn b040_a_broker_without_a_slot_is_asked_for_a_session_at_growing_intervals() {
             .session_cache(cache)
             .start_in_memory()
             .unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         for round in 0..60 {
             produce(&broker, round % 2, 1);
             assert_eq!(poll(&mut consumer).await.len(), 1);
@@ -262,8 +240,7 @@ fn b040_a_broker_without_a_slot_is_asked_for_a_session_at_growing_intervals() {
 fn b041_b042_b053_an_increment_names_what_changed() {
     run(async {
         let broker = broker(2);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         asked_at(&broker, &tp(0), 0).await;
         produce(&broker, 1, 1);
         read(&mut consumer, 1).await;
@@ -303,10 +280,8 @@ fn b043_each_error_of_a_session_begins_a_new_one() {
         (ResponseError::UnknownServerError, closes_old, false),
     ] {
         run(async {
-            let broker = broker(2);
-            produce(&broker, 0, 1);
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let broker = broker_with(&[1, 0]);
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             read(&mut consumer, 1).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
             let metadata = count(&broker, 1, ApiKey::Metadata);
@@ -340,8 +315,7 @@ fn b043_each_error_of_a_session_begins_a_new_one() {
 fn f010_faults_of_a_session_cost_one_request_each_and_no_record() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         asked_at(&broker, &tp(0), 0).await;
         let mut delivered = Delivered::default();
         for round in 1..=12 {
@@ -366,10 +340,8 @@ fn f010_faults_of_a_session_cost_one_request_each_and_no_record() {
 #[test]
 fn b044_a_lost_answer_moves_nothing_and_the_next_request_closes_the_session() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[1]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 1).await;
         settle().await;
         let (_, last) = session_fetches(&broker).pop().unwrap();
@@ -390,8 +362,7 @@ fn b044_a_lost_answer_moves_nothing_and_the_next_request_closes_the_session() {
 fn b046_a_node_of_which_nothing_is_assigned_any_more_loses_its_session() {
     run(async {
         let broker = broker_of(2, 2);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         asked_at(&broker, &tp(1), 0).await;
         assert!(poll(&mut consumer).await.is_empty());
         assert_eq!(broker.counters().fetch_sessions, 2);
@@ -409,15 +380,13 @@ fn b046_a_node_of_which_nothing_is_assigned_any_more_loses_its_session() {
 #[test]
 fn b050_b196_a_throttled_answer_is_empty_and_the_node_is_left_alone_for_so_long() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         broker.inject(
             Fault::throttle(Duration::from_secs(3))
                 .on(ApiKey::Fetch)
                 .times(1),
         );
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         assert_eq!(read(&mut consumer, 3).await, [0, 1, 2]);
         let requests = broker.requests_of(ApiKey::Fetch);
         assert!(requests[1].time - requests[0].time >= Duration::from_secs(3));
@@ -451,14 +420,12 @@ fn b055_an_evicted_session_loses_no_record() {
             .session_cache(cache)
             .start_in_memory()
             .unwrap();
-        let mut small = consumer(&broker);
-        small.assign([tp(0)]).await.unwrap();
+        let mut small = reader_of(&broker, 1, &[]).await;
         produce(&broker, 0, 2);
         let mut delivered = Delivered::default();
         delivered.take(&poll(&mut small).await);
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let mut large = consumer(&broker);
-        large.assign(partitions(4)).await.unwrap();
+        let mut large = reader_of(&broker, 4, &[]).await;
         assert_eq!(poll(&mut large).await.len(), 2);
         assert_eq!(broker.counters().sessions_evicted, 1);
         for _ in 0..20 {
@@ -466,9 +433,7 @@ fn b055_an_evicted_session_loses_no_record() {
             delivered.take(&poll(&mut small).await);
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        while delivered.records < 62 {
-            delivered.take(&poll(&mut small).await);
-        }
+        delivered.read_to(&mut small, 62).await;
         assert_eq!(read(&mut large, 60).await.len(), 60);
         assert_eq!(small.metrics().await.unwrap().sessions_lost, 1);
         // neither takes the other's slot back and forth
@@ -522,8 +487,7 @@ fn a_session_outlives_ten_minutes_in_which_the_application_does_not_poll() {
     run(async {
         let broker = broker(2);
         produce_batches(&broker, 0, 60, 100_000);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         assert_eq!(poll(&mut consumer).await.len(), 10);
         tokio::time::sleep(Duration::from_secs(600)).await;
         produce(&broker, 1, 1);

@@ -7,7 +7,7 @@ use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{asks, count, fetches};
-use crate::support::{builder, poll, produce, read, run, settle, tp};
+use crate::support::{builder, poll, produce, produce_many, read, reader_of, run, settle, tp};
 
 /// Three nodes in racks `a`, `b` and `c`, and a partition with a replica on each, led by node 1.
 fn racks() -> TestBroker {
@@ -58,9 +58,7 @@ fn b025_b028_a_consumer_reads_from_the_follower_in_its_rack() {
         let mut delivered = Delivered::default();
         for round in 1..=20 {
             produce(&broker, 0, 5);
-            while delivered.records < 5 * round {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, 5 * round).await;
         }
         assert_eq!(served(&broker), [3]);
         assert_eq!(asked_nodes(&broker), [1, 3]);
@@ -143,9 +141,7 @@ fn b026_a_lease_ends_after_metadata_max_age() {
         let mut delivered = Delivered::default();
         for round in 1..=35 {
             produce(&broker, 0, 1);
-            while delivered.records < round {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, round).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         assert_eq!(asked_nodes(&broker), [1, 2, 1, 2, 1, 2, 1, 2]);
@@ -158,24 +154,18 @@ fn b026_a_lease_ends_after_metadata_max_age() {
 fn f033_b027_b028_a_follower_that_lags_behind_does_not_reset_the_position() {
     run(async {
         let broker = racks();
-        for _ in 0..10 {
-            produce(&broker, 0, 10);
-        }
+        produce_many(&broker, 0, 10, 10);
         let mut consumer = consumer_in(&broker, "b", "300000");
         consumer.assign([tp(0)]).await.unwrap();
         let mut delivered = Delivered::default();
-        while delivered.records < 100 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 100).await;
         assert_eq!(served(&broker), [2]);
         settle().await;
         // it lost what the consumer has read: the offset is out of its range
         broker.hold_follower("t", 0, 2, Some(50)).unwrap();
         broker.clear_requests();
         produce(&broker, 0, 10);
-        while delivered.records < 110 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 110).await;
         assert_eq!(served(&broker), [1, 2]);
         let lookups = [1, 2, 3].map(|node| count(&broker, node, ApiKey::ListOffsets));
         assert_eq!(lookups, [0, 0, 0], "a position was reset");
@@ -183,13 +173,9 @@ fn f033_b027_b028_a_follower_that_lags_behind_does_not_reset_the_position() {
         broker.hold_follower("t", 0, 2, None).unwrap();
         broker.clear_requests();
         produce(&broker, 0, 10);
-        while delivered.records < 120 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 120).await;
         produce(&broker, 0, 10);
-        while delivered.records < 130 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 130).await;
         assert_eq!(asked_nodes(&broker).last(), Some(&2));
     });
 }
@@ -208,9 +194,7 @@ fn b027_errors_of_a_follower_lead_back_to_the_leader() {
             consumer.assign([tp(0)]).await.unwrap();
             produce(&broker, 0, 5);
             let mut delivered = Delivered::default();
-            while delivered.records < 5 {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, 5).await;
             broker.clear_requests();
             let fault = Fault::error(error)
                 .on(ApiKey::Fetch)
@@ -218,14 +202,10 @@ fn b027_errors_of_a_follower_lead_back_to_the_leader() {
                 .partition("t", 0);
             broker.inject(fault.times(1));
             produce(&broker, 0, 5);
-            while delivered.records < 10 {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, 10).await;
             // the request that was waiting brought these; the next one is refused
             produce(&broker, 0, 5);
-            while delivered.records < 15 {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, 15).await;
             let asked = asked_nodes(&broker);
             assert!(asked.contains(&1), "{error:?}: {asked:?}");
         });
@@ -251,9 +231,7 @@ fn b028_a_follower_that_dies_is_left_and_found_again() {
                 produce(&broker, 0, 2);
                 produced += 2;
                 let begun = tokio::time::Instant::now();
-                while delivered.records < produced {
-                    delivered.take(&poll(&mut consumer).await);
-                }
+                delivered.read_to(&mut consumer, produced).await;
                 let waited = begun.elapsed();
                 assert!(waited < Duration::from_secs(3), "round {round}: {waited:?}");
                 tokio::time::sleep(Duration::from_millis(500)).await;
@@ -269,17 +247,11 @@ fn b028_a_follower_that_dies_is_left_and_found_again() {
 fn b028_a_follower_that_freezes_is_left_when_the_leader_has_noticed() {
     run(async {
         let broker = racks();
-        let mut consumer = builder(&broker)
-            .set("client.rack", "b")
-            .set("request.timeout.ms", "5000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [("client.rack", "b"), ("request.timeout.ms", "5000")];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         produce(&broker, 0, 5);
         let mut delivered = Delivered::default();
-        while delivered.records < 5 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 5).await;
         settle().await;
         broker.clear_requests();
         broker.freeze_node(2).unwrap();
@@ -292,9 +264,7 @@ fn b028_a_follower_that_freezes_is_left_when_the_leader_has_noticed() {
         assert!((1..=20).contains(&asked), "{asked}");
         broker.kill_node(2).await.unwrap();
         let begun = tokio::time::Instant::now();
-        while delivered.records < 10 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 10).await;
         let waited = begun.elapsed();
         assert!(waited < Duration::from_secs(7), "{waited:?}");
     });
@@ -312,9 +282,9 @@ fn b028_a_leader_that_moves_is_asked_before_its_followers() {
             broker.move_leader("t", 0, leader).unwrap();
             for batch in 1..=3 {
                 produce(&broker, 0, 5);
-                while delivered.records < 15 * round + 5 * batch {
-                    delivered.take(&poll(&mut consumer).await);
-                }
+                delivered
+                    .read_to(&mut consumer, 15 * round + 5 * batch)
+                    .await;
             }
         }
         assert_eq!(served(&broker), [3]);
@@ -369,8 +339,7 @@ fn b029_a_leader_named_by_a_refusal_is_asked_at_once() {
 fn b029_a_new_epoch_named_by_a_refusal_is_used_at_once() {
     run(async {
         let broker = crate::support::broker(1);
-        let mut consumer = builder(&broker).spawn_local().unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         settle().await;

@@ -1,13 +1,14 @@
 //! The futures of handles stand for themselves (design, section 7): that this compiles is half of the test.
 
-use crate::support::{broker, consumer, offsets_of, partitions, poll, produce, run, settle, tp};
+use crate::support::{
+    broker, broker_with, consumer, offsets_of, partitions, poll, produce_each, reader_of, run,
+    settle, tp,
+};
 
 #[test]
 fn futures_of_a_handle_outlive_what_they_were_made_of() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 5);
-        produce(&broker, 1, 7);
+        let broker = broker_with(&[5, 7]);
         let consumer = consumer(&broker);
         let names = [String::from("t")];
         let asked: Vec<_> = names
@@ -46,9 +47,7 @@ fn futures_of_a_handle_outlive_what_they_were_made_of() {
 fn what_is_asked_for_is_done_even_if_nobody_waits_for_it() {
     run(async {
         let broker = broker(3);
-        for partition in 0..3 {
-            produce(&broker, partition, 10);
-        }
+        produce_each(&broker, 0..3, 10);
         let mut consumer = consumer(&broker);
         drop(consumer.assign(partitions(3)));
         settle().await;
@@ -82,10 +81,8 @@ fn what_is_asked_for_is_done_even_if_nobody_waits_for_it() {
 #[test]
 fn where_a_seek_led_is_told_whatever_was_read_since() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[5]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let first = consumer.seek_to_beginning(&tp(0));
         assert_eq!(poll(&mut consumer).await.len(), 5);
         assert_eq!(first.await.unwrap(), 0);

@@ -7,8 +7,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use consumer_app::connect::{Connect, ConnectFuture, Stream};
+use consumer_app::testing::Pipe;
 use test_broker::TestBroker;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
 use crate::support::traffic::sessions;
@@ -23,9 +24,7 @@ struct Middlebox {
 impl Connect for Middlebox {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(async move {
-            let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-            let node = self.broker.node_at(host, port).ok_or_else(refused)?;
-            let inner = self.broker.connect(node).map_err(|_| refused())?;
+            let inner = Pipe::new(&self.broker).connect(host, port).await?;
             Ok(Box::new(Watched {
                 inner,
                 limit: self.limit,
@@ -37,7 +36,7 @@ impl Connect for Middlebox {
 }
 
 struct Watched {
-    inner: DuplexStream,
+    inner: Stream,
     limit: Duration,
     written: Instant,
     is_cut: bool,

@@ -4,7 +4,7 @@ mod eof;
 
 use test_broker::BatchBuilder;
 
-use crate::support::{broker, builder, consumer, poll, produce, read, run, tp};
+use crate::support::{broker, broker_with, consumer, poll, produce, read, reader_of, run, tp};
 
 #[test]
 fn the_end_of_a_partition_is_known_from_its_first_answer_on() {
@@ -25,8 +25,7 @@ fn the_end_of_a_partition_is_known_from_its_first_answer_on() {
 #[test]
 fn with_read_committed_the_end_is_that_of_the_last_stable_offset() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let open = BatchBuilder::new()
             .producer(7, 0, 0)
             .transactional()
@@ -35,11 +34,7 @@ fn with_read_committed_the_end_is_that_of_the_last_stable_offset() {
         broker.append_raw("t", 0, &open.build()).unwrap();
         let mut ends = Vec::new();
         for isolation in ["read_uncommitted", "read_committed"] {
-            let mut consumer = builder(&broker)
-                .set("isolation.level", isolation)
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[("isolation.level", isolation)]).await;
             read(&mut consumer, 3).await;
             ends.push(consumer.known_end(&tp(0)));
         }
@@ -50,10 +45,8 @@ fn with_read_committed_the_end_is_that_of_the_last_stable_offset() {
 #[test]
 fn an_end_known_of_a_former_assignment_is_forgotten() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[10]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 10).await;
         consumer
             .assign(None::<consumer_app::TopicPartition>)

@@ -13,7 +13,7 @@ use crate::support::crafted;
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{asked_at, asks, count, fetches, sessions};
 use crate::support::{
-    broker, broker_of, builder, consumer, partitions, poll, produce, read, run, settle, tp,
+    broker, broker_of, partitions, poll, produce, read, reader_of, run, settle, tp,
 };
 
 /// Reads until so many records have come.
@@ -29,8 +29,7 @@ async fn read_to(consumer: &mut consumer_app::Consumer, delivered: &mut Delivere
 fn b030_b185_records_flow_on_when_a_leader_moves() {
     run(async {
         let broker = broker_of(3, 6);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(6)).await.unwrap();
+        let mut consumer = reader_of(&broker, 6, &[]).await;
         let mut random = fastrand::Rng::with_seed(30);
         let mut delivered = Delivered::default();
         let mut produced = 0;
@@ -59,8 +58,7 @@ fn what_was_buffered_from_the_old_leader_is_given() {
     run(async {
         let broker = broker_of(2, 2);
         produce(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         asked_at(&broker, &tp(0), 10).await;
         broker.move_leader("t", 0, 2).unwrap();
         produce(&broker, 0, 5);
@@ -87,8 +85,7 @@ fn b031_requests_carry_the_leader_epoch_of_metadata() {
         for _ in 0..99 {
             broker.bump_leader_epoch("t", 0).unwrap();
         }
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         let epochs = |broker: &TestBroker| -> Vec<i32> {
@@ -118,11 +115,7 @@ fn b031_b032_stale_metadata_brings_no_old_leader_back() {
             .start_in_memory()
             .unwrap();
         broker.move_leader("t", 0, 2).unwrap();
-        let mut consumer = builder(&broker)
-            .set("metadata.max.age.ms", "2000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[("metadata.max.age.ms", "2000")]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         settle().await;
@@ -181,8 +174,7 @@ fn f035_all_epochs_are_missing() {
             .api_versions(ApiKey::ListOffsets, 1..=3)
             .start_in_memory()
             .unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         let mut delivered = Delivered::default();
         for round in 1..=10 {
             broker
@@ -208,8 +200,7 @@ fn f035_all_epochs_are_missing() {
 fn b032_partitions_that_are_added_can_be_assigned() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         // assigned, and not there yet
@@ -251,8 +242,7 @@ fn b185_b186_not_leader_fenced_and_unknown_epoch_pass() {
     ] {
         run(async {
             let broker = broker(2);
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(2)).await.unwrap();
+            let mut consumer = reader_of(&broker, 2, &[]).await;
             let mut delivered = Delivered::default();
             for round in 1..=10 {
                 broker.inject(
@@ -280,8 +270,7 @@ fn b185_b186_not_leader_fenced_and_unknown_epoch_pass() {
 fn f043_a_leaderless_partition_stops_nobody() {
     run(async {
         let broker = broker_of(2, 2);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         produce(&broker, 0, 1);
         let mut delivered = Delivered::default();
         read_to(&mut consumer, &mut delivered, 1).await;
@@ -314,11 +303,7 @@ fn f043_a_leaderless_partition_stops_nobody() {
 fn f038_f043_a_node_that_vanishes_in_the_middle_of_a_fetch() {
     run(async {
         let broker = broker_of(2, 2);
-        let mut consumer = builder(&broker)
-            .set("request.timeout.ms", "10000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[("request.timeout.ms", "10000")]).await;
         produce(&broker, 0, 3);
         let mut delivered = Delivered::default();
         read_to(&mut consumer, &mut delivered, 3).await;
@@ -345,8 +330,7 @@ fn f038_f043_a_node_that_vanishes_in_the_middle_of_a_fetch() {
 fn a_node_that_freezes_for_a_while_costs_time_and_nothing_else() {
     run(async {
         let broker = broker_of(2, 2);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         let mut delivered = Delivered::default();
         for round in 0..6 {
             let seconds = [1, 5, 20, 40, 90, 2][round];
@@ -375,8 +359,7 @@ fn b037_nodes_are_killed_and_restarted() {
                 .topic("t", 6)
                 .start_in_memory()
                 .unwrap();
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(6)).await.unwrap();
+            let mut consumer = reader_of(&broker, 6, &[]).await;
             let mut random = fastrand::Rng::with_seed(37);
             let mut delivered = Delivered::default();
             let mut produced = 0;
@@ -427,8 +410,7 @@ fn leader_epochs_of_old_brokers_are_not_gone_by() {
                 broker.bump_leader_epoch("t", 0).unwrap();
             }
             produce(&broker, 0, 1);
-            let mut consumer = consumer(&broker);
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[]).await;
             assert_eq!(read(&mut consumer, 1).await, [0]);
             let (_, fetch) = fetches(&broker).remove(0);
             assert_eq!(fetch.partitions[0].current_leader_epoch, epoch);

@@ -23,6 +23,7 @@ mod leaders;
 mod liveness;
 mod memory;
 mod memory_kept;
+mod metadata_actor;
 mod metrics;
 mod offsets;
 mod overlap;

@@ -12,14 +12,15 @@ use test_broker::TestBroker;
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{asked_at, count};
 use crate::support::{
-    broker, builder, consumer, offsets_of, partitions, poll, produce, produce_batches, read, run,
+    broker, builder, fill_each, offsets_of, partitions, poll, produce, read, reader_of, run,
     settle, tp,
 };
 
 const MIB: usize = 1 << 20;
+pub(crate) const ONE_MIB: (&str, &str) = ("buffer.memory", "1048576");
 
 /// A broker whose topic `t` takes batches of any size.
-fn broker_of_large_batches(nodes: i32, partitions: i32) -> TestBroker {
+pub(crate) fn broker_of_large_batches(nodes: i32, partitions: i32) -> TestBroker {
     let broker = TestBroker::builder()
         .nodes(nodes)
         .start_in_memory()
@@ -56,9 +57,7 @@ fn batches_as_large_as_the_budget_and_larger_reach_an_application_that_slept() {
     for size in [MIB, 8 * MIB] {
         run(async {
             let broker = broker_of_large_batches(3, 6);
-            for partition in 0..6 {
-                produce_batches(&broker, partition, 4, size);
-            }
+            fill_each(&broker, 0..6, 4, size);
             let mut consumer = small_consumer(&broker);
             consumer.assign(partitions(6)).await.unwrap();
             let mut delivered = Delivered::default();
@@ -91,15 +90,9 @@ fn batches_as_large_as_the_budget_and_larger_reach_an_application_that_slept() {
 fn f013_the_budget_holds_for_what_fits_it() {
     run(async {
         let broker = broker_of_large_batches(3, 30);
-        for partition in 0..30 {
-            produce_batches(&broker, partition, 20, 10_000);
-        }
-        let mut consumer = builder(&broker)
-            .set("buffer.memory", &MIB.to_string())
-            .set("max.poll.records", "3")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(30)).await.unwrap();
+        fill_each(&broker, 0..30, 20, 10_000);
+        let settings = [ONE_MIB, ("max.poll.records", "3")];
+        let mut consumer = reader_of(&broker, 30, &settings).await;
         let mut delivered = Delivered::default();
         while delivered.records < 600 {
             delivered.take(&poll(&mut consumer).await);
@@ -116,9 +109,7 @@ fn f013_the_budget_holds_for_what_fits_it() {
 fn b036_a_drained_buffer_is_filled_again_at_once() {
     run(async {
         let broker = broker_of_large_batches(1, 4);
-        for partition in 0..4 {
-            produce_batches(&broker, partition, 100, 30_000);
-        }
+        fill_each(&broker, 0..4, 100, 30_000);
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(4)).await.unwrap();
         tokio::time::sleep(Duration::from_secs(10)).await;
@@ -131,9 +122,7 @@ fn b036_a_drained_buffer_is_filled_again_at_once() {
         );
         let mut delivered = Delivered::default();
         let begun = tokio::time::Instant::now();
-        while delivered.records < 400 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 400).await;
         assert!(
             begun.elapsed() < Duration::from_millis(10),
             "{:?}",
@@ -146,9 +135,7 @@ fn b036_a_drained_buffer_is_filled_again_at_once() {
 fn f039_with_7_of_8_paused_and_a_full_buffer_the_eighth_flows() {
     run(async {
         let broker = broker_of_large_batches(1, 8);
-        for partition in 0..8 {
-            produce_batches(&broker, partition, 50, 50_000);
-        }
+        fill_each(&broker, 0..8, 50, 50_000);
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(8)).await.unwrap();
         // everything in memory belongs to partitions that are paused now
@@ -182,15 +169,9 @@ fn f039_with_7_of_8_paused_and_a_full_buffer_the_eighth_flows() {
 fn f013_paused_data_that_gives_way_does_not_count_as_free_before_it_is() {
     run(async {
         let broker = broker_of_large_batches(1, 16);
-        for partition in 0..16 {
-            produce_batches(&broker, partition, 60, 10_000);
-        }
-        let mut consumer = builder(&broker)
-            .set("buffer.memory", &MIB.to_string())
-            .set("max.partition.fetch.bytes", "30000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(16)).await.unwrap();
+        fill_each(&broker, 0..16, 60, 10_000);
+        let settings = [ONE_MIB, ("max.partition.fetch.bytes", "30000")];
+        let mut consumer = reader_of(&broker, 16, &settings).await;
         tokio::time::sleep(Duration::from_secs(5)).await;
         consumer.pause(&partitions(15)).await.unwrap();
         let mut given = Vec::new();
@@ -206,9 +187,7 @@ fn f013_paused_data_that_gives_way_does_not_count_as_free_before_it_is() {
         assert_eq!(given, (0..60).collect::<Vec<_>>());
         consumer.resume(&partitions(15)).await.unwrap();
         let mut delivered = Delivered::default();
-        while delivered.records < 900 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 900).await;
     });
 }
 
@@ -227,12 +206,8 @@ fn b035_compressed_batches_and_a_slow_application() {
                         .unwrap();
                 }
             }
-            let mut consumer = builder(&broker)
-                .set("buffer.memory", &MIB.to_string())
-                .set("max.poll.records", "10")
-                .spawn_local()
-                .unwrap();
-            consumer.assign(partitions(4)).await.unwrap();
+            let settings = [ONE_MIB, ("max.poll.records", "10")];
+            let mut consumer = reader_of(&broker, 4, &settings).await;
             let mut delivered = Delivered::default();
             let mut most = 0;
             while delivered.records < 3200 {
@@ -253,9 +228,7 @@ fn b035_compressed_batches_and_a_slow_application() {
 fn f014_records_that_are_kept_count_and_stop_nobody() {
     run(async {
         let broker = broker_of_large_batches(1, 2);
-        for partition in 0..2 {
-            produce_batches(&broker, partition, 100, 50_000);
-        }
+        fill_each(&broker, 0..2, 100, 50_000);
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(2)).await.unwrap();
         let mut kept: Vec<Records> = Vec::new();
@@ -285,8 +258,7 @@ fn f014_an_owned_record_holds_its_own_bytes_only() {
             let records = (0..100).map(|n| vec![n; 5000]);
             broker.produce("t", 0, records).unwrap();
         }
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let mut kept = Vec::new();
         let mut read = 0;
         while read < 2000 {
@@ -310,9 +282,7 @@ fn f014_an_owned_record_holds_its_own_bytes_only() {
 fn f068_nothing_is_left_when_everything_was_dropped() {
     run(async {
         let broker = broker_of_large_batches(2, 4);
-        for partition in 0..4 {
-            produce_batches(&broker, partition, 50, 20_000);
-        }
+        fill_each(&broker, 0..4, 50, 20_000);
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(4)).await.unwrap();
         asked_at(&broker, &tp(3), 0).await;
@@ -341,8 +311,7 @@ fn f068_nothing_is_left_when_everything_was_dropped() {
 fn f016_an_idle_consumer_does_not_grow() {
     run(async {
         let broker = broker(4);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        let mut consumer = reader_of(&broker, 4, &[]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         let before = metrics(&consumer).await.memory_used;

@@ -7,18 +7,14 @@ use record_batch::Compression;
 use test_broker::TestBroker;
 use tokio::time::Instant;
 
+use crate::memory::{ONE_MIB, broker_of_large_batches};
 use crate::support::delivered::Delivered;
 use crate::support::log::logged;
-use crate::support::{builder, partitions, poll, produce_batches, run, settle, tp};
+use crate::support::{
+    builder, fill_each, partitions, poll, produce_batches, reader_of, run, settle, tp,
+};
 
 const MIB: usize = 1 << 20;
-
-fn broker_of_large_batches(partitions: i32) -> TestBroker {
-    let broker = TestBroker::builder().nodes(1).start_in_memory().unwrap();
-    let large = [("max.message.bytes", "100000000")];
-    broker.create_topic_with("t", partitions, large).unwrap();
-    broker
-}
 
 fn consumer_with(broker: &TestBroker, memory: usize) -> Consumer {
     let memory = memory.to_string();
@@ -46,7 +42,7 @@ async fn hoard(consumer: &mut Consumer, count: usize) -> Vec<Records> {
 #[test]
 fn f014_a_poll_that_finds_nothing_says_whose_records_are_kept() {
     run(async {
-        let broker = broker_of_large_batches(2);
+        let broker = broker_of_large_batches(1, 2);
         produce_batches(&broker, 0, 2, 100_000);
         produce_batches(&broker, 1, 98, 50_000);
         let mut consumer = consumer_with(&broker, MIB);
@@ -85,7 +81,7 @@ fn f014_a_poll_that_finds_nothing_says_whose_records_are_kept() {
 #[test]
 fn f014_short_polls_are_not_all_errors() {
     run(async {
-        let broker = broker_of_large_batches(1);
+        let broker = broker_of_large_batches(1, 1);
         produce_batches(&broker, 0, 30, 50_000);
         let mut consumer = consumer_with(&broker, MIB);
         consumer.assign([tp(0)]).await.unwrap();
@@ -105,14 +101,10 @@ fn f014_short_polls_are_not_all_errors() {
 fn f014_an_application_that_keeps_a_record_of_each_response_is_warned_by_name() {
     let (log, ()) = logged(|| {
         run(async {
-            let broker = broker_of_large_batches(2);
+            let broker = broker_of_large_batches(1, 2);
             produce_batches(&broker, 1, 200, 20_000);
-            let mut consumer = builder(&broker)
-                .set("buffer.memory", &MIB.to_string())
-                .set("max.poll.records", "5")
-                .spawn_local()
-                .unwrap();
-            consumer.assign(partitions(2)).await.unwrap();
+            let settings = [ONE_MIB, ("max.poll.records", "5")];
+            let mut consumer = reader_of(&broker, 2, &settings).await;
             let begun = Instant::now();
             let mut kept = Vec::new();
             let mut read = 0;
@@ -146,14 +138,10 @@ fn f014_an_application_that_keeps_a_record_of_each_response_is_warned_by_name() 
 #[test]
 fn f014_a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
     run(async {
-        let broker = broker_of_large_batches(1);
+        let broker = broker_of_large_batches(1, 1);
         produce_batches(&broker, 0, 4000, 1000);
-        let mut consumer = builder(&broker)
-            .set("buffer.memory", &MIB.to_string())
-            .set("max.poll.records", "100")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [ONE_MIB, ("max.poll.records", "100")];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         let mut kept = Vec::new();
         let mut read = 0;
         while read < 4000 {
@@ -188,15 +176,9 @@ fn f014_a_poll_copies_nothing_for_what_it_gives_itself() {
         // a reply of each node in the memory
         let broker = TestBroker::builder().nodes(6).start_in_memory().unwrap();
         broker.create_topic("t", 6).unwrap();
-        for partition in 0..6 {
-            produce_batches(&broker, partition, 1000, 1000);
-        }
-        let mut consumer = builder(&broker)
-            .set("buffer.memory", &MIB.to_string())
-            .set("max.poll.records", "6000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(6)).await.unwrap();
+        fill_each(&broker, 0..6, 1000, 1000);
+        let settings = [ONE_MIB, ("max.poll.records", "6000")];
+        let mut consumer = reader_of(&broker, 6, &settings).await;
         let (mut read, mut pieces) = (0, 0);
         while read < 6000 {
             settle().await;
@@ -223,7 +205,7 @@ fn f014_a_poll_copies_nothing_for_what_it_gives_itself() {
 fn f014_200_fetches_and_the_first_record_of_each_copied() {
     for codec in [Compression::None, Compression::Lz4] {
         run(async {
-            let broker = broker_of_large_batches(1);
+            let broker = broker_of_large_batches(1, 1);
             for _ in 0..200 {
                 let records = (0..50).map(|n| vec![n; 20_000]);
                 broker.produce_compressed("t", 0, codec, records).unwrap();
@@ -253,17 +235,13 @@ fn f014_200_fetches_and_the_first_record_of_each_copied() {
 #[test]
 fn f014_what_is_being_read_is_not_kept() {
     run(async {
-        let broker = broker_of_large_batches(1);
+        let broker = broker_of_large_batches(1, 1);
         let records = (0..400).map(|n| vec![n as u8; 20_000]);
         broker
             .produce_compressed("t", 0, Compression::Zstd, records)
             .unwrap();
-        let mut consumer = builder(&broker)
-            .set("buffer.memory", &MIB.to_string())
-            .set("max.poll.records", "10")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [ONE_MIB, ("max.poll.records", "10")];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         for _ in 0..39 {
             let records = poll(&mut consumer).await;
             assert_eq!(records.len(), 10);

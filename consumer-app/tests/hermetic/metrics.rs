@@ -10,8 +10,8 @@ use record_batch::Compression;
 use test_broker::{ApiKey, BatchBuilder, Fault};
 
 use crate::support::{
-    broker, broker_of, builder, consumer, partitions, poll, produce, produce_batches, read, run,
-    settle, tp,
+    broker, broker_of, broker_with, configured, consumer, fill_each, partitions, poll, produce,
+    produce_batches, produce_each, read, reader_of, run, settle, tp,
 };
 
 const FETCH: &str = "consumer-fetch-manager-metrics";
@@ -42,11 +42,8 @@ fn records_and_bytes_consumed_are_what_the_java_client_counts() {
                 let broker = broker(1);
                 let values = (1..=20).map(|value| format!("v{value}"));
                 broker.produce_compressed("t", 0, codec, values).unwrap();
-                let mut consumer = builder(&broker)
-                    .set("max.poll.records", max_poll_records)
-                    .spawn_local()
-                    .unwrap();
-                consumer.assign([tp(0)]).await.unwrap();
+                let mut consumer =
+                    reader_of(&broker, 1, &[("max.poll.records", max_poll_records)]).await;
                 read(&mut consumer, 20).await;
                 let metrics = metrics(&consumer).await;
                 assert_eq!(value(&metrics, "records-consumed-total"), Some(20.0));
@@ -64,8 +61,7 @@ fn batches_count_when_they_are_decoded() {
         let broker = broker(1);
         let values = (1..=20).map(|value| format!("v{value}"));
         broker.produce("t", 0, values).unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let batches = consumer.poll_batches(Duration::from_secs(5)).await.unwrap();
         assert_eq!(metrics(&consumer).await.records_consumed(), 0);
         for batches in batches.into_partitions() {
@@ -81,11 +77,8 @@ fn batches_count_when_they_are_decoded() {
 #[test]
 fn totals_outlive_an_assignment() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 5);
-        produce(&broker, 1, 3);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[5, 3]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 5).await;
         consumer.assign([tp(1)]).await.unwrap();
         read(&mut consumer, 3).await;
@@ -100,11 +93,8 @@ fn totals_outlive_an_assignment() {
 fn fetches_are_counted_as_the_broker_counts_them() {
     run(async {
         let broker = broker_of(2, 4);
-        for partition in 0..4 {
-            produce_batches(&broker, partition, 10, 1000);
-        }
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        fill_each(&broker, 0..4, 10, 1000);
+        let mut consumer = reader_of(&broker, 4, &[]).await;
         read(&mut consumer, 40).await;
         assert!(poll(&mut consumer).await.is_empty());
         let metrics = metrics(&consumer).await;
@@ -130,11 +120,8 @@ fn fetches_are_counted_as_the_broker_counts_them() {
 fn b207_the_size_of_a_response_is_recorded_once() {
     run(async {
         let broker = broker(4);
-        for partition in 0..4 {
-            produce(&broker, partition, 10);
-        }
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        produce_each(&broker, 0..4, 10);
+        let mut consumer = reader_of(&broker, 4, &[]).await;
         read(&mut consumer, 40).await;
         let metrics = metrics(&consumer).await;
         let size = metrics.fetch.size;
@@ -152,11 +139,7 @@ fn b207_the_size_of_a_response_is_recorded_once() {
 fn b203_lag_is_unknown_before_data_then_what_is_left_to_read() {
     run(async {
         let broker = broker(1);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "3")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;
         assert_eq!(
             of_partition(&metrics(&consumer).await, "records-lag", 0),
             None
@@ -179,8 +162,7 @@ fn b203_lag_is_unknown_before_data_then_what_is_left_to_read() {
 #[test]
 fn b204_f066_lag_with_read_committed_ends_at_the_last_stable_offset() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let open = BatchBuilder::new()
             .producer(7, 0, 0)
             .transactional()
@@ -189,12 +171,8 @@ fn b204_f066_lag_with_read_committed_ends_at_the_last_stable_offset() {
         broker.append_raw("t", 0, &open.build()).unwrap();
         let mut lags = Vec::new();
         for isolation in ["read_committed", "read_uncommitted"] {
-            let mut consumer = builder(&broker)
-                .set("isolation.level", isolation)
-                .set("max.poll.records", "2")
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let settings = [("isolation.level", isolation), ("max.poll.records", "2")];
+            let mut consumer = reader_of(&broker, 1, &settings).await;
             assert_eq!(poll(&mut consumer).await.len(), 2);
             lags.push(of_partition(&metrics(&consumer).await, "records-lag", 0));
             read(&mut consumer, 3).await;
@@ -209,11 +187,7 @@ fn b204_f066_lag_with_read_committed_ends_at_the_last_stable_offset() {
 fn b205_lead_is_counted_from_the_log_start_and_its_minimum_stays() {
     run(async {
         let broker = broker(1);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "3")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;
         assert!(poll(&mut consumer).await.is_empty());
         let before = metrics(&consumer).await;
         assert_eq!(of_partition(&before, "records-lead", 0), Some(0.0));
@@ -230,8 +204,7 @@ fn b205_lead_is_counted_from_the_log_start_and_its_minimum_stays() {
 fn b206_throttle_times_are_averaged() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         for millis in [100, 200, 300, 400] {
             let throttle = Fault::throttle(Duration::from_millis(millis));
             broker.inject(throttle.on(ApiKey::Fetch).times(1));
@@ -253,10 +226,8 @@ fn b206_throttle_times_are_averaged() {
 #[test]
 fn f067_lag_is_never_below_zero() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 100);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[100]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 100).await;
         consumer.seek(&tp(0), 120).await.unwrap();
         let metrics = metrics(&consumer).await;
@@ -267,8 +238,7 @@ fn f067_lag_is_never_below_zero() {
 #[test]
 fn f066_what_was_deleted_is_no_lag() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 1000);
+        let broker = broker_with(&[1000]);
         broker.delete_records("t", 0, 1000).unwrap();
         let mut consumer = consumer(&broker);
         consumer.assign_at([(tp(0), 1000)]).await.unwrap();
@@ -284,13 +254,8 @@ fn f066_what_was_deleted_is_no_lag() {
 #[test]
 fn f065_an_unknown_lag_is_left_out() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 29);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "1")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[29, 0]);
+        let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "1")]).await;
         poll(&mut consumer).await;
         consumer.assign(partitions(2)).await.unwrap();
         let metrics = metrics(&consumer).await;
@@ -304,10 +269,7 @@ fn f065_an_unknown_lag_is_left_out() {
 fn f068_no_value_is_huge_and_memory_returns_to_zero() {
     run(async {
         let broker = broker(3);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "5")
-            .spawn_local()
-            .unwrap();
+        let mut consumer = configured(&broker, &[("max.poll.records", "5")]);
         let is_sane = |metrics: &Metrics| {
             for metric in metrics.iter() {
                 let value = metric.value;
@@ -317,9 +279,7 @@ fn f068_no_value_is_huge_and_memory_returns_to_zero() {
             }
         };
         is_sane(&metrics(&consumer).await);
-        for partition in 0..3 {
-            produce_batches(&broker, partition, 50, 1000);
-        }
+        fill_each(&broker, 0..3, 50, 1000);
         consumer.assign(partitions(3)).await.unwrap();
         let mut random = fastrand::Rng::with_seed(68);
         for _ in 0..1000 {
@@ -360,12 +320,11 @@ fn the_time_without_memory_or_credit_is_told() {
     run(async {
         let broker = broker(1);
         produce_batches(&broker, 0, 200, 10_000);
-        let mut consumer = builder(&broker)
-            .set("max.partition.fetch.bytes", "100000")
-            .set("max.poll.records", "1")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [
+            ("max.partition.fetch.bytes", "100000"),
+            ("max.poll.records", "1"),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         poll(&mut consumer).await;
         let fresh = metrics(&consumer).await;
         tokio::time::sleep(Duration::from_secs(7)).await;
@@ -387,14 +346,8 @@ fn the_time_without_memory_or_credit_is_told() {
 fn the_time_without_memory_is_told() {
     run(async {
         let broker = broker(4);
-        for partition in 0..4 {
-            produce_batches(&broker, partition, 40, 100_000);
-        }
-        let mut consumer = builder(&broker)
-            .set("buffer.memory", "1048576")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(4)).await.unwrap();
+        fill_each(&broker, 0..4, 40, 100_000);
+        let mut consumer = reader_of(&broker, 4, &[("buffer.memory", "1048576")]).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         let full = metrics(&consumer).await;
         tokio::time::sleep(Duration::from_secs(7)).await;
@@ -414,8 +367,7 @@ fn the_time_without_memory_is_told() {
 fn polls_are_timed() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         assert_eq!(metrics(&consumer).await.polls.since_last, None);
         // half of each second in a poll
         for _ in 0..5 {
@@ -444,13 +396,8 @@ fn polls_are_timed() {
 #[test]
 fn b208_the_values_are_those_of_the_table() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 10);
-        let mut consumer = builder(&broker)
-            .set("client.id", "billing")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[10, 0]);
+        let mut consumer = reader_of(&broker, 2, &[("client.id", "billing")]).await;
         read(&mut consumer, 10).await;
         for _ in 0..2 {
             assert!(poll(&mut consumer).await.is_empty());

@@ -10,8 +10,8 @@ use tokio::time::Instant;
 use crate::support::pipes::{FarPipe, Pipe};
 use crate::support::traffic::count;
 use crate::support::{
-    broker, broker_of, builder, consumer, partitions, produce, produce_batches, read, run, settle,
-    tp,
+    broker, broker_of, broker_with, builder, configured, consumer, partitions, produce,
+    produce_batches, read, reader_of, run, settle, tp,
 };
 
 const ROUND_TRIP: Duration = Duration::from_millis(40);
@@ -95,10 +95,7 @@ fn both_ends_of_partitions_on_several_nodes_are_told_by_isolation() {
         let open = open.base_offset(8).record("not committed yet");
         broker.append_raw("t", 5, &open.build()).unwrap();
         for (isolation, end_of_5) in [("read_uncommitted", 9), ("read_committed", 8)] {
-            let consumer = builder(&broker)
-                .set("isolation.level", isolation)
-                .spawn_local()
-                .unwrap();
+            let consumer = configured(&broker, &[("isolation.level", isolation)]);
             let all = partitions(6);
             let begins = consumer.beginning_offsets(&all).await.unwrap();
             assert_eq!(begins.into_values().collect::<Vec<_>>(), [0, 0, 2, 0, 0, 0]);
@@ -131,11 +128,11 @@ fn b101_a_question_about_nothing_asks_nobody() {
 fn b102_what_cannot_be_told_names_partition_and_reason() {
     run(async {
         let broker = broker(1);
-        let consumer = builder(&broker)
-            .set("default.api.timeout.ms", "20000")
-            .set("allow.auto.create.topics", "false")
-            .spawn_local()
-            .unwrap();
+        let settings = [
+            ("default.api.timeout.ms", "20000"),
+            ("allow.auto.create.topics", "false"),
+        ];
+        let consumer = configured(&broker, &settings);
         let unknown = [TopicPartition::new("none", 0), tp(1)];
         for partition in unknown {
             let error = consumer.end_offsets([&partition]).await.unwrap_err();
@@ -163,7 +160,7 @@ fn with_a_full_buffer_and_a_long_poll_going_on_offsets_are_told_at_once() {
             .set("fetch.max.wait.ms", "30000")
             .set("buffer.memory", "1048576")
             .connector(Arc::new(FarPipe {
-                pipe: Pipe(broker.clone()),
+                pipe: Pipe::new(&broker),
                 delay: ROUND_TRIP,
             }))
             .spawn_local()
@@ -219,11 +216,7 @@ fn b097_a_reset_by_duration_begins_at_the_first_record_that_is_not_older() {
             let records = ages.map(|age| ProducerRecord::new("v").timestamp(now - age));
             broker.produce("t", 0, records).unwrap();
             let reset = format!("by_duration:{duration}");
-            let consumer = builder(&broker)
-                .set("auto.offset.reset", &reset)
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let consumer = reader_of(&broker, 1, &[("auto.offset.reset", &reset)]).await;
             assert_eq!(
                 consumer.await_position(&tp(0)).await.unwrap(),
                 begins,
@@ -265,8 +258,7 @@ fn all_topics_are_listed_with_their_leaders_and_copies() {
 #[test]
 fn questions_about_one_partition_do_not_meet_in_a_request() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let consumer = consumer(&broker);
         // nobody knows the leader yet, and a position is wanted, too
         drop(consumer.assign([tp(0)]));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use consumer_app::Policy;
 use test_broker::{ApiKey, Fault};
 
-use crate::support::{broker, builder, partitions, poll, produce_batches, run};
+use crate::support::{broker, builder, fill_each, partitions, poll, run};
 
 const PARTITIONS: i32 = 4;
 const BUFFERS: usize = 20;
@@ -19,9 +19,7 @@ const WORK: Duration = Duration::from_millis(5);
 fn time_to_read(policy: Policy) -> Duration {
     run(async move {
         let broker = broker(PARTITIONS);
-        for partition in 0..PARTITIONS {
-            produce_batches(&broker, partition, BUFFERS, 1_000);
-        }
+        fill_each(&broker, 0..PARTITIONS, BUFFERS, 1_000);
         broker.inject(Fault::delay(FETCH).on(ApiKey::Fetch));
         let mut consumer = builder(&broker)
             .fetch_policy(policy)

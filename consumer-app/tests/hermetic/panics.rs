@@ -8,7 +8,7 @@ use consumer_app::connect::{Connect, ConnectFuture};
 use test_broker::TestBroker;
 
 use crate::support::pipes::Pipe;
-use crate::support::{broker, produce, run};
+use crate::support::{broker, broker_with, run};
 
 /// Panics instead of one of its connections, or of all from one on.
 struct Panics {
@@ -33,7 +33,7 @@ impl Connect for Panics {
 
 fn connector(broker: &TestBroker, at: usize, for_good: bool, in_future: bool) -> Arc<Panics> {
     Arc::new(Panics {
-        pipe: Pipe(broker.clone()),
+        pipe: Pipe::new(broker),
         calls: AtomicUsize::new(0),
         at,
         for_good,
@@ -47,8 +47,7 @@ fn a_connector_that_panics_once_is_asked_again() {
     for at in 0..5 {
         for in_future in [false, true] {
             run(async {
-                let broker = broker(1);
-                produce(&broker, 0, 3);
+                let broker = broker_with(&[3]);
                 let builder = crate::support::builder(&broker).group_id("g");
                 let builder = builder.connector(connector(&broker, at, false, in_future));
                 let mut consumer = builder.spawn_local().unwrap();

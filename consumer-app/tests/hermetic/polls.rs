@@ -13,13 +13,14 @@ use crate::support::delivered::Delivered;
 use crate::support::pipes::{FarPipe, Pipe};
 use crate::support::traffic::asked_at;
 use crate::support::{
-    broker, builder, consumer, offsets, partitions, poll, produce, produce_batches, run, settle, tp,
+    broker, broker_with, builder, consumer, fill_each, offsets, partitions, poll, produce,
+    reader_of, run, settle, tp,
 };
 
 /// A consumer to which a fetch takes 20 ms.
 fn far_consumer(broker: &TestBroker) -> Consumer {
     let far = FarPipe {
-        pipe: Pipe(broker.clone()),
+        pipe: Pipe::new(broker),
         delay: Duration::from_millis(20),
     };
     builder(broker)
@@ -47,15 +48,12 @@ fn polls_that_do_not_wait_read_a_topic_whole() {
     for batches in [false, true] {
         run(async {
             let broker = broker(3);
-            for partition in 0..3 {
-                produce_batches(&broker, partition, 100, 100);
-            }
-            let mut consumer = builder(&broker)
-                .set("max.partition.fetch.bytes", "1000")
-                .set("fetch.max.bytes", "2000")
-                .spawn_local()
-                .unwrap();
-            consumer.assign(partitions(3)).await.unwrap();
+            fill_each(&broker, 0..3, 100, 100);
+            let settings = [
+                ("max.partition.fetch.bytes", "1000"),
+                ("fetch.max.bytes", "2000"),
+            ];
+            let mut consumer = reader_of(&broker, 3, &settings).await;
             let (mut read, mut polls) = (0, 0);
             while read < 300 {
                 read += if batches {
@@ -79,8 +77,7 @@ fn polls_that_do_not_wait_read_a_topic_whole() {
 fn f060_b023_a_dropped_poll_has_consumed_nothing() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         // waits, is dropped, and the data comes afterwards
         assert!(poll_times(&mut consumer, 5).await.is_none());
         produce(&broker, 0, 5);
@@ -126,12 +123,11 @@ fn f060_100_000_records_through_polls_dropped_at_random_times() {
             let broker = broker(2);
             let mut random = fastrand::Rng::with_seed(seed);
             broker.inject(Fault::delay(Duration::from_micros(700)).on(ApiKey::Fetch));
-            let mut consumer = builder(&broker)
-                .set("max.poll.records", &random.u16(1..2000).to_string())
-                .set("max.partition.fetch.bytes", "20000")
-                .spawn_local()
-                .unwrap();
-            consumer.assign(partitions(2)).await.unwrap();
+            let settings = [
+                ("max.poll.records", &*random.u16(1..2000).to_string()),
+                ("max.partition.fetch.bytes", "20000"),
+            ];
+            let mut consumer = reader_of(&broker, 2, &settings).await;
             for _ in 0..50 {
                 produce(&broker, 0, 100);
                 produce(&broker, 1, 100);
@@ -169,8 +165,7 @@ fn f060_100_000_records_through_polls_dropped_at_random_times() {
 fn a_poll_waits_no_longer_than_it_says_after_one_that_would_have() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         assert!(poll_times(&mut consumer, 5).await.is_none());
         for wait in [0, 1, 7, 30] {
             let begun = tokio::time::Instant::now();
@@ -191,8 +186,7 @@ fn a_poll_waits_no_longer_than_it_says_after_one_that_would_have() {
 fn a_poll_of_no_time_gives_what_is_there() {
     run(async {
         let broker = broker(1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         produce(&broker, 0, 5);
         asked_at(&broker, &tp(0), 5).await;
         settle().await;
@@ -208,8 +202,7 @@ fn a_poll_of_no_time_gives_what_is_there() {
 #[test]
 fn a_consumer_is_a_stream_of_records_and_errors_that_ends_when_it_is_closed() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let consumer = consumer(&broker);
         let handle = consumer.handle();
         let mut stream = std::pin::pin!(consumer.into_stream());

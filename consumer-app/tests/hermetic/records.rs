@@ -11,8 +11,8 @@ use crate::support::serving::{CODECS, reading_from, serving};
 use crate::support::traffic::asked_offsets;
 use crate::support::vectors::{self, Vector};
 use crate::support::{
-    broker, builder, consumer, offsets, partitions, poll, poll_error, produce, produce_batches,
-    read, run, tp,
+    broker, broker_with, configured, consumer, fill_each, offsets, poll, poll_error, read,
+    reader_of, run, tp,
 };
 
 /// Writes records as the vectors' result column does.
@@ -161,8 +161,7 @@ fn b070_b071_a_compacted_log_gives_what_is_left() {
         }
         broker.produce("t", 0, ["no key"]).unwrap();
         assert!(broker.compact("t", 0).unwrap() > 250);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         // the last of keys 0..6 among the first 200, of which 0, 1 and 2 come again in the last batch
         let expected = [193, 194, 198, 199, 297, 298, 299, 300];
         let mut given = Vec::new();
@@ -191,8 +190,7 @@ fn b072_records_show_the_epoch_of_their_batch() {
         broker
             .append_raw("t", 0, &vectors::named("V1_SNAPPY_REL").bytes)
             .unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let records = poll(&mut consumer).await;
         let epochs: Vec<_> = records.iter().map(|record| record.leader_epoch()).collect();
         assert_eq!(epochs, [Some(1), Some(8), Some(13), None, None, None]);
@@ -211,8 +209,7 @@ fn f053_b074_b075_headers_and_nulls_arrive_as_they_were_sent() {
         broker
             .produce("t", 0, [record, ProducerRecord::tombstone("k")])
             .unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let records = poll(&mut consumer).await;
         let [full, tombstone] = records.iter().collect::<Vec<_>>()[..] else {
             panic!("two records");
@@ -297,8 +294,7 @@ fn b076_old_and_new_formats_in_one_log() {
             .unwrap();
         let newest = BatchBuilder::new().base_offset(43).record("v2");
         broker.append_raw("t", 0, &newest.build()).unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         assert_eq!(read(&mut consumer, 7).await, [0, 1, 2, 40, 41, 42, 43]);
     });
 }
@@ -321,19 +317,11 @@ fn f048_a_position_within_a_compressed_message_of_the_old_format_is_kept() {
 fn f049_b078_a_cut_batch_is_asked_for_again_from_its_start_without_a_pause() {
     run(async {
         let broker = broker(2);
-        for partition in 0..2 {
-            produce_batches(&broker, partition, 20, 1000);
-        }
-        let mut consumer = builder(&broker)
-            .set("max.partition.fetch.bytes", "2500")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        fill_each(&broker, 0..2, 20, 1000);
+        let mut consumer = reader_of(&broker, 2, &[("max.partition.fetch.bytes", "2500")]).await;
         let started = tokio::time::Instant::now();
         let mut delivered = Delivered::default();
-        while delivered.records < 40 {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, 40).await;
         // no long poll and no backoff in between
         assert!(started.elapsed() < Duration::from_millis(100));
         assert!(asked_offsets(&broker, &tp(0)).contains(&2));
@@ -344,18 +332,14 @@ fn f049_b078_a_cut_batch_is_asked_for_again_from_its_start_without_a_pause() {
 #[test]
 fn f003_answers_without_bytes_move_nothing() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let open = BatchBuilder::new()
             .producer(5, 0, 0)
             .transactional()
             .base_offset(5);
         let open = (0..5).fold(open, |batch, n| batch.record(format!("{n}")));
         broker.append_raw("t", 0, &open.build()).unwrap();
-        let mut consumer = builder(&broker)
-            .set("isolation.level", "read_committed")
-            .spawn_local()
-            .unwrap();
+        let mut consumer = configured(&broker, &[("isolation.level", "read_committed")]);
         consumer.assign_at([(tp(0), 5)]).await.unwrap();
         for _ in 0..2 {
             assert!(poll(&mut consumer).await.is_empty());

@@ -9,31 +9,23 @@ use test_broker::{ApiKey, Fault, ResponseError};
 
 use crate::support::traffic::{asked_at, asked_offsets, count};
 use crate::support::{
-    broker, broker_of, builder, consumer, partitions, poll, poll_error, produce, read, run, tp,
+    broker, broker_of, broker_with, configured, consumer, poll, poll_error, produce, read,
+    reader_of, run, tp,
 };
 
 #[test]
 fn b104_each_policy_begins_where_it_says() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         broker.delete_records("t", 0, 4).unwrap();
         for (policy, begins) in [("earliest", 4), ("latest", 11)] {
-            let mut consumer = builder(&broker)
-                .set("auto.offset.reset", policy)
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[("auto.offset.reset", policy)]).await;
             assert_eq!(consumer.await_position(&tp(0)).await.unwrap(), begins);
             produce(&broker, 0, 1);
             assert_eq!(read(&mut consumer, 1).await[0], begins);
             consumer.close(Duration::from_secs(1)).await.unwrap();
         }
-        let mut consumer = builder(&broker)
-            .set("auto.offset.reset", "none")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("auto.offset.reset", "none")]).await;
         for _ in 0..2 {
             let error = poll_error(&mut consumer).await;
             let told = PartitionError::NoOffsetForPartition { partition: tp(0) };
@@ -64,13 +56,9 @@ fn b104_b109_f032_out_of_range_resets_by_the_policy() {
         ("latest", 50, 10),
     ] {
         run(async {
-            let broker = broker(2);
-            produce(&broker, 0, 10);
+            let broker = broker_with(&[10, 0]);
             broker.delete_records("t", 0, 4).unwrap();
-            let mut consumer = builder(&broker)
-                .set("auto.offset.reset", policy)
-                .spawn_local()
-                .unwrap();
+            let mut consumer = configured(&broker, &[("auto.offset.reset", policy)]);
             consumer
                 .assign_at([(tp(0), position), (tp(1), 0)])
                 .await
@@ -95,8 +83,7 @@ fn b104_b109_f032_out_of_range_resets_by_the_policy() {
 #[test]
 fn f032_an_offset_that_is_refused_once_and_exists_is_read_on_after_the_reset() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 100);
+        let broker = broker_with(&[100]);
         broker.inject(
             Fault::error(ResponseError::OffsetOutOfRange)
                 .on(ApiKey::Fetch)
@@ -114,14 +101,9 @@ fn f032_an_offset_that_is_refused_once_and_exists_is_read_on_after_the_reset() {
 #[test]
 fn f031_connections_that_break_in_a_lookup_do_not_move_a_position() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 20);
+        let broker = broker_with(&[20]);
         broker.inject(Fault::close().on(ApiKey::ListOffsets).times(5));
-        let mut consumer = builder(&broker)
-            .set("auto.offset.reset", "latest")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("auto.offset.reset", "latest")]).await;
         assert_eq!(consumer.await_position(&tp(0)).await.unwrap(), 20);
         produce(&broker, 0, 1);
         assert_eq!(read(&mut consumer, 1).await, [20]);
@@ -140,15 +122,13 @@ fn f031_connections_that_break_in_a_lookup_do_not_move_a_position() {
 #[test]
 fn b098_a_seek_wins_over_a_lookup_that_is_out() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 300);
+        let broker = broker_with(&[300]);
         broker.inject(
             Fault::delay(Duration::from_millis(200))
                 .on(ApiKey::ListOffsets)
                 .after_applying(),
         );
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let asked = |requests: &[test_broker::RequestRecord]| {
             requests
                 .iter()
@@ -166,11 +146,8 @@ fn b098_a_seek_wins_over_a_lookup_that_is_out() {
 #[test]
 fn f030_b111_two_seeks_and_a_seek_to_the_end_hold() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 10);
-        produce(&broker, 1, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[10, 10]);
+        let mut consumer = reader_of(&broker, 2, &[]).await;
         consumer.seek(&tp(0), 5).await.unwrap();
         consumer.seek(&tp(1), 7).await.unwrap();
         let mut given = read(&mut consumer, 8).await;
@@ -199,8 +176,7 @@ fn f030_b111_two_seeks_and_a_seek_to_the_end_hold() {
 fn b097_lookups_are_grouped_by_leader_and_wait_for_no_long_poll() {
     run(async {
         let broker = broker_of(3, 30);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(30)).await.unwrap();
+        let mut consumer = reader_of(&broker, 30, &[]).await;
         assert!(poll(&mut consumer).await.is_empty());
         for node in 1..4 {
             assert_eq!(count(&broker, node, ApiKey::ListOffsets), 1);
@@ -220,11 +196,7 @@ fn b101_a_lookup_ends_at_its_deadline() {
     run(async {
         let broker = broker(1);
         broker.inject(Fault::error(ResponseError::OffsetNotAvailable).on(ApiKey::ListOffsets));
-        let consumer = builder(&broker)
-            .set("default.api.timeout.ms", "3000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let consumer = reader_of(&broker, 1, &[("default.api.timeout.ms", "3000")]).await;
         let begun = tokio::time::Instant::now();
         for ask in 1..=2 {
             let found = match ask {
@@ -250,12 +222,8 @@ fn b101_a_lookup_ends_at_its_deadline() {
 #[test]
 fn f012_a_position_in_a_topic_that_was_made_anew_before_it_was_assigned_is_kept() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
-        let mut consumer = builder(&broker)
-            .set("auto.offset.reset", "latest")
-            .spawn_local()
-            .unwrap();
+        let broker = broker_with(&[3]);
+        let mut consumer = configured(&broker, &[("auto.offset.reset", "latest")]);
         consumer.assign_at([(tp(0), 0)]).await.unwrap();
         assert_eq!(read(&mut consumer, 3).await, [0, 1, 2]);
         consumer.assign(None::<TopicPartition>).await.unwrap();

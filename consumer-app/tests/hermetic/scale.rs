@@ -4,7 +4,7 @@ use consumer_app::{Consumer, Metrics};
 use test_broker::{ApiKey, RequestSummary, TestBroker};
 
 use crate::support::traffic::fetches;
-use crate::support::{broker_of, builder, partitions, poll, produce, run, settle, tp};
+use crate::support::{broker_of, poll, produce, produce_each, reader_of, run, settle, tp};
 
 /// Partitions and nodes.
 const SIZES: [(i32, i32); 6] = [
@@ -19,11 +19,7 @@ const SIZES: [(i32, i32); 6] = [
 /// A consumer of all partitions that has asked for each, and its broker.
 async fn idle(nodes: i32, count: i32) -> (TestBroker, Consumer) {
     let broker = broker_of(nodes, count);
-    let mut consumer = builder(&broker)
-        .set("max.poll.records", "10000")
-        .spawn_local()
-        .unwrap();
-    consumer.assign(partitions(count)).await.unwrap();
+    let mut consumer = reader_of(&broker, count, &[("max.poll.records", "10000")]).await;
     assert!(poll(&mut consumer).await.is_empty());
     (broker, consumer)
 }
@@ -125,9 +121,7 @@ fn a_record_in_each_of_many_partitions_takes_a_response_per_node() {
         run(async {
             let (broker, mut consumer) = idle(nodes, count).await;
             let before = metrics(&consumer).await;
-            for partition in 0..count {
-                produce(&broker, partition, 1);
-            }
+            produce_each(&broker, 0..count, 1);
             let mut read = 0;
             while read < count as usize {
                 let records = poll(&mut consumer).await;

@@ -14,7 +14,9 @@ use test_broker::tls::{Authority, Certificate, Validity};
 use test_broker::{ApiKey, TestBroker};
 use tokio::time::Instant;
 
-use crate::support::{builder, offsets, partitions, poll_error, produce, read, run, settle, tp};
+use crate::support::{
+    builder, offsets, partitions, poll_error, produce, read, reader_of, run, settle, tp,
+};
 
 const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PASSWORD: &str = "p\"w;d";
@@ -225,13 +227,12 @@ fn a_broker_of_another_name_is_taken_where_names_are_not_to_be_checked() {
             .start_in_memory()
             .unwrap();
         produce(&broker, 0, 3);
-        let mut consumer = builder(&broker)
-            .set("security.protocol", "SSL")
-            .set("ssl.truststore.certificates", &AUTHORITY.pem())
-            .set("ssl.endpoint.identification.algorithm", "")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [
+            ("security.protocol", "SSL"),
+            ("ssl.truststore.certificates", &*AUTHORITY.pem()),
+            ("ssl.endpoint.identification.algorithm", ""),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         assert_eq!(read(&mut consumer, 3).await, [0, 1, 2]);
     });
 }
@@ -290,13 +291,12 @@ fn both_sides_must_want_the_same_of_a_connection() {
     });
     run(async {
         let broker = crate::support::broker(1);
-        let mut consumer = builder(&broker)
-            .set("security.protocol", "SSL")
-            .set("ssl.truststore.certificates", &AUTHORITY.pem())
-            .set("default.api.timeout.ms", "5000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [
+            ("security.protocol", "SSL"),
+            ("ssl.truststore.certificates", &*AUTHORITY.pem()),
+            ("default.api.timeout.ms", "5000"),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         let error = poll_error(&mut consumer).await.to_string();
         assert!(
             error.contains("plaintext listener (security.protocol)"),

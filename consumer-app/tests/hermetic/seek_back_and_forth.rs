@@ -5,7 +5,7 @@ use std::time::Duration;
 use consumer_app::Consumer;
 use test_broker::TestBroker;
 
-use crate::support::{broker_of, builder, partitions, poll, produce_batches, run, settle, tp};
+use crate::support::{broker_of, fill_each, partitions, poll, reader_of, run, settle, tp};
 
 const SEEKS: u64 = 10_000;
 
@@ -50,15 +50,12 @@ async fn at_rest(consumer: &mut Consumer, broker: &TestBroker) -> Held {
 fn f068_ten_thousand_seeks_within_and_out_of_what_is_buffered_leave_nothing_behind() {
     run(async {
         let broker = broker_of(2, 4);
-        for partition in 0..4 {
-            produce_batches(&broker, partition, RECORDS as usize, 1000);
-        }
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "5")
-            .set("max.partition.fetch.bytes", "20000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(4)).await.unwrap();
+        fill_each(&broker, 0..4, RECORDS as usize, 1000);
+        let settings = [
+            ("max.poll.records", "5"),
+            ("max.partition.fetch.bytes", "20000"),
+        ];
+        let mut consumer = reader_of(&broker, 4, &settings).await;
         let mut random = fastrand::Rng::with_seed(10_000);
         let mut seek = async |consumer: &mut Consumer| {
             let partition = tp(random.i32(0..4));

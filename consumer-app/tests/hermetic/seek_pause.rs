@@ -9,21 +9,15 @@ use test_broker::{ApiKey, Fault};
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{asked_at, asked_offsets, asks, fetches};
 use crate::support::{
-    broker, broker_of, builder, consumer, offsets, offsets_of, partitions, poll, produce, read,
-    run, settle, tp,
+    broker, broker_of, broker_with, builder, delay_next_fetch, offsets, offsets_of, partitions,
+    poll, produce, read, reader_of, run, settle, tp,
 };
 
 #[test]
 fn f026_b182_a_seek_during_a_long_lease_holds_from_the_next_poll_on() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 5000);
-        produce(&broker, 1, 5000);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "7")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[5000, 5000]);
+        let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "7")]).await;
         let mut random = fastrand::Rng::with_seed(26);
         let mut delivered = Delivered::default();
         for _ in 0..300 {
@@ -44,16 +38,9 @@ fn f026_b182_a_seek_during_a_long_lease_holds_from_the_next_poll_on() {
 #[test]
 fn f026_a_seek_while_its_fetch_is_out_drops_the_answer() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 100);
-        broker.inject(
-            Fault::delay(Duration::from_millis(100))
-                .on(ApiKey::Fetch)
-                .after_applying()
-                .times(1),
-        );
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[100]);
+        delay_next_fetch(&broker, Duration::from_millis(100));
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         asked_at(&broker, &tp(0), 0).await;
         consumer.seek(&tp(0), 50).await.unwrap();
         assert_eq!(read(&mut consumer, 50).await, (50..100).collect::<Vec<_>>());
@@ -65,10 +52,8 @@ fn f026_a_seek_while_its_fetch_is_out_drops_the_answer() {
 #[test]
 fn b183_a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
     run(async {
-        let broker = broker(3);
-        produce(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(3)).await.unwrap();
+        let broker = broker_with(&[10, 0, 0]);
+        let mut consumer = reader_of(&broker, 3, &[]).await;
         read(&mut consumer, 10).await;
         // the last one comes while lane 2 still polls, 50 ms at a time, for what was sought before
         for (to, rest, most) in [(3, 137, 2), (9, 1137, 2), (0, 1137, 2), (5, 137, 52)] {
@@ -93,13 +78,8 @@ fn b183_a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
 #[test]
 fn b178_what_is_paused_is_not_asked_for_and_resumed_it_is_given_without_a_fetch() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 1000);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "10")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[1000, 0]);
+        let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
         assert_eq!(
             offsets(&poll(&mut consumer).await),
             (0..10).collect::<Vec<_>>()
@@ -130,10 +110,8 @@ fn b178_what_is_paused_is_not_asked_for_and_resumed_it_is_given_without_a_fetch(
 #[test]
 fn b178_b179_a_pause_before_the_first_request_and_its_end() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[3]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         consumer.pause([&tp(0)]).await.unwrap();
         assert!(poll(&mut consumer).await.is_empty());
         // B179: its position is looked up all the same
@@ -151,14 +129,8 @@ fn b178_b179_a_pause_before_the_first_request_and_its_end() {
 #[test]
 fn f027_f028_b181_others_are_left_alone() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 300);
-        produce(&broker, 1, 300);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "10")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[300, 300]);
+        let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
         let mut delivered = Delivered::default();
         for round in 0..100 {
             delivered.take(&poll(&mut consumer).await);
@@ -178,14 +150,11 @@ fn f027_f028_b181_others_are_left_alone() {
 fn pausing_everything_keeps_the_session() {
     run(async {
         let broker = broker(4);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        let mut consumer = reader_of(&broker, 4, &[]).await;
         let mut delivered = Delivered::default();
         for round in 1..=50 {
             produce(&broker, 0, 1);
-            while delivered.records < round {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, round).await;
             consumer.pause(&partitions(4)).await.unwrap();
             tokio::time::sleep(Duration::from_secs(3)).await;
             consumer.resume(&partitions(4)).await.unwrap();

@@ -8,7 +8,7 @@ use test_broker::ApiKey;
 use crate::support::delivered::Delivered;
 use crate::support::traffic::asked_at;
 use crate::support::{
-    broker, broker_of, builder, consumer, partitions, poll, produce, produce_batches, run, settle,
+    broker, broker_of, broker_with, fill_each, partitions, poll, produce, reader_of, run, settle,
     tp,
 };
 
@@ -22,8 +22,7 @@ async fn metrics(consumer: &Consumer) -> Metrics {
 fn a_response_with_data_costs_5_messages() {
     run(async {
         let broker = broker_of(2, 8);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(8)).await.unwrap();
+        let mut consumer = reader_of(&broker, 8, &[]).await;
         produce(&broker, 0, 1);
         poll(&mut consumer).await;
         settle().await;
@@ -53,21 +52,16 @@ fn a_backlog_costs_no_more() {
     for (max_poll_records, limit) in [("500", "100000"), ("7", "10000"), ("100000", "1000000")] {
         run(async {
             let broker = broker_of(2, 4);
-            for partition in 0..4 {
-                produce_batches(&broker, partition, 400, 1000);
-            }
-            let mut consumer = builder(&broker)
-                .set("max.poll.records", max_poll_records)
-                .set("max.partition.fetch.bytes", limit)
-                .spawn_local()
-                .unwrap();
-            consumer.assign(partitions(4)).await.unwrap();
+            fill_each(&broker, 0..4, 400, 1000);
+            let settings = [
+                ("max.poll.records", max_poll_records),
+                ("max.partition.fetch.bytes", limit),
+            ];
+            let mut consumer = reader_of(&broker, 4, &settings).await;
             let mut delivered = Delivered::default();
             delivered.take(&poll(&mut consumer).await);
             let before = metrics(&consumer).await;
-            while delivered.records < 1600 {
-                delivered.take(&poll(&mut consumer).await);
-            }
+            delivered.read_to(&mut consumer, 1600).await;
             let after = metrics(&consumer).await;
             let responses = after.data_bearing_responses - before.data_bearing_responses;
             let messages = after.messages - before.messages;
@@ -84,13 +78,8 @@ fn a_backlog_costs_no_more() {
 #[test]
 fn polls_cost_no_message_while_a_lease_lasts() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 5000);
-        let mut consumer = builder(&broker)
-            .set("max.poll.records", "10")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let broker = broker_with(&[5000, 0]);
+        let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
         asked_at(&broker, &tp(0), 5000).await;
         assert_eq!(poll(&mut consumer).await.len(), 10);
         let before = metrics(&consumer).await;
@@ -107,8 +96,7 @@ fn polls_cost_no_message_while_a_lease_lasts() {
 fn an_idle_consumer_costs_one_request_and_its_messages_per_max_wait() {
     run(async {
         let broker = broker(4);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(4)).await.unwrap();
+        let mut consumer = reader_of(&broker, 4, &[]).await;
         assert!(poll(&mut consumer).await.is_empty());
         broker.clear_requests();
         let before = metrics(&consumer).await;
@@ -131,8 +119,7 @@ fn an_idle_consumer_costs_one_request_and_its_messages_per_max_wait() {
 fn b033_b034_2000_idle_partitions_and_a_hot_one() {
     run(async {
         let broker = broker(2001);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(2001)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2001, &[]).await;
         assert!(poll(&mut consumer).await.is_empty());
         broker.clear_requests();
         let mut random = fastrand::Rng::with_seed(34);
@@ -155,9 +142,7 @@ fn b033_b034_2000_idle_partitions_and_a_hot_one() {
             waiting.retain(|quiet| !came.contains(quiet));
             assert!(waiting.len() <= 1, "{waiting:?}");
         }
-        while delivered.records < produced {
-            delivered.take(&poll(&mut consumer).await);
-        }
+        delivered.read_to(&mut consumer, produced).await;
         let requests = broker.requests_of(ApiKey::Fetch);
         let named = requests
             .iter()

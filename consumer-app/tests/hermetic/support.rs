@@ -8,28 +8,71 @@ pub(crate) mod serving;
 pub(crate) mod traffic;
 pub(crate) mod vectors;
 
-use std::sync::Arc;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
-use consumer_app::{Consumer, ConsumerBuilder, Error, Records, TopicPartition};
-use test_broker::TestBroker;
-use tokio::task::LocalSet;
-
-use self::pipes::Pipe;
+use consumer_app::{Consumer, ConsumerBuilder, Error, Records, TopicPartition, testing};
+use test_broker::{ApiKey, Fault, TestBroker};
 
 /// A builder that is set up for `broker`.
 pub(crate) fn builder(broker: &TestBroker) -> ConsumerBuilder {
-    Consumer::builder()
-        .bootstrap_servers(&broker.bootstrap_servers())
-        // A generated id depends on the other tests of the process, and members are sorted by it.
-        .client_id("test")
-        .set("auto.offset.reset", "earliest")
-        .connector(Arc::new(Pipe(broker.clone())))
+    // A generated id depends on the other tests of the process, and members are sorted by it.
+    testing::builder(broker).client_id("test")
 }
 
 /// A consumer with the defaults, reading from the beginning.
 pub(crate) fn consumer(broker: &TestBroker) -> Consumer {
     builder(broker).spawn_local().expect("a consumer")
+}
+
+/// A consumer with these settings.
+pub(crate) fn configured(broker: &TestBroker, keys: &[(&str, &str)]) -> Consumer {
+    let set = |builder: ConsumerBuilder, &(key, value)| builder.set(key, value);
+    let builder = keys.iter().fold(builder(broker), set);
+    builder.spawn_local().expect("a consumer")
+}
+
+/// A consumer with these settings that is assigned the first `count` partitions of topic `t`.
+pub(crate) async fn reader_of(broker: &TestBroker, count: i32, keys: &[(&str, &str)]) -> Consumer {
+    let consumer = configured(broker, keys);
+    consumer.assign(partitions(count)).await.unwrap();
+    consumer
+}
+
+/// A broker whose topic `t` has one partition per element, holding a batch of that many records.
+pub(crate) fn broker_with(records: &[usize]) -> TestBroker {
+    let broker = broker(records.len() as i32);
+    for (partition, &count) in (0..).zip(records).filter(|(_, count)| **count > 0) {
+        produce(&broker, partition, count);
+    }
+    broker
+}
+
+/// Calls [`produce`] for each listed partition.
+pub(crate) fn produce_each(broker: &TestBroker, partitions: Range<i32>, count: usize) {
+    partitions.for_each(|partition| produce(broker, partition, count));
+}
+
+/// Calls [`produce_batches`] for each listed partition.
+pub(crate) fn fill_each(broker: &TestBroker, partitions: Range<i32>, batches: usize, size: usize) {
+    partitions.for_each(|partition| produce_batches(broker, partition, batches, size));
+}
+
+/// Appends `batches` batches of `count` records each.
+pub(crate) fn produce_many(broker: &TestBroker, partition: i32, batches: usize, count: usize) {
+    (0..batches).for_each(|_| produce(broker, partition, count));
+}
+
+/// A [`broker`] that supports only these versions of `api`.
+pub(crate) fn older_broker(count: i32, api: ApiKey, versions: RangeInclusive<i16>) -> TestBroker {
+    let builder = TestBroker::builder().api_versions(api, versions);
+    builder.topic("t", count).start_in_memory().unwrap()
+}
+
+/// Delays the next Fetch response after the broker has built it.
+pub(crate) fn delay_next_fetch(broker: &TestBroker, delay: Duration) {
+    let fault = Fault::delay(delay).on(ApiKey::Fetch);
+    broker.inject(fault.after_applying().times(1));
 }
 
 /// A broker with one node and topic `t` of so many partitions.
@@ -51,12 +94,7 @@ pub(crate) fn broker_of(nodes: i32, partitions: i32) -> TestBroker {
 pub(crate) fn run<F: Future>(test: F) -> F::Output {
     let seed = std::env::var("SEED").ok();
     fastrand::seed(seed.map_or(1, |seed| seed.parse().expect("SEED is a number")));
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .start_paused(true)
-        .build()
-        .expect("a runtime");
-    LocalSet::new().block_on(&runtime, test)
+    testing::run(test)
 }
 
 /// Lets everybody do what can be done without a wait, and a millisecond pass.

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::time::Duration;
 
 use crate::support::delivered::Delivered;
-use crate::support::{broker_of, builder, offsets_of, partitions, produce, tp};
+use crate::support::{broker_of, builder, offsets_of, partitions, produce, produce_each, tp};
 
 fn on_threads<F: Future>(test: F) -> F::Output {
     tokio::runtime::Builder::new_multi_thread()
@@ -20,9 +20,7 @@ fn on_threads<F: Future>(test: F) -> F::Output {
 fn f026_b182_seeks_and_pauses_from_another_thread_than_the_actors() {
     on_threads(async {
         let broker = broker_of(2, 3);
-        for partition in 0..3 {
-            produce(&broker, partition, 5000);
-        }
+        produce_each(&broker, 0..3, 5000);
         let mut consumer = builder(&broker)
             .set("max.poll.records", "7")
             .build()

@@ -10,17 +10,16 @@ use test_broker::{ApiKey, BatchBuilder, Fault, TestBroker};
 use crate::support::crafted::{self, FETCH_BY_NAME};
 use crate::support::traffic::{asked_offsets, fetches};
 use crate::support::vectors;
-use crate::support::{broker, builder, offsets, partitions, poll, produce, read, run, tp};
+use crate::support::{
+    broker, broker_with, configured, offsets, older_broker, poll, produce, read, reader_of, run, tp,
+};
 
 async fn committed(broker: &TestBroker, from: i64) -> Consumer {
     isolated(broker, from, "read_committed").await
 }
 
 async fn isolated(broker: &TestBroker, from: i64, level: &str) -> Consumer {
-    let consumer = builder(broker)
-        .set("isolation.level", level)
-        .spawn_local()
-        .unwrap();
+    let consumer = configured(broker, &[("isolation.level", level)]);
     consumer.assign_at([(tp(0), from)]).await.unwrap();
     consumer
 }
@@ -186,11 +185,7 @@ fn f006_b096_the_codec_does_not_matter_and_read_uncommitted_sees_everything() {
 fn f005_b091_the_list_of_aborted_transactions_may_come_in_any_order() {
     for list in [[(9, 0), (5, 4)], [(5, 4), (9, 0)]] {
         run(async {
-            let broker = TestBroker::builder()
-                .topic("t", 1)
-                .api_versions(ApiKey::Fetch, 4..=FETCH_BY_NAME)
-                .start_in_memory()
-                .unwrap();
+            let broker = older_broker(1, ApiKey::Fetch, 4..=FETCH_BY_NAME);
             let log = Log::at(0).data(9, &["a", "b", "c"]).end(9, false);
             let log = log.data(5, &["d", "e", "f"]).end(5, false);
             let bytes = log.append_to(&broker);
@@ -222,12 +217,11 @@ fn f007_a_transaction_of_a_megabyte_that_was_aborted_is_no_error() {
         }
         log.end(5, false).append_to(&broker);
         produce(&broker, 0, 1);
-        let mut consumer = builder(&broker)
-            .set("isolation.level", "read_committed")
-            .set("max.partition.fetch.bytes", "10000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [
+            ("isolation.level", "read_committed"),
+            ("max.partition.fetch.bytes", "10000"),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         let mut given = Vec::new();
         while consumer.position(&tp(0)) != Some(1002) {
             given.extend(offsets(&poll(&mut consumer).await));
@@ -274,8 +268,7 @@ fn b094_positions_over_two_responses() {
 #[test]
 fn b095_an_emptied_control_batch_in_between_gives_nothing() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 1);
+        let broker = broker_with(&[1]);
         // compaction left the header of a marker
         let marker = BatchBuilder::end_transaction(5, 0, true)
             .base_offset(1)
@@ -302,8 +295,7 @@ fn b095_an_emptied_control_batch_in_between_gives_nothing() {
 #[test]
 fn the_isolation_level_is_asked_for_in_every_request() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 1);
+        let broker = broker_with(&[1]);
         for (level, sent) in [("read_committed", 1), ("read_uncommitted", 0)] {
             broker.clear_requests();
             let mut consumer = isolated(&broker, 0, level).await;
@@ -329,12 +321,11 @@ fn b092_a_pause_does_not_make_committed_records_aborted_ones() {
             .data(5, &["c"])
             .end(5, true)
             .append_to(&broker);
-        let mut consumer = builder(&broker)
-            .set("isolation.level", "read_committed")
-            .set("max.poll.records", "1")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let settings = [
+            ("isolation.level", "read_committed"),
+            ("max.poll.records", "1"),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         assert_eq!(read(&mut consumer, 1).await, [2]);
         consumer.pause(&[tp(0)]).await.unwrap();
         assert!(poll(&mut consumer).await.is_empty());
@@ -356,11 +347,7 @@ fn an_open_transaction_does_not_end_the_long_polls_of_others() {
             .append_to(&broker);
         // time passes between two requests
         broker.inject(Fault::delay(Duration::from_millis(1)).on(ApiKey::Fetch));
-        let mut consumer = builder(&broker)
-            .set("isolation.level", "read_committed")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let mut consumer = reader_of(&broker, 2, &[("isolation.level", "read_committed")]).await;
         assert_eq!(read(&mut consumer, 1).await, [0]);
         let begun = tokio::time::Instant::now();
         broker.clear_requests();

@@ -7,7 +7,8 @@ use test_broker::{ApiKey, Fault, RequestRecord, ResponseError, TestBroker};
 
 use crate::support::traffic::{asked_at, asked_offsets, asks, count, fetches};
 use crate::support::{
-    broker_of, builder, consumer, offsets, poll, poll_error, produce, read, run, tp,
+    broker_of, builder, configured, consumer, offsets, poll, poll_error, produce, produce_each,
+    produce_many, read, reader_of, run, tp,
 };
 
 const ENDS: ApiKey = ApiKey::OffsetForLeaderEpoch;
@@ -50,8 +51,7 @@ fn b115_a_new_leader_with_all_of_the_log_is_read_on_after_one_question() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 10).await;
         broker.clear_requests();
         broker.move_leader("t", 0, 2).unwrap();
@@ -75,14 +75,8 @@ fn b113_with_a_policy_a_truncated_log_is_read_on_from_where_the_logs_part() {
     for reset in ["earliest", "latest"] {
         run(async {
             let broker = broker_of(2, 1);
-            for _ in 0..10 {
-                produce(&broker, 0, 1);
-            }
-            let mut consumer = builder(&broker)
-                .set("auto.offset.reset", reset)
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            produce_many(&broker, 0, 10, 1);
+            let mut consumer = reader_of(&broker, 1, &[("auto.offset.reset", reset)]).await;
             consumer.seek(&tp(0), 0).await.unwrap();
             read(&mut consumer, 10).await;
             elect_uncleanly(&broker, 2, 7);
@@ -111,9 +105,7 @@ fn b113_with_a_policy_a_truncated_log_is_read_on_from_where_the_logs_part() {
 fn b113_without_a_policy_a_truncation_is_told_with_all_that_is_known_of_it() {
     run(async {
         let broker = broker_of(2, 1);
-        for _ in 0..10 {
-            produce(&broker, 0, 1);
-        }
+        produce_many(&broker, 0, 10, 1);
         let mut consumer = without_a_policy(&broker);
         consumer.assign_at([(tp(0), 0)]).await.unwrap();
         read(&mut consumer, 10).await;
@@ -143,11 +135,7 @@ fn b114_an_epoch_that_the_leader_does_not_know_resets_or_is_told_without_an_end(
     for reset in ["earliest", "none"] {
         run(async {
             let broker = broker_of(2, 1);
-            let mut consumer = builder(&broker)
-                .set("auto.offset.reset", reset)
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[("auto.offset.reset", reset)]).await;
             broker.produce("t", 0, ["old 0", "old 1"]).unwrap();
             consumer.seek_with_epoch(&tp(0), 2, 77).await.unwrap();
             if reset == "none" {
@@ -170,14 +158,9 @@ fn what_was_buffered_is_given_before_the_truncation_is_acted_upon() {
     for reset in ["earliest", "none"] {
         run(async {
             let broker = broker_of(2, 1);
-            for _ in 0..10 {
-                produce(&broker, 0, 1);
-            }
-            let mut consumer = builder(&broker)
-                .set("auto.offset.reset", reset)
-                .set("max.poll.records", "3")
-                .spawn_local()
-                .unwrap();
+            produce_many(&broker, 0, 10, 1);
+            let settings = [("auto.offset.reset", reset), ("max.poll.records", "3")];
+            let mut consumer = configured(&broker, &settings);
             consumer.assign_at([(tp(0), 0)]).await.unwrap();
             asked_at(&broker, &tp(0), 10).await;
             elect_uncleanly(&broker, 2, 7);
@@ -200,8 +183,7 @@ fn b117_a_partition_whose_validation_fails_is_not_fetched_and_not_reset() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 10).await;
         let fault = broker.inject(
             Fault::error(ResponseError::FencedLeaderEpoch)
@@ -227,8 +209,7 @@ fn b117_a_refused_validation_is_told_and_goes_on_when_it_is_allowed() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 10).await;
         let fault = broker.inject(Fault::error(ResponseError::TopicAuthorizationFailed).on(ENDS));
         broker.move_leader("t", 0, 2).unwrap();
@@ -263,8 +244,7 @@ fn b116_a_broker_that_consumers_cannot_ask_about_epochs_is_believed() {
             };
             let broker = broker.start_in_memory().unwrap();
             produce(&broker, 0, 10);
-            let mut consumer = consumer(&broker);
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[]).await;
             read(&mut consumer, 10).await;
             broker.move_leader("t", 0, 2).unwrap();
             produce(&broker, 0, 5);
@@ -284,9 +264,7 @@ fn b118_partitions_that_move_together_are_asked_about_together() {
             .assign(crate::support::partitions(40))
             .await
             .unwrap();
-        for partition in 0..40 {
-            produce(&broker, partition, 1);
-        }
+        produce_each(&broker, 0..40, 1);
         read(&mut consumer, 40).await;
         broker.clear_requests();
         for partition in 0..40 {
@@ -305,13 +283,10 @@ fn b118_partitions_that_move_together_are_asked_about_together() {
 fn b113_a_stored_offset_is_validated_before_the_first_record_is_given() {
     run(async {
         let broker = broker_of(2, 1);
-        for _ in 0..10 {
-            produce(&broker, 0, 1);
-        }
+        produce_many(&broker, 0, 10, 1);
         elect_uncleanly(&broker, 2, 5);
         produce(&broker, 0, 10);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         consumer.seek_with_epoch(&tp(0), 10, 0).await.unwrap();
         assert_eq!(read(&mut consumer, 10).await, (5..15).collect::<Vec<_>>());
         // the seek may come before the leader is known; whichever came first, 10 was never asked for
@@ -329,9 +304,7 @@ fn b113_a_stored_offset_is_validated_before_the_first_record_is_given() {
 fn b106_b113_a_committed_offset_that_is_sought_is_validated() {
     run(async {
         let broker = broker_of(2, 1);
-        for _ in 0..10 {
-            produce(&broker, 0, 1);
-        }
+        produce_many(&broker, 0, 10, 1);
         let mut consumer = builder(&broker).set("group.id", "g").spawn_local().unwrap();
         consumer.assign_at([(tp(0), 0)]).await.unwrap();
         read(&mut consumer, 10).await;
@@ -385,11 +358,8 @@ fn b106_b113_a_committed_offset_that_is_sought_is_validated() {
 fn a_seek_while_the_leader_is_asked_wins() {
     run(async {
         let broker = broker_of(2, 1);
-        for _ in 0..10 {
-            produce(&broker, 0, 1);
-        }
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        produce_many(&broker, 0, 10, 1);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         read(&mut consumer, 10).await;
         broker.inject(Fault::delay(Duration::from_secs(3)).on(ENDS));
         elect_uncleanly(&broker, 2, 5);
@@ -415,9 +385,7 @@ fn f034_b119_a_committed_position_in_a_truncated_log_is_not_trusted() {
     for reset in ["earliest", "none"] {
         run(async {
             let broker = broker_of(2, 1);
-            for _ in 0..10 {
-                produce(&broker, 0, 1);
-            }
+            produce_many(&broker, 0, 10, 1);
             let member = || {
                 builder(&broker)
                     .set("group.id", "g")

@@ -8,7 +8,7 @@ use test_broker::{ApiKey, TestBroker};
 
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{count, fetches};
-use crate::support::{builder, consumer, partitions, poll, poll_error, produce, run, tp};
+use crate::support::{older_broker, poll_error, produce, produce_each, reader_of, run};
 
 /// Leaves an API out.
 #[expect(clippy::reversed_empty_ranges, reason = "an empty range is meant")]
@@ -48,16 +48,11 @@ fn f044_brokers_of_every_age() {
                 .api_versions(api, least..=most)
                 .start_in_memory()
                 .unwrap();
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(4)).await.unwrap();
+            let mut consumer = reader_of(&broker, 4, &[]).await;
             let mut delivered = Delivered::default();
             for round in 1..=5 {
-                for partition in 0..4 {
-                    produce(&broker, partition, 1);
-                }
-                while delivered.records < 4 * round {
-                    delivered.take(&poll(&mut consumer).await);
-                }
+                produce_each(&broker, 0..4, 1);
+                delivered.read_to(&mut consumer, 4 * round).await;
                 broker
                     .move_leader("t", 0, 1 + i32::try_from(round % 2).unwrap())
                     .unwrap();
@@ -79,13 +74,8 @@ fn f044_brokers_of_every_age() {
 #[test]
 fn f044_b192_no_version_in_common_is_an_error_that_names_them() {
     run(async {
-        let broker = TestBroker::builder()
-            .topic("t", 1)
-            .api_versions(ApiKey::Metadata, NO_VERSION)
-            .start_in_memory()
-            .unwrap();
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = older_broker(1, ApiKey::Metadata, NO_VERSION);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         let error = poll_error(&mut consumer).await;
         assert!(
             matches!(
@@ -99,17 +89,9 @@ fn f044_b192_no_version_in_common_is_an_error_that_names_them() {
         assert!(error.to_string().contains("Metadata"), "{error}");
     });
     run(async {
-        let broker = TestBroker::builder()
-            .topic("t", 1)
-            .api_versions(ApiKey::Fetch, NO_VERSION)
-            .start_in_memory()
-            .unwrap();
+        let broker = older_broker(1, ApiKey::Fetch, NO_VERSION);
         produce(&broker, 0, 1);
-        let mut consumer = builder(&broker)
-            .set("default.api.timeout.ms", "5000")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let mut consumer = reader_of(&broker, 1, &[("default.api.timeout.ms", "5000")]).await;
         let error = poll_error(&mut consumer).await;
         assert!(matches!(error, Error::BrokerUnusable { .. }), "{error}");
         assert!(error.to_string().contains("Fetch"), "{error}");

@@ -7,7 +7,9 @@ use consumer_app::Consumer;
 use test_broker::{SessionCacheConfig, TestBroker};
 
 use crate::support::traffic::{asks, fetches};
-use crate::support::{builder, offsets_of, partitions, poll, produce, run, settle, tp};
+use crate::support::{
+    builder, offsets_of, partitions, poll, produce, produce_each, reader_of, run, settle, tp,
+};
 
 const PARTITIONS: i32 = 24;
 
@@ -49,9 +51,7 @@ fn an_application_that_is_busy_for_long_costs_few_requests() {
     run(async {
         let broker = broker(0);
         let mut consumer = refused(&broker, &[("max.poll.records", "1")]).await;
-        for partition in 0..PARTITIONS {
-            produce(&broker, partition, 1);
-        }
+        produce_each(&broker, 0..PARTITIONS, 1);
         settle().await;
         broker.clear_requests();
         let mut read = 0;
@@ -115,8 +115,7 @@ fn what_becomes_fetchable_does_not_wait_for_lane_1() {
 fn a_session_is_had_as_soon_as_there_is_a_slot_at_the_next_attempt() {
     run(async {
         let broker = broker(1);
-        let mut first = builder(&broker).spawn_local().unwrap();
-        first.assign(partitions(PARTITIONS)).await.unwrap();
+        let mut first = reader_of(&broker, PARTITIONS, &[]).await;
         settle().await;
         let mut second = refused(&broker, &[]).await;
         first.close(Duration::from_secs(1)).await.unwrap();

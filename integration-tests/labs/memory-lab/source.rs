@@ -28,11 +28,9 @@ impl Source {
             .start()?;
         kafka.create_topic(IDLE, PARTITIONS, 1, &[])?;
         kafka.produce(ProduceSpec {
-            topic: IDLE.to_owned(),
-            records: PARTITIONS.unsigned_abs().into(),
             partitioning: Partitioning::RoundRobin,
             codec: Codec::Lz4,
-            ..ProduceSpec::default()
+            ..ProduceSpec::new(IDLE, PARTITIONS.unsigned_abs().into())
         })?;
         for load in loads {
             kafka.create_topic(load.topic, PARTITIONS, 1, &[("max.message.bytes", LARGEST)])?;

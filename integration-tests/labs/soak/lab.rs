@@ -122,11 +122,9 @@ fn start() -> Result<Arc<Cluster>> {
 
 fn records() -> ProduceSpec {
     ProduceSpec {
-        topic: TOPIC.into(),
-        records: 1_000,
         values: vec![Value::Text(500)],
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(TOPIC, 1_000)
     }
 }
 

@@ -44,6 +44,17 @@ pub struct ProduceSpec {
     pub properties: BTreeMap<String, String>,
 }
 
+impl ProduceSpec {
+    /// `records` records for `topic`, with the default settings.
+    pub fn new(topic: &str, records: u64) -> Self {
+        Self {
+            topic: topic.into(),
+            records,
+            ..Self::default()
+        }
+    }
+}
+
 impl Default for ProduceSpec {
     /// No records; null keys, 100 bytes of text as values, the default partitioner, no compression, batches of 16 KiB without linger.
     fn default() -> Self {

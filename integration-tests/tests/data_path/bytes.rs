@@ -23,8 +23,6 @@ fn fill(topic: &str, partitions: i32, records: u64, batch_size: u32) -> Result<V
     KAFKA.create_topic(topic, partitions, 1, &limit)?;
     let max_request = [("max.request.size", "4000000")];
     KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records,
         values: vec![Value::Random(1_000)],
         partitioning: Partitioning::RoundRobin,
         batch_size,
@@ -32,7 +30,7 @@ fn fill(topic: &str, partitions: i32, records: u64, batch_size: u32) -> Result<V
         properties: max_request
             .map(|(key, value)| (key.into(), value.into()))
             .into(),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, records)
     })?;
     (0..partitions)
         .map(|partition| batches(topic, partition))

@@ -88,8 +88,6 @@ fn fill(topic: &str, codec: Codec) -> Result<integration_tests::Tally> {
     };
     KAFKA.create_topic(topic, PARTITIONS, 1, &[])?;
     let produced = KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records,
         keys: vec![Key::Numbered {
             distinct: 100_000,
             size: 10,
@@ -98,7 +96,7 @@ fn fill(topic: &str, codec: Codec) -> Result<integration_tests::Tally> {
         codec,
         batch_size: 65_536,
         linger_ms: 20,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, records)
     })?;
     assert_eq!(produced.all.records, records);
     Ok(produced.all)

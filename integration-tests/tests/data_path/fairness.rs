@@ -33,12 +33,10 @@ async fn b012_fetches_go_round() -> Result<()> {
     let topic = "fair-fetches";
     kafka.create_topic(topic, PARTITIONS, 1, &[])?;
     kafka.produce(ProduceSpec {
-        topic: topic.into(),
-        records: (i64::from(PARTITIONS) * BATCHES * BATCH) as u64,
         values: vec![Value::Random(1000)],
         partitioning: Partitioning::RoundRobin,
         records_per_batch: Some(BATCH as u32),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, (i64::from(PARTITIONS) * BATCHES * BATCH) as u64)
     })?;
     let log = kafka
         .data(1)?
@@ -147,11 +145,9 @@ async fn polls_go_round() -> Result<()> {
     let topic = "fair-polls";
     KAFKA.create_topic(topic, PARTITIONS, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records: PARTITIONS as u64 * 200,
         partitioning: Partitioning::RoundRobin,
         records_per_batch: Some(100),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, PARTITIONS as u64 * 200)
     })?;
     let mut consumer = consumer()
         .set("max.poll.records", &POLL.to_string())
@@ -184,13 +180,11 @@ async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
     let topic = "hot-and-quiet";
     KAFKA.create_topic(topic, 4, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records: 200_000,
         values: vec![Value::Random(200)],
         partitioning: Partitioning::Fixed(0),
         batch_size: 65_536,
         linger_ms: 5,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, 200_000)
     })?;
     let mut consumer = consumer()
         .set("max.poll.records", "10")

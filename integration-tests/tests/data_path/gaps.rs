@@ -24,15 +24,13 @@ async fn f001_f002_b070_a_compacted_log_costs_what_is_in_it() -> Result<()> {
     ];
     KAFKA.create_topic(topic, 1, 1, &configs)?;
     KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records: 2 * KEYS,
         keys: vec![Key::Numbered {
             distinct: KEYS,
             size: 8,
         }],
         values: vec![Value::Text(100)],
         linger_ms: 5,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, 2 * KEYS)
     })?;
     let left = KAFKA.compact(topic)?;
     // the last of each key, and a filler that closes the newest segment
@@ -132,11 +130,7 @@ async fn b013_b014_f007_the_position_reaches_an_end_without_records() -> Result<
 async fn a_log_whose_records_are_deleted_is_read_from_its_start() -> Result<()> {
     let topic = "deleted";
     KAFKA.create_topic(topic, 1, 1, &[])?;
-    let spec = ProduceSpec {
-        topic: topic.into(),
-        records: 1_000,
-        ..ProduceSpec::default()
-    };
+    let spec = ProduceSpec::new(topic, 1_000);
     KAFKA.produce(spec.clone())?;
     assert_eq!(KAFKA.delete_records(topic, 0, 1_000)?, 1_000);
     let mut consumer = consumer().build().await?;

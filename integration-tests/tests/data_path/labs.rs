@@ -12,11 +12,9 @@ async fn max_poll_records_divides_polls_and_not_fetches() -> Result<()> {
     let topic = "lab-max-poll-records";
     KAFKA.create_topic(topic, 1, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records: 100,
         partitioning: Partitioning::Fixed(0),
         records_per_batch: Some(100),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, 100)
     })?;
     let mut consumer = consumer().set("max.poll.records", "5").build().await?;
     let partition = TopicPartition::new(topic, 0);
@@ -55,12 +53,10 @@ async fn max_partition_fetch_bytes_divides_fetches() -> Result<()> {
     let topic = "lab-max-partition-fetch-bytes";
     KAFKA.create_topic(topic, 1, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records: 96,
         values: vec![Value::Random(1000)],
         partitioning: Partitioning::Fixed(0),
         records_per_batch: Some(16),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, 96)
     })?;
     let folder = KAFKA.data(1)?.join(format!("{topic}-0"));
     let log = std::fs::metadata(folder.join("00000000000000000000.log"))?.len();

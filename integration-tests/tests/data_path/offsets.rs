@@ -66,15 +66,13 @@ async fn the_end_is_the_last_stable_offset_where_only_what_is_committed_is_read(
     let topic = "open-at-the-end";
     KAFKA.create_topic(topic, 1, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: topic.into(),
-        records: 30,
         transactions: Some(Transactions {
             id: topic.into(),
             records_each: 10,
             outcomes: vec![Outcome::Commit],
             leave_open: true,
         }),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, 30)
     })?;
     let partition = TopicPartition::new(topic, 0);
     for (isolation, place) in [

@@ -22,12 +22,10 @@ async fn b023_f060_progress_does_not_depend_on_the_callers_patience() -> Result<
     let topic = "far";
     kafka.create_topic(topic, 3, 1, &[])?;
     let produced = kafka.produce(ProduceSpec {
-        topic: topic.into(),
-        records: 100_000,
         values: vec![Value::Text(200)],
         codec: Codec::Lz4,
         linger_ms: 5,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, 100_000)
     })?;
 
     let mut fetches = Vec::new();

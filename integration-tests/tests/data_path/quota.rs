@@ -33,10 +33,8 @@ fn exit_at_end_prints_every_record_under_a_default_quota() -> Result<()> {
     )?;
     kafka.create_topic("q", 1, 1, &[])?;
     let produced = kafka.produce(ProduceSpec {
-        topic: "q".into(),
-        records: 850,
         values: vec![Value::Text(1000)],
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("q", 850)
     })?;
 
     let folder = tempfile::tempdir()?;

@@ -123,20 +123,16 @@ async fn b015_f015_records_of_900_kb() -> Result<()> {
     KAFKA.create_topic("large", 2, 1, &[])?;
     for codec in Codec::ALL {
         KAFKA.produce(ProduceSpec {
-            topic: "large".into(),
-            records: 6,
             values: vec![Value::Random(900_000), Value::Text(10)],
             codec,
-            ..ProduceSpec::default()
+            ..ProduceSpec::new("large", 6)
         })?;
     }
     KAFKA.create_topic("large-two", 1, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: "large-two".into(),
-        records: 2,
         values: vec![Value::Random(900_000)],
         codec: Codec::Lz4,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("large-two", 2)
     })?;
     assert_equal_to_java("large-two", Isolation::ReadUncommitted, 2).await?;
 

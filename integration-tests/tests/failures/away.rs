@@ -41,14 +41,12 @@ fn in_the_middle_of_a_read() -> Result<(Cluster, Follower)> {
         .start()?;
     kafka.create_topic(TOPIC, PARTITIONS, 1, &[])?;
     kafka.produce(ProduceSpec {
-        topic: TOPIC.into(),
-        records: RECORDS,
         values: vec![Value::Random(200)],
         partitioning: Partitioning::RoundRobin,
         codec: Codec::None,
         batch_size: 65_536,
         linger_ms: 10,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(TOPIC, RECORDS)
     })?;
     let pause = Duration::from_millis(5);
     let servers = kafka.bootstrap_servers();

@@ -15,12 +15,10 @@ const MOVES: usize = 50;
 
 fn spec(topic: &str, records: u64) -> ProduceSpec {
     ProduceSpec {
-        topic: topic.into(),
-        records,
         values: vec![Value::Random(200)],
         partitioning: Partitioning::Fixed(0),
         linger_ms: 5,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, records)
     }
 }
 

@@ -151,15 +151,13 @@ fn produce(
         ("request.timeout.ms", "1000"),
     ];
     let produced = kafka.produce(ProduceSpec {
-        topic: TOPIC.into(),
-        records,
         values: vec![Value::Random(200)],
         partitioning,
         linger_ms: 5,
         properties: properties
             .map(|(key, value)| (key.into(), value.into()))
             .into(),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(TOPIC, records)
     })?;
     for (index, partition) in produced.partitions {
         ends.insert(index, partition.last_offset + 1);

@@ -70,10 +70,8 @@ fn with_two_quiet_partitions() -> Result<Cluster> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("quiet", 2, 1, &[])?;
     kafka.produce(ProduceSpec {
-        topic: "quiet".into(),
-        records: 20,
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("quiet", 20)
     })?;
     Ok(kafka)
 }
@@ -172,10 +170,8 @@ fn requests(kafka: &Cluster) -> Result<(f64, f64)> {
 
 async fn the_others_go_on(kafka: &Cluster, consumer: &mut Consumer) -> Result<()> {
     kafka.produce(ProduceSpec {
-        topic: "quiet".into(),
-        records: 2,
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("quiet", 2)
     })?;
     let mut read = 0;
     while read < 2 {

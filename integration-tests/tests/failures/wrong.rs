@@ -155,11 +155,7 @@ async fn b193_f077_f078_an_address_where_no_broker_listens() -> Result<()> {
 async fn b104_b108_b112_b120_a_topic_or_offset_that_is_not_there() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("there", 2, 1, &[])?;
-    kafka.produce(ProduceSpec {
-        topic: "there".into(),
-        records: 10,
-        ..ProduceSpec::default()
-    })?;
+    kafka.produce(ProduceSpec::new("there", 10))?;
     let case = |what, reset, topic: &str, partition, offset, expected| Case {
         what,
         servers: kafka.bootstrap_servers().to_owned(),

@@ -22,10 +22,8 @@ const WORK: Duration = Duration::from_secs(1);
 async fn no_record_is_lost_or_repeated_and_no_commit_fails() -> Result<()> {
     KAFKA.create_topic(TOPIC, 4, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: TOPIC.into(),
-        records: RECORDS as u64,
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(TOPIC, RECORDS as u64)
     })?;
     tokio::try_join!(
         join_and_leave("commit-loop-range", classic(RANGE)),

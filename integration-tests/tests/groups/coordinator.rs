@@ -14,10 +14,8 @@ const DOWN: Duration = Duration::from_secs(30);
 fn produce(kafka: &Cluster) -> Result<usize> {
     let records = 400;
     kafka.produce(ProduceSpec {
-        topic: "t".into(),
-        records,
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("t", records)
     })?;
     Ok(usize::try_from(records)?)
 }

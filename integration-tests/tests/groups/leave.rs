@@ -42,10 +42,8 @@ async fn the_time_from_a_leave_to_the_first_record_at_the_new_owner() -> Result<
     let producer = tokio::task::spawn_blocking(move || -> Result<()> {
         while !over.load(Ordering::Relaxed) {
             cluster.produce(ProduceSpec {
-                topic: "t".into(),
-                records: 240,
                 partitioning: Partitioning::RoundRobin,
-                ..ProduceSpec::default()
+                ..ProduceSpec::new("t", 240)
             })?;
         }
         Ok(())

@@ -14,10 +14,8 @@ const RECORDS: u64 = 6_000;
 
 fn produce(kafka: &Cluster, topic: &str) -> Result<()> {
     kafka.produce(ProduceSpec {
-        topic: topic.into(),
-        records: RECORDS,
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, RECORDS)
     })?;
     Ok(())
 }

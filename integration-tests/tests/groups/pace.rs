@@ -52,11 +52,9 @@ fn kafka() -> Result<Cluster> {
         .start()?;
     kafka.create_topic("t", 2, 1, &[])?;
     kafka.produce(ProduceSpec {
-        topic: "t".into(),
-        records: RECORDS,
         values: vec![Value::Random(10_000)],
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("t", RECORDS)
     })?;
     Ok(kafka)
 }

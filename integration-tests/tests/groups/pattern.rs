@@ -103,10 +103,8 @@ fn meanwhile<T: Send + 'static>(
 
 fn records(topic: &str, records: u64) -> ProduceSpec {
     ProduceSpec {
-        topic: topic.into(),
-        records,
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(topic, records)
     }
 }
 

@@ -14,11 +14,7 @@ const RECORDS: u64 = 100_000;
 async fn the_next_member_goes_on_where_the_last_one_committed() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("t", 6, 1, &[])?;
-    kafka.produce(ProduceSpec {
-        topic: "t".into(),
-        records: RECORDS,
-        ..ProduceSpec::default()
-    })?;
+    kafka.produce(ProduceSpec::new("t", RECORDS))?;
     for protocol in PROTOCOLS {
         let group = format!("resume-{protocol}");
         let mut times: BTreeMap<(i32, i64), u32> = BTreeMap::new();
@@ -70,11 +66,7 @@ async fn the_next_member_goes_on_where_the_last_one_committed() -> Result<()> {
 async fn what_was_processed_is_committed_without_being_asked_for() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("t", 1, 1, &[])?;
-    kafka.produce(ProduceSpec {
-        topic: "t".into(),
-        records: 100,
-        ..ProduceSpec::default()
-    })?;
+    kafka.produce(ProduceSpec::new("t", 100))?;
     for protocol in PROTOCOLS {
         let settings = [
             ("group.protocol", protocol),

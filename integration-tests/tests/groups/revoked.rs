@@ -28,10 +28,8 @@ async fn partitions_that_stay_are_not_fetched_again() -> Result<()> {
         .start()?;
     kafka.create_topic("t", PARTITIONS, 1, &[])?;
     kafka.produce(ProduceSpec {
-        topic: "t".into(),
-        records: 50_000,
         partitioning: Partitioning::RoundRobin,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("t", 50_000)
     })?;
     for protocol in PROTOCOLS {
         let group = format!("stay-{protocol}");
@@ -77,10 +75,8 @@ async fn partitions_that_stay_are_not_fetched_again() -> Result<()> {
         ensure!(after.data_bearing_responses == before.data_bearing_responses);
         // and both go on, each with what it has
         kafka.produce(ProduceSpec {
-            topic: "t".into(),
-            records: 5_000,
             partitioning: Partitioning::RoundRobin,
-            ..ProduceSpec::default()
+            ..ProduceSpec::new("t", 5_000)
         })?;
         let mut came = BTreeMap::new();
         for consumer in [&mut first, &mut second] {
@@ -141,10 +137,8 @@ async fn one_of_500_goes_and_the_others_notice_nothing() -> Result<()> {
             let mut produced = 0;
             while !over.load(Ordering::Relaxed) {
                 cluster.produce(ProduceSpec {
-                    topic: "t".into(),
-                    records: 5_000,
                     partitioning: Partitioning::RoundRobin,
-                    ..ProduceSpec::default()
+                    ..ProduceSpec::new("t", 5_000)
                 })?;
                 produced += 5_000;
             }

@@ -78,11 +78,7 @@ fn what_the_producer_wrote_is_what_the_consumer_reads_in_every_codec() -> Result
 #[test]
 fn partitions_are_those_asked_for() -> Result<()> {
     KAFKA.create_topic("fixed", 3, 1, &[])?;
-    let spec = ProduceSpec {
-        topic: "fixed".into(),
-        records: 90,
-        ..ProduceSpec::default()
-    };
+    let spec = ProduceSpec::new("fixed", 90);
     KAFKA.produce(ProduceSpec {
         partitioning: Partitioning::Fixed(2),
         ..spec.clone()
@@ -106,8 +102,6 @@ fn partitions_are_those_asked_for() -> Result<()> {
 fn batches_have_exactly_as_many_records_as_asked_for() -> Result<()> {
     KAFKA.create_topic("batches", 2, 1, &[])?;
     KAFKA.produce(ProduceSpec {
-        topic: "batches".into(),
-        records: 140,
         keys: vec![Key::Numbered {
             distinct: 140,
             size: 3,
@@ -116,7 +110,7 @@ fn batches_have_exactly_as_many_records_as_asked_for() -> Result<()> {
         codec: Codec::Zstd,
         partitioning: Partitioning::RoundRobin,
         records_per_batch: Some(7),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("batches", 140)
     })?;
     for partition in 0..2 {
         let segment = format!(
@@ -131,12 +125,10 @@ fn batches_have_exactly_as_many_records_as_asked_for() -> Result<()> {
         assert_eq!(dump.matches(" count: 7 ").count(), 10, "{dump}");
     }
     let too_large = KAFKA.produce(ProduceSpec {
-        topic: "batches".into(),
-        records: 4,
         values: vec![Value::Random(600_000)],
         partitioning: Partitioning::Fixed(0),
         records_per_batch: Some(2),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("batches", 4)
     });
     assert!(
         too_large
@@ -154,14 +146,12 @@ fn exact_batches_go_where_the_default_partitioner_sends_them() -> Result<()> {
     for (topic, records_per_batch) in [("hashed", None), ("hashed-exactly", Some(3))] {
         KAFKA.create_topic(topic, 5, 1, &[])?;
         KAFKA.produce(ProduceSpec {
-            topic: topic.into(),
-            records: 400,
             keys: vec![Key::Numbered {
                 distinct: 400,
                 size: 5,
             }],
             records_per_batch,
-            ..ProduceSpec::default()
+            ..ProduceSpec::new(topic, 400)
         })?;
         ends.push(KAFKA.end_offsets(topic)?);
     }
@@ -175,14 +165,12 @@ fn headers_and_timestamps_are_on_every_record() -> Result<()> {
     KAFKA.create_topic("stamped", 1, 1, &[])?;
     let headers = vec![("trace".into(), Some(vec![1, 2])), ("trace".into(), None)];
     KAFKA.produce(ProduceSpec {
-        topic: "stamped".into(),
-        records: 50,
         keys: vec![Key::Bytes(vec![9]), Key::Empty],
         values: vec![Value::Bytes(b"v".to_vec())],
         headers: headers.clone(),
         first_timestamp: Some(1_600_000_000_000),
         timestamp_step: -7,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("stamped", 50)
     })?;
     let read = KAFKA.java_records("stamped")?;
     assert_eq!(read.len(), 50);
@@ -205,10 +193,8 @@ fn headers_and_timestamps_are_on_every_record() -> Result<()> {
 fn records_of_900_kb_arrive_whole() -> Result<()> {
     KAFKA.create_topic("large", 1, 1, &[])?;
     let produced = KAFKA.produce(ProduceSpec {
-        topic: "large".into(),
-        records: 20,
         values: vec![Value::Random(900_000), Value::Text(10)],
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("large", 20)
     })?;
     let mut expected = Tally::default();
     (0..20).for_each(|offset| {
@@ -227,15 +213,13 @@ fn records_of_900_kb_arrive_whole() -> Result<()> {
 fn transactions_commit_abort_and_stay_open() -> Result<()> {
     KAFKA.create_topic("transactions", 1, 1, &[])?;
     let produced = KAFKA.produce(ProduceSpec {
-        topic: "transactions".into(),
-        records: 35,
         transactions: Some(Transactions {
             id: "some".into(),
             records_each: 10,
             outcomes: vec![Outcome::Commit, Outcome::Abort],
             leave_open: true,
         }),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("transactions", 35)
     })?;
     // offsets: 0..=9 committed, marker 10, 11..=20 aborted, marker 21, 22..=31 committed, marker 32, 33..=37 open
     assert_eq!((produced.all.records, produced.committed.records), (35, 20));
@@ -342,15 +326,13 @@ fn a_compacted_topic_has_the_last_record_of_each_key() -> Result<()> {
     ];
     KAFKA.create_topic("compacted", 2, 1, &configs)?;
     let produced = KAFKA.produce(ProduceSpec {
-        topic: "compacted".into(),
-        records: 20_000,
         keys: vec![Key::Numbered {
             distinct: 10_000,
             size: 8,
         }],
         values: vec![Value::Text(150)],
         linger_ms: 5,
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("compacted", 20_000)
     })?;
     let left = KAFKA.compact("compacted")?;
     assert_eq!(produced.all.records, 20_000);
@@ -374,11 +356,7 @@ async fn commands_run_side_by_side_from_a_runtime() {
     let commands: Vec<_> = (0..8)
         .map(|_| {
             tokio::task::spawn_blocking(|| {
-                let spec = ProduceSpec {
-                    topic: "parallel".into(),
-                    records: 500,
-                    ..ProduceSpec::default()
-                };
+                let spec = ProduceSpec::new("parallel", 500);
                 KAFKA.produce(spec).map(|produced| produced.all.records)
             })
         })

@@ -40,11 +40,7 @@ fn clients_go_where_they_are_told(kafka: &Cluster, proxy: &Proxy) -> Result<()> 
     };
     proxy.connect_to(listener(2)?);
     kafka.create_topic_on("proxied", &[&[2]], &[])?;
-    let produced = kafka.produce(ProduceSpec {
-        topic: "proxied".into(),
-        records: 100,
-        ..ProduceSpec::default()
-    })?;
+    let produced = kafka.produce(ProduceSpec::new("proxied", 100))?;
     assert_eq!(
         proxy.connections(),
         0,
@@ -78,11 +74,7 @@ fn leaders_move(kafka: &Cluster) -> Result<()> {
 
     // with a single replica the data moves along
     kafka.create_topic_on("single", &[&[1]], &[])?;
-    let produced = kafka.produce(ProduceSpec {
-        topic: "single".into(),
-        records: 500,
-        ..ProduceSpec::default()
-    })?;
+    let produced = kafka.produce(ProduceSpec::new("single", 500))?;
     kafka.move_leader("single", 0, 2)?;
     assert_eq!(leaders("single")?, [2]);
     assert_eq!(kafka.java_consume("single")?.total, produced.all);
@@ -127,10 +119,8 @@ fn a_frozen_node_answers_when_it_is_thawed(kafka: &Cluster) -> Result<()> {
 fn a_killed_node_keeps_its_data(kafka: &Cluster) -> Result<()> {
     kafka.create_topic_on("kept", &[&[2]], &[])?;
     let produced = kafka.produce(ProduceSpec {
-        topic: "kept".into(),
-        records: 2_000,
         values: vec![Value::Random(300)],
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("kept", 2_000)
     })?;
     let before = kafka.pids();
     kafka.kill(2)?;

@@ -12,11 +12,7 @@ fn a_topic_created_again_is_another_topic() -> Result<()> {
     let first = KAFKA.describe_topic("again")?;
     let taken = KAFKA.create_topic("again", 1, 1, &[]).unwrap_err();
     assert_eq!(taken.java_kind(), Some("TopicExistsException"), "{taken}");
-    KAFKA.produce(ProduceSpec {
-        topic: "again".into(),
-        records: 3,
-        ..ProduceSpec::default()
-    })?;
+    KAFKA.produce(ProduceSpec::new("again", 3))?;
     KAFKA.delete_topic("again")?;
     let gone = KAFKA.describe_topic("again").unwrap_err();
     assert_eq!(
@@ -71,11 +67,7 @@ fn offsets_are_found_by_time() -> Result<()> {
 #[test]
 fn records_are_deleted_from_the_start() -> Result<()> {
     KAFKA.create_topic("shortened", 1, 1, &[])?;
-    KAFKA.produce(ProduceSpec {
-        topic: "shortened".into(),
-        records: 100,
-        ..ProduceSpec::default()
-    })?;
+    KAFKA.produce(ProduceSpec::new("shortened", 100))?;
     assert_eq!(KAFKA.delete_records("shortened", 0, 40)?, 40);
     assert_eq!(
         KAFKA.list_offsets("shortened", Offset::Earliest)?,
@@ -89,10 +81,8 @@ fn records_are_deleted_from_the_start() -> Result<()> {
 fn settings_change_and_change_back() -> Result<()> {
     KAFKA.create_topic("altered", 1, 1, &[])?;
     let large = ProduceSpec {
-        topic: "altered".into(),
-        records: 1,
         values: vec![Value::Random(500)],
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("altered", 1)
     };
     KAFKA.alter_topic_configs("altered", &[("max.message.bytes", Some("300"))])?;
     let refused = KAFKA.produce(large.clone()).unwrap_err();
@@ -143,10 +133,8 @@ fn metrics_count_what_was_done() -> Result<()> {
         "there is no bean before the first byte"
     );
     let spec = ProduceSpec {
-        topic: "counted".into(),
-        records: 1_000,
         values: vec![Value::Random(200)],
-        ..ProduceSpec::default()
+        ..ProduceSpec::new("counted", 1_000)
     };
     KAFKA.produce(spec)?;
     let received = KAFKA.metric_sum(1, bytes_in, "Count")?;
@@ -217,11 +205,7 @@ fn tools_and_groups() -> Result<()> {
 #[test]
 fn an_added_listener_has_its_own_address_and_rules() -> Result<()> {
     KAFKA.create_topic("guarded", 1, 1, &[])?;
-    let produced = KAFKA.produce(ProduceSpec {
-        topic: "guarded".into(),
-        records: 10,
-        ..ProduceSpec::default()
-    })?;
+    let produced = KAFKA.produce(ProduceSpec::new("guarded", 10))?;
     let outside = KAFKA
         .listener_address(1, "OUTSIDE")?
         .expect("the cluster was started with it");

@@ -54,8 +54,7 @@ const fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
 
 #[test]
 fn b118_leaders_are_asked_once_for_all_their_partitions_and_apart_from_offsets() {
-    let mut world = World::new();
-    world.assign(4);
+    let mut world = World::assigned(4);
     for partition in [0, 1, 2] {
         validate(&mut world, partition, 1, 3);
     }
@@ -88,8 +87,7 @@ fn b117_errors_are_asked_again_after_a_refresh_and_refusals_are_told() {
         (ErrorCode::UNKNOWN_SERVER_ERROR, false),
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, true),
     ] {
-        let mut world = World::new();
-        world.assign(1);
+        let mut world = World::assigned(1);
         world.answer(view(&[(1, 4)]));
         let asked = asked_in(validate(&mut world, 0, 1, 3));
         let effects = answered(&mut world, &asked, vec![Err(code)]);
@@ -127,8 +125,7 @@ fn b117_errors_are_asked_again_after_a_refresh_and_refusals_are_told() {
 /// A leader that was deposed and has not heard of it yet does not know the epoch of records that were read from its successor.
 #[test]
 fn a_leader_that_is_older_than_what_was_read_resets_no_position_until_it_stays_so() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 5)]));
     let mut effects = validate(&mut world, 0, 1, 6);
     let mut refused = 0;
@@ -172,8 +169,7 @@ fn b029_a_leader_that_a_broker_names_is_used_at_once_if_it_is_newer_and_can_be_f
         (2, 3, Some(77), false),
     ];
     for (node, epoch, port, used) in table {
-        let mut world = World::new();
-        world.assign(2);
+        let mut world = World::assigned(2);
         world.answer(view(&[(1, 4), (1, 4)]));
         let leaders = vec![told(0, node, epoch, port)];
         let effects = world.run(|machine, now, effects| {
@@ -212,8 +208,7 @@ fn b029_a_leader_that_a_broker_names_is_used_at_once_if_it_is_newer_and_can_be_f
 
 #[test]
 fn leaders_of_what_is_not_assigned_or_not_there_mean_nothing() {
-    let mut world = World::new();
-    world.assign(2);
+    let mut world = World::assigned(2);
     world.answer(view(&[(1, 4)]));
     let leaders = vec![told(1, 2, 9, None), told(7, 2, 9, None)];
     let effects = world.run(|machine, now, effects| machine.leaders_told(now, leaders, effects));

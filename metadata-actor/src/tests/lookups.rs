@@ -6,8 +6,7 @@ use crate::model::OffsetSpec;
 
 #[test]
 fn b097_lookups_go_to_leaders_grouped_and_come_back_together() {
-    let mut world = World::new();
-    world.assign(3);
+    let mut world = World::assigned(3);
     world.look_up(0, 1);
     world.look_up(1, 2);
     world.look_up(2, 3);
@@ -43,8 +42,7 @@ fn b097_lookups_go_to_leaders_grouped_and_come_back_together() {
 
 #[test]
 fn b098_a_newer_lookup_replaces_an_older_one_in_flight() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
     let [Effect::AskOffsets { asked: old, .. }] = &effects[..] else {
@@ -59,8 +57,7 @@ fn b098_a_newer_lookup_replaces_an_older_one_in_flight() {
 
 #[test]
 fn b099_b100_lookups_of_unassigned_partitions_end_and_refusals_are_told() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
     let [Effect::AskOffsets { asked, .. }] = &effects[..] else {
@@ -92,8 +89,7 @@ fn b099_b100_lookups_of_unassigned_partitions_end_and_refusals_are_told() {
 /// KIP-1106; Java, which stores nothing then, asks for ever.
 #[test]
 fn b097_where_no_record_is_so_new_a_reset_by_duration_begins_at_the_end() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 0)]));
     let lookup = Lookup {
         sought: Sought::End(ResetTo::Since(Duration::from_secs(3_600))),

@@ -81,8 +81,7 @@ fn leaders_are_asked_side_by_side_and_the_answer_is_whole() {
 
 #[test]
 fn two_questions_and_a_position_of_one_partition_do_not_disturb_each_other() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 0)]));
     let first = questions(world.list_as(QueryId(1), &[0]));
     let second = questions(world.list_as(QueryId(2), &[0]));

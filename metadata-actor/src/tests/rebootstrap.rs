@@ -34,8 +34,7 @@ fn without_rebootstrap_only_known_brokers_are_asked_once_there_are_some() {
 
 #[test]
 fn a_broker_that_wants_the_client_to_begin_again_sends_it_to_the_bootstrap() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));

@@ -15,8 +15,7 @@ fn bootstrap_servers_are_tried_in_turn_and_then_after_a_pause() {
 
 #[test]
 fn f043_a_refresh_goes_to_known_brokers_and_from_a_dead_one_to_the_next_then_to_the_bootstrap() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     let effects = world.answer(view(&[(1, 5)]));
     assert_eq!(
         published(&effects).unwrap().leader("t", 0),
@@ -36,8 +35,7 @@ fn f043_a_refresh_goes_to_known_brokers_and_from_a_dead_one_to_the_next_then_to_
 #[test]
 fn f043_a_node_that_may_not_answer_is_asked_last() {
     for doubted in [1, 2] {
-        let mut world = World::new();
-        world.assign(1);
+        let mut world = World::assigned(1);
         world.answer(view(&[(1, 5)]));
         for _ in 0..3 {
             world.run(|machine, now, effects| machine.stale_at(now, NodeId(doubted), effects));
@@ -89,8 +87,7 @@ fn rounds_in_vain_give_a_try_more_time_up_to_that_of_a_request() {
 
 #[test]
 fn metadata_is_renewed_when_it_is_old() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(view(&[(1, 0)]));
     let begin = world.now;
     assert_eq!(asked(&world.wait(Duration::from_secs(300))).len(), 1);

@@ -278,8 +278,7 @@ fn f012_a_topic_made_anew_is_seen_by_name_and_by_id() {
 
 #[test]
 fn b153_all_topics_are_listed_at_once_and_every_metadata_max_age_ms() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(answer([("t", Ok(7))]));
     world.watch(everything());
     assert_eq!(world.next_question(SOON), Topics::All);
@@ -330,8 +329,7 @@ fn a_list_that_comes_when_nobody_wants_it_any_more_adds_nothing() {
 
 #[test]
 fn b120_an_assigned_topic_that_a_list_lacks_is_not_gone_at_once() {
-    let mut world = World::new();
-    world.assign(1);
+    let mut world = World::assigned(1);
     world.answer(answer([("t", Ok(7))]));
     world.watch(everything());
     world.next_question(SOON);
@@ -349,8 +347,7 @@ fn b153_a_topic_that_a_pattern_found_and_that_was_deleted_is_gone_without_an_err
         (ids([7]), false, 0),
         (names(["t"]), true, 1),
     ] {
-        let mut world = World::new();
-        world.assign(1);
+        let mut world = World::assigned(1);
         world.answer(answer([("t", Ok(7))]));
         world.watch(watched.clone());
         let mut effects = world.stale();

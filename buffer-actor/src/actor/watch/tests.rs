@@ -4,14 +4,12 @@ use std::io;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use actix::{Actor, Addr, Context, Handler};
+use actix::{Actor, Addr};
+use actor_kit::testing::{Probe, run};
 use kafka_types::TopicPartition;
-use tokio::task::LocalSet;
-use tracing_subscriber::fmt::MakeWriter;
 
 use crate::messages::{
-    Assign, AssignmentChanged, BufferStatus, FetchDone, GetStatus, Granted, LookUp, MetadataStale,
-    ReadFrom, Reserve,
+    Assign, AssignmentChanged, BufferStatus, FetchDone, GetStatus, Granted, Reserve,
 };
 use crate::{
     Backoff, BufferActor, BufferConfig, Candidate, Lane, Memory, Neighbours, NodeId, Outcome,
@@ -20,96 +18,23 @@ use crate::{
 
 const LIMIT: Duration = Duration::from_secs(31);
 
-/// Keeps what it is granted, as a lane that is in a long poll does.
-#[derive(Default)]
-struct Planner {
-    tickets: Vec<Ticket>,
-    candidates: Vec<Candidate>,
-}
-
-impl Actor for Planner {
-    type Context = Context<Self>;
-}
-
-impl Handler<Granted> for Planner {
-    type Result = ();
-
-    fn handle(&mut self, granted: Granted, _: &mut Context<Self>) {
-        self.tickets.push(granted.ticket);
-    }
-}
-
-impl Handler<AssignmentChanged> for Planner {
-    type Result = ();
-
-    fn handle(&mut self, changed: AssignmentChanged, _: &mut Context<Self>) {
-        let added = changed.added.into_iter();
-        self.candidates
-            .extend(added.map(|(partition, _)| Candidate {
-                partition,
-                leader_epoch: 0,
-            }));
-    }
-}
-
-impl Handler<ReadFrom> for Planner {
-    type Result = ();
-
-    fn handle(&mut self, _: ReadFrom, _: &mut Context<Self>) {}
-}
-
-impl Handler<LookUp> for Planner {
-    type Result = ();
-
-    fn handle(&mut self, _: LookUp, _: &mut Context<Self>) {}
-}
-
-impl Handler<MetadataStale> for Planner {
-    type Result = ();
-
-    fn handle(&mut self, _: MetadataStale, _: &mut Context<Self>) {}
-}
-
-#[derive(actix::Message)]
-#[rtype(result = "Vec<Ticket>")]
-struct Tickets;
-
-impl Handler<Tickets> for Planner {
-    type Result = actix::MessageResult<Tickets>;
-
-    fn handle(&mut self, _: Tickets, _: &mut Context<Self>) -> Self::Result {
-        actix::MessageResult(std::mem::take(&mut self.tickets))
-    }
-}
-
-#[derive(actix::Message)]
-#[rtype(result = "Vec<Candidate>")]
-struct Known;
-
-impl Handler<Known> for Planner {
-    type Result = actix::MessageResult<Known>;
-
-    fn handle(&mut self, _: Known, _: &mut Context<Self>) -> Self::Result {
-        actix::MessageResult(self.candidates.clone())
-    }
-}
-
 struct World {
-    planner: Addr<Planner>,
+    planner: Probe,
+    candidates: crate::Candidates,
     buffer: Addr<BufferActor>,
 }
 
 impl World {
     /// So many partitions at offset 7.
     async fn new(partitions: i32) -> Self {
-        let planner = Planner::default().start();
+        let planner = Probe::default();
         let neighbours = Neighbours {
-            granted: planner.clone().recipient(),
-            read_from: planner.clone().recipient(),
-            assignment: vec![planner.clone().recipient()],
-            look_up: planner.clone().recipient(),
+            granted: planner.recipient(),
+            read_from: planner.recipient(),
+            assignment: vec![planner.recipient()],
+            look_up: planner.recipient(),
             look_up_committed: None,
-            metadata_stale: planner.clone().recipient(),
+            metadata_stale: planner.recipient(),
         };
         let config = BufferConfig {
             buffer_memory: 64 << 20,
@@ -131,23 +56,35 @@ impl World {
         let wanted =
             (0..partitions).map(|index| (TopicPartition::new("t", index), Start::Offset(7)));
         buffer.send(Assign(wanted.collect())).await.unwrap();
-        Self { planner, buffer }
+        let added = planner.next::<AssignmentChanged>().await.added.into_iter();
+        let candidates = added.map(|(partition, _)| Candidate {
+            partition,
+            leader_epoch: 0,
+        });
+        Self {
+            planner,
+            candidates: candidates.collect(),
+            buffer,
+        }
     }
 
     /// The planner offers lane 1; the request that is granted.
     async fn ask(&self) -> Ticket {
-        let candidates = self.planner.send(Known).await.unwrap();
         let offer = Reserve {
             node: NodeId(3),
             lane: Lane::Session,
             plan: 1,
-            candidates: candidates.into(),
+            candidates: Arc::clone(&self.candidates),
             refused: false,
         };
         self.buffer.send(offer).await.unwrap();
-        let mut tickets = self.planner.send(Tickets).await.unwrap();
-        assert_eq!(tickets.len(), 1);
-        tickets.remove(0)
+        let granted = || {
+            self.planner
+                .next_within::<Granted>(Duration::from_millis(1))
+        };
+        let ticket = granted().await.unwrap().ticket;
+        assert!(granted().await.is_none());
+        ticket
     }
 
     async fn done(&self, ticket: Ticket) {
@@ -178,27 +115,15 @@ impl io::Write for Log {
     }
 }
 
-impl<'a> MakeWriter<'a> for Log {
-    type Writer = Self;
-
-    fn make_writer(&'a self) -> Self {
-        self.clone()
-    }
-}
-
 /// Runs it, and returns the lines of its log.
 fn logged(test: impl Future<Output = ()>) -> Vec<String> {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .unwrap();
     let log = Log::default();
+    let writer = log.clone();
     let subscriber = tracing_subscriber::fmt()
-        .with_writer(log.clone())
+        .with_writer(move || writer.clone())
         .with_ansi(false)
         .finish();
-    tracing::subscriber::with_default(subscriber, || LocalSet::new().block_on(&runtime, test));
+    tracing::subscriber::with_default(subscriber, || run(test));
     let bytes = log.0.lock().unwrap().clone();
     let text = String::from_utf8(bytes).unwrap();
     text.lines().map(str::to_owned).collect()

@@ -194,9 +194,7 @@ fn while_one_node_waits_for_memory_the_second_lane_of_another_takes_none() {
     // half a mebibyte is free: too little for eight partitions, enough for one
     assert_eq!(offer(&mut world, 1, Lane::Session, &ids[..8]), []);
     assert_eq!(world.machine.reason(ids[1]), Some(Reason::Budget));
-    let effects = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(8), 5, effects).unwrap();
-    });
+    let effects = world.seek_to(8, 5);
     assert_eq!(grants(effects), [], "what is freed is for the first");
     let granted = grants(world.release(7 << 20));
     let nodes: Vec<_> = granted.iter().map(|grant| grant.node.0).collect();
@@ -425,8 +423,7 @@ fn data_that_gives_way_leaves_an_error_pause_as_it_is() {
 
 #[test]
 fn bytes_come_back_whole_after_every_way_in_which_a_request_ends() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     assert_eq!(world.machine.memory_used(), first.reserved);
     world.fail(&first);
     assert_eq!(world.machine.memory_used(), 0);

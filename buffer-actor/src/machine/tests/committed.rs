@@ -165,7 +165,7 @@ fn b107_the_positions_of_all_new_partitions_are_asked_for_at_once_and_once() {
 #[test]
 fn b107_a_seek_wins_over_a_committed_position_in_flight() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
-    world.run(|machine, now, effects| machine.seek(now, &tp(0), 237, effects).unwrap());
+    world.seek_to(0, 237);
     assert_eq!(positions(&find(&mut world, &lookups, at(5))), []);
     let grant = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&grant), [(237, false)]);
@@ -219,7 +219,7 @@ fn b108_nothing_committed_and_no_policy_wakes_the_reader_that_waits() {
     let expected = PartitionError::NoOffsetForPartition { partition: tp(0) };
     assert_eq!(errors(&told), [&expected]);
     // a seek ends it
-    world.run(|machine, now, effects| machine.seek(now, &tp(0), 1, effects).unwrap());
+    world.seek_to(0, 1);
     assert_eq!(world.machine.poll_timeout(), None);
 }
 

@@ -4,8 +4,7 @@ use super::*;
 
 #[test]
 fn a_grant_takes_custody_and_the_next_request_asks_after_what_is_buffered() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     assert_eq!(offsets(&first), [(0, false), (0, false)]);
     assert_eq!(first.asks[0].leader_epoch, 5);
     // in flight: neither lane gets anything
@@ -21,8 +20,7 @@ fn a_grant_takes_custody_and_the_next_request_asks_after_what_is_buffered() {
 
 #[test]
 fn b007_b008_data_of_a_partition_that_is_unassigned_is_dropped_and_the_other_is_kept() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 3, 30), data(&first.asks[1], 3, 30)];
     world.done(&first, replies);
     world.run(|machine, now, effects| {
@@ -34,8 +32,7 @@ fn b007_b008_data_of_a_partition_that_is_unassigned_is_dropped_and_the_other_is_
 
 #[test]
 fn f012_b120_a_topic_made_anew_is_read_from_where_the_reset_policy_says() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 10, 100)];
     world.done(&first, replies);
     // the first reply is buffered, the second request is in flight
@@ -64,8 +61,7 @@ fn f012_b120_a_topic_made_anew_is_read_from_where_the_reset_policy_says() {
 
 #[test]
 fn b009_a_reply_for_a_partition_that_went_gives_nothing() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.assign(0);
     assert_eq!(world.done(&first, vec![data(&first.asks[0], 3, 30)]), []);
     assert_eq!(world.take(), []);
@@ -90,8 +86,7 @@ fn b010_reassigned_eagerly_its_reply_is_void_reassigned_cooperatively_it_counts(
 
 #[test]
 fn after_a_leader_move_what_stands_for_the_old_node_asks_for_the_partition_no_more() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     assert_eq!(world.reserve(Lane::Quick), None);
     // lane 2's offer names the partition still: the planner's next word about it is under way
     let moved = world.ids[0];
@@ -121,8 +116,7 @@ fn after_a_leader_move_what_stands_for_the_old_node_asks_for_the_partition_no_mo
 #[test]
 fn i8_custody_that_is_freed_is_offered_to_the_node_that_leads_the_partition_now() {
     // a planner that grants for an old list is caught by its plan, and gives the ticket back
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let candidates = world.candidates();
     let effects = world.run(|machine, _, effects| {
         machine.reserve(NodeId(2), Lane::Session, 2, candidates, false, effects);
@@ -137,9 +131,7 @@ fn f026_b182_a_seek_voids_what_is_in_flight_even_back_to_the_same_offset() {
     world.reserve(Lane::Quick);
     let first = world.reserve(Lane::Session).unwrap();
     // lane 2 asks for the sought offset at once
-    let effects = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 0, effects).unwrap();
-    });
+    let effects = world.seek_to(0, 0);
     let second = grant(effects).unwrap();
     assert_eq!((second.lane, second.max_wait), (Lane::Quick, MaxWait::Zero));
     assert_ne!(second.asks[0].epoch, first.asks[0].epoch);
@@ -153,12 +145,11 @@ fn f026_b182_a_seek_voids_what_is_in_flight_even_back_to_the_same_offset() {
 
 #[test]
 fn f027_a_seek_leaves_the_other_partitions_alone() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 10, 10), data(&first.asks[1], 10, 10)];
     world.done(&first, replies);
     for _ in 0..100 {
-        world.run(|machine, now, effects| machine.seek(now, &tp(0), 3, effects).unwrap());
+        world.seek_to(0, 3);
     }
     let items = world.take();
     assert_eq!(spans(&world, &items), [(1, 0, 10)]);
@@ -166,8 +157,7 @@ fn f027_a_seek_leaves_the_other_partitions_alone() {
 
 #[test]
 fn a_leader_move_voids_requests_and_keeps_what_was_read() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let second = world.reserve(Lane::Session).unwrap();
     let moved = world.ids.clone();
@@ -188,8 +178,7 @@ fn a_leader_move_voids_requests_and_keeps_what_was_read() {
 
 #[test]
 fn a_request_that_failed_frees_custody_and_moves_nothing() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.reserve(Lane::Session);
     let again = grant(world.fail(&first)).unwrap();
     assert_eq!(offsets(&again), [(0, false)]);
@@ -200,8 +189,7 @@ fn a_request_that_failed_frees_custody_and_moves_nothing() {
 
 #[test]
 fn f003_an_answer_without_bytes_moves_no_position() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let mut empty = data(&first.asks[0], 0, 0);
     empty.high_watermark = 1000;
     world.reserve(Lane::Session);
@@ -211,8 +199,7 @@ fn f003_an_answer_without_bytes_moves_no_position() {
 
 #[test]
 fn b087_a_reply_that_names_a_partition_twice_or_one_not_asked_for_counts_once() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     let mut unknown = data(&first.asks[0], 3, 30);
     unknown.partition = PartitionId::new(77, 1);
     let replies = vec![

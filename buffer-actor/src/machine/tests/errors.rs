@@ -33,8 +33,7 @@ fn b185_b186_b188_each_code_has_its_consequences() {
         (4242, false, true, 1200),
     ];
     for (code, refresh, told, pause) in table {
-        let mut world = World::new(config(), 2);
-        let first = world.reserve(Lane::Session).unwrap();
+        let (mut world, first) = World::fetching(2);
         let replies = vec![error(&first.asks[0], code), data(&first.asks[1], 3, 30)];
         let effects = world.done(&first, replies);
         let refreshed = effects
@@ -72,8 +71,7 @@ fn b185_b186_b188_each_code_has_its_consequences() {
 
 #[test]
 fn b109_out_of_range_with_a_policy_resets_without_it_is_an_error_that_repeats() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![error(&first.asks[0], 1)]);
     let lookup = world.lookups.pop().unwrap();
     assert_eq!(lookup.sought, Sought::End(ResetTo::Earliest));
@@ -110,8 +108,7 @@ fn b109_out_of_range_with_a_policy_resets_without_it_is_an_error_that_repeats() 
 /// The log begins further on by now, or ends before: what was read of it is in the application's order all the same.
 #[test]
 fn b109_what_was_read_is_given_before_the_position_is_reset() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let second = world.reserve(Lane::Session).unwrap();
     world.done(&second, vec![error(&second.asks[0], 1)]);
@@ -168,7 +165,7 @@ fn b098_a_seek_wins_over_a_reset_in_flight() {
     let mut world = World::empty(config());
     world.run(|machine, now, effects| machine.assign(now, [(tp(0), Start::Reset)], effects));
     let lookup = world.lookups.pop().unwrap();
-    world.run(|machine, now, effects| machine.seek(now, &tp(0), 237, effects).unwrap());
+    world.seek_to(0, 237);
     let found = [(lookup.partition, lookup.epoch, 5)];
     world.run(|machine, _, effects| machine.position_found(found, effects));
     assert_eq!(
@@ -190,7 +187,7 @@ fn b108_without_position_and_policy_the_application_is_told_which_partition() {
     world.wait_for_deadline(Duration::from_millis(1200));
     assert_eq!(errors(&world.take()), [&expected]);
     // a seek ends it
-    world.run(|machine, now, effects| machine.seek(now, &tp(0), 1, effects).unwrap());
+    world.seek_to(0, 1);
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
         [(1, false)]
@@ -216,8 +213,7 @@ fn b108_the_application_is_told_again_though_the_leader_moved() {
 
 #[test]
 fn b190_data_error_data_come_in_the_order_in_which_they_arrived() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let second = world.reserve(Lane::Session).unwrap();
     world.done(&second, vec![error(&second.asks[0], 29)]);
@@ -279,8 +275,7 @@ fn b039_b073_bytes_that_do_not_say_how_much_is_missing_are_not_called_too_large(
 
 #[test]
 fn nothing_is_fetched_behind_a_corrupt_batch_until_the_application_seeks() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let mut reply = data(&first.asks[0], 3, 300);
     if let Some(fetched) = &mut reply.fetched {
         fetched.flaw = Flaw::Corrupt;
@@ -291,16 +286,13 @@ fn nothing_is_fetched_behind_a_corrupt_batch_until_the_application_seeks() {
     // the good records before it are given
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 3)]);
-    let effects = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 4, effects).unwrap();
-    });
+    let effects = world.seek_to(0, 4);
     assert_eq!(offsets(&grant(effects).unwrap()), [(4, false)]);
 }
 
 #[test]
 fn the_reader_blocks_a_partition_whose_batch_it_cannot_decode() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 300)]);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
@@ -311,15 +303,14 @@ fn the_reader_blocks_a_partition_whose_batch_it_cannot_decode() {
     assert_eq!(world.take(), [], "what is behind it is dropped");
     assert_eq!(world.reserve(Lane::Session), None);
     // a block that comes after a seek is of the past
-    world.run(|machine, now, effects| machine.seek(now, &tp(0), 9, effects).unwrap());
+    world.seek_to(0, 9);
     world.run(|machine, _, effects| machine.block(id, epoch, effects));
     assert_ne!(world.machine.reason(id), Some(Reason::Blocked));
 }
 
 #[test]
 fn what_is_in_flight_when_a_batch_turns_out_to_be_unreadable_is_void() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let Item::Data(bad) = world.take().remove(0) else {
         panic!("records")
@@ -331,9 +322,7 @@ fn what_is_in_flight_when_a_batch_turns_out_to_be_unreadable_is_void() {
     assert_eq!(world.take(), []);
     assert_eq!(world.machine.counters().stale_replies, 1);
     assert_eq!(world.reserve(Lane::Session), None);
-    let effects = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 3, effects).unwrap();
-    });
+    let effects = world.seek_to(0, 3);
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
 }
 

@@ -101,8 +101,7 @@ fn b178_paused_nothing_is_asked_resumed_once() {
 
 #[test]
 fn f028_b181_resuming_what_is_not_paused_does_nothing() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let effects = world.run(|machine, _, effects| {
         machine.pause([&tp(0)], false, effects).unwrap();
     });
@@ -185,9 +184,7 @@ fn a_newcomer_beside_a_hot_partition_at_its_credit_is_asked_for_without_a_wait_b
 fn sought(world: &mut World) -> Grant {
     world.reserve(Lane::Session).unwrap();
     assert_eq!(world.reserve(Lane::Quick), None);
-    let effects = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 50, effects).unwrap();
-    });
+    let effects = world.seek_to(0, 50);
     grant(effects).unwrap()
 }
 
@@ -219,8 +216,7 @@ fn i8_a_partition_on_trial_is_asked_for_again_however_its_request_ends() {
         (Outcome::Discarded, Lane::Quick),
         (Outcome::Failed, Lane::Session),
     ] {
-        let mut world = World::new(config(), 1);
-        let first = world.reserve(Lane::Session).unwrap();
+        let (mut world, first) = World::fetching(1);
         world.done(&first, vec![error(&first.asks[0], 6)]);
         world.wait_for_deadline(Duration::from_secs(1));
         assert_eq!(world.reserve(Lane::Session), None);
@@ -273,9 +269,7 @@ fn what_gave_data_on_lane_2_is_asked_for_again_there() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Session).unwrap();
     world.reserve(Lane::Quick);
-    let sought = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 50, effects).unwrap();
-    });
+    let sought = world.seek_to(0, 50);
     let quick = grant(sought).unwrap();
     world.done(&quick, vec![data(&quick.asks[0], 10, 100)]);
     let again = world.reserve(Lane::Quick).unwrap();
@@ -284,12 +278,9 @@ fn what_gave_data_on_lane_2_is_asked_for_again_there() {
 
 #[test]
 fn lane_1_waits_for_lane_2_rather_than_park_at_an_unknown_watermark() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     world.reserve(Lane::Quick);
-    let sought = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 50, effects).unwrap();
-    });
+    let sought = world.seek_to(0, 50);
     let quick = grant(sought).unwrap();
     world.done(&first, Vec::new());
     assert_eq!(world.reserve(Lane::Session), None);
@@ -307,8 +298,7 @@ fn lane_2_is_not_used_while_lane_1_can_take_everything() {
 
 #[test]
 fn i2_a_lane_gets_no_second_request_while_one_is_out() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     assert_eq!(world.reserve(Lane::Session), None);
     assert!(grant(world.done(&first, Vec::new())).is_some());
 }
@@ -319,9 +309,7 @@ fn a_withdrawn_offer_is_not_taken() {
     assert_eq!(world.reserve(Lane::Session), None);
     world.assign(1);
     world.run(|machine, _, effects| machine.withdraw(NODE, Lane::Session, effects));
-    let effects = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 1, effects).unwrap();
-    });
+    let effects = world.seek_to(0, 1);
     assert_eq!(grants(effects), []);
 }
 
@@ -393,9 +381,7 @@ fn i8_lane_2_polls_for_what_became_fetchable_while_lane_1_is_out_for_long() {
     let mut world = World::new(config(), 2);
     let first = world.reserve_of(Lane::Session, true).unwrap();
     world.reserve(Lane::Quick);
-    let sought = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 50, effects).unwrap();
-    });
+    let sought = world.seek_to(0, 50);
     let mut quick = grant(sought).unwrap();
     for wait in [MaxWait::Zero, MaxWait::Full, MaxWait::Full] {
         assert_eq!(

@@ -4,8 +4,7 @@ use super::*;
 
 #[test]
 fn a_take_waits_for_the_first_data_and_ends_empty_at_its_deadline() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let second = Duration::from_secs(1);
     assert_eq!(
         answer(world.request(Vec::new(), Vec::new(), Some(second))),
@@ -22,8 +21,7 @@ fn a_take_waits_for_the_first_data_and_ends_empty_at_its_deadline() {
 
 #[test]
 fn a_reader_that_waits_is_given_all_that_a_reply_brings() {
-    let mut world = World::new(config(), 3);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(3);
     world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(1)));
     let replies = first.asks.iter().map(|ask| data(ask, 3, 30)).collect();
     let effects = world.done(&first, replies);
@@ -124,8 +122,7 @@ fn a_lease_has_one_completed_fetch_a_partition_and_turns_through_them() {
 
 #[test]
 fn the_reader_is_told_once_of_data_for_partitions_it_does_not_hold() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
     let hot = world.reserve(Lane::Session).unwrap();
@@ -153,8 +150,7 @@ fn the_reader_is_told_once_of_data_for_partitions_it_does_not_hold() {
 
 #[test]
 fn data_of_a_paused_partition_is_kept_and_given_after_resume_without_a_fetch() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     let Item::Data(completed) = world.take().remove(0) else {
         panic!("records")
@@ -169,13 +165,12 @@ fn data_of_a_paused_partition_is_kept_and_given_after_resume_without_a_fetch() {
 
 #[test]
 fn what_is_given_back_after_a_seek_is_dropped() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     let Item::Data(completed) = world.take().remove(0) else {
         panic!("records")
     };
-    world.run(|machine, now, effects| machine.seek(now, &tp(0), 2, effects).unwrap());
+    world.seek_to(0, 2);
     assert_eq!(
         answer(world.request(Vec::new(), vec![completed], None)),
         Some(Vec::new())
@@ -184,13 +179,12 @@ fn what_is_given_back_after_a_seek_is_dropped() {
 
 #[test]
 fn i8_a_reader_that_holds_what_a_seek_made_void_gets_the_new_records_when_it_asks_again() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
     // its take is under way, and says what it held before the seek
     let holding = vec![world.ids[0]];
-    world.run(|machine, now, effects| machine.seek(now, &tp(0), 0, effects).unwrap());
+    world.seek_to(0, 0);
     world.request(holding, Vec::new(), None);
     let again = world.reserve(Lane::Session).unwrap();
     world.done(&again, vec![data(&again.asks[0], 5, 50)]);
@@ -209,9 +203,7 @@ fn i8_a_reader_that_holds_what_a_seek_made_void_gets_the_new_records_when_it_ask
 #[test]
 fn i8_a_seek_or_a_pause_tells_the_reader_to_look() {
     let mut world = World::new(config(), 2);
-    let effects = world.run(|machine, now, effects| {
-        machine.seek(now, &tp(0), 2, effects).unwrap();
-    });
+    let effects = world.seek_to(0, 2);
     assert!(effects.contains(&Effect::Changed));
     world.take();
     let effects = world.run(|machine, _, effects| {
@@ -224,7 +216,7 @@ fn i8_a_seek_or_a_pause_tells_the_reader_to_look() {
 fn i6_a_change_is_told_even_if_the_reader_was_told_of_something_else_and_has_looked_since() {
     // The reader looks at the table, then its take is under way: whatever changes now it has not seen.
     let change: [fn(&mut World) -> Effects<u32>; 3] = [
-        |world| world.run(|machine, now, effects| machine.seek(now, &tp(0), 2, effects).unwrap()),
+        |world| world.seek_to(0, 2),
         |world| world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap()),
         |world| {
             world.run(|machine, now, effects| {
@@ -233,17 +225,14 @@ fn i6_a_change_is_told_even_if_the_reader_was_told_of_something_else_and_has_loo
         },
     ];
     for change in change {
-        let mut world = World::new(config(), 2);
-        let first = world.reserve(Lane::Session).unwrap();
+        let (mut world, first) = World::fetching(2);
         let effects = world.done(&first, vec![data(&first.asks[1], 1, 10)]);
         assert!(effects.contains(&Effect::Changed), "told, and it looks");
         assert!(change(&mut world).contains(&Effect::Changed));
         // also while it waits: what it is answered with may have been on its way
         world.request(Vec::new(), Vec::new(), None);
         world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(1)));
-        let again = world.run(|machine, now, effects| {
-            machine.seek(now, &tp(1), 7, effects).unwrap();
-        });
+        let again = world.seek_to(1, 7);
         assert!(again.contains(&Effect::Changed));
     }
 }
@@ -265,8 +254,7 @@ fn calls_for_a_partition_that_is_not_assigned_are_errors() {
 /// Fetched ahead of what the reader has in hand.
 #[test]
 fn a_corrupt_batch_further_on_does_not_cost_what_a_pause_gives_back() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let Item::Data(held) = world.take().remove(0) else {
         panic!("records")

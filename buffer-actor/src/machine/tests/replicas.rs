@@ -27,8 +27,7 @@ fn redirect(ask: &Ask, to: NodeId) -> PartitionReply<u32> {
 
 /// The leader has named a follower, and the planner has offered it; the request to it.
 fn following() -> (World, Grant) {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
@@ -47,8 +46,7 @@ fn b025_the_next_fetch_goes_to_the_preferred_replica_and_the_position_stays() {
 /// Between the answer and the planner's next offer the leader is not asked again.
 #[test]
 fn nobody_is_asked_until_the_follower_is_offered() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     // the lane's next offer is of the same list
     let candidates = world.candidates();
     world.run(|machine, _, effects| {
@@ -198,8 +196,7 @@ fn a_leader_that_moves_or_is_elected_again_ends_the_lease() {
 #[test]
 fn b025_redirections_that_lead_nowhere_are_followed_with_growing_pauses() {
     // the planner does not know the node, and offers the leader again
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     world.done(&first, vec![redirect(&first.asks[0], FOLLOWER)]);
     for _ in 0..3 {
         let again = grant(world.reserve_at(NODE, 5)).or_else(|| {
@@ -238,8 +235,7 @@ fn who_names_a_follower_does_not_tell_where_the_log_ends() {
         let mut effects = effects.iter();
         effects.any(|effect| matches!(effect, Effect::Watermarks { .. }))
     };
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let effects = world.done(&first, vec![redirect(&first.asks[0], FOLLOWER)]);
     assert!(!tells(&effects));
     let second = grant(world.reserve_at(FOLLOWER, 5)).unwrap();

@@ -19,8 +19,7 @@ fn empty(grant: &Grant) -> Vec<PartitionReply<u32>> {
 
 #[test]
 fn a_planner_that_never_asks_again_is_noticed() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     assert_eq!(looked(&mut world), []);
     world.done(&first, empty(&first));
     let expected = [(0, Reason::NoNode), (1, Reason::NoNode)];
@@ -105,8 +104,7 @@ fn a_named_reason_is_no_fault() {
             world
         }),
         (Reason::Blocked, || {
-            let mut world = World::new(config(), 1);
-            let granted = world.reserve(Lane::Session).unwrap();
+            let (mut world, granted) = World::fetching(1);
             let mut reply = data(&granted.asks[0], 1, 10);
             if let Some(fetched) = &mut reply.fetched {
                 fetched.flaw = Flaw::Corrupt;
@@ -117,8 +115,7 @@ fn a_named_reason_is_no_fault() {
         }),
         // topic authorization failed
         (Reason::Backoff, || {
-            let mut world = World::new(config(), 1);
-            let granted = world.reserve(Lane::Session).unwrap();
+            let (mut world, granted) = World::fetching(1);
             world.done(&granted, vec![error(&granted.asks[0], 29)]);
             assert_eq!(world.reserve(Lane::Session), None);
             world

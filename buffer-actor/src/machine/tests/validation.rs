@@ -183,7 +183,7 @@ fn b113_without_a_policy_a_truncated_partition_awaits_a_seek_or_a_better_leader(
     let effects = answer_with(&mut better, &lookup, ends(5, 12));
     assert_eq!(offsets(&grant(effects).unwrap()), [(10, false)]);
 
-    let effects = world.run(|machine, now, effects| machine.seek(now, &tp(0), 7, effects).unwrap());
+    let effects = world.seek_to(0, 7);
     assert_eq!(offsets(&grant(effects).unwrap()), [(7, false)]);
     // the answer that was under way means nothing
     assert_eq!(answer_with(&mut world, &lookup, EpochAnswer::Undefined), []);
@@ -192,7 +192,7 @@ fn b113_without_a_policy_a_truncated_partition_awaits_a_seek_or_a_better_leader(
 #[test]
 fn a_seek_in_the_middle_of_a_validation_wins() {
     let (mut world, lookup) = moved(ResetPolicy::Earliest);
-    let effects = world.run(|machine, now, effects| machine.seek(now, &tp(0), 3, effects).unwrap());
+    let effects = world.seek_to(0, 3);
     // an offset of the application's own choice has no epoch to validate
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
     assert_eq!(answer_with(&mut world, &lookup, ends(4, 1)), []);
@@ -266,8 +266,7 @@ fn b118_a_position_that_is_looked_up_is_not_validated() {
 /// The epoch may rise while the leader stays: what is in flight was asked for under the old one.
 #[test]
 fn an_epoch_that_rises_voids_what_is_in_flight_and_a_second_one_the_question() {
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let second = grant(world.done(&first, vec![data(&first.asks[0], 10, 100)]));
     let second = second.or_else(|| world.reserve(Lane::Session)).unwrap();
     world.reserve_at(NODE, 6);
@@ -286,8 +285,7 @@ fn an_epoch_that_rises_voids_what_is_in_flight_and_a_second_one_the_question() {
 #[test]
 fn a_fenced_partition_goes_on_as_soon_as_the_new_epoch_is_known() {
     const FENCED_LEADER_EPOCH: i16 = 74;
-    let mut world = World::new(config(), 1);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(1);
     let refused = vec![error(&first.asks[0], FENCED_LEADER_EPOCH)];
     world.done(&first, refused);
     assert_eq!(world.reserve(Lane::Quick), None);
@@ -344,8 +342,7 @@ fn a_take_is_sent_while_a_lease_holds_up_a_truncation() {
 /// Data of paused partitions that gave way takes the position, and its epoch, back.
 #[test]
 fn the_epoch_of_a_position_goes_back_with_it() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
@@ -365,8 +362,7 @@ fn the_epoch_of_a_position_goes_back_with_it() {
 /// What gave way is fetched again: it is part of the log that both leaders have.
 #[test]
 fn a_truncation_below_data_that_gave_way_skips_nothing() {
-    let mut world = World::new(config(), 2);
-    let first = world.reserve(Lane::Session).unwrap();
+    let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
     world.move_leaders();

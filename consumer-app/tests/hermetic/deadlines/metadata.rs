@@ -8,7 +8,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::group::support::{each, manual};
 use crate::support::log::logged;
-use crate::support::{broker, broker_of, builder, consumer, partitions, produce, read, run, tp};
+use crate::support::{
+    broker, broker_of, broker_with, builder, consumer, partitions, produce, read, reader_of, run,
+    tp,
+};
 
 const API_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -162,11 +165,9 @@ fn poll_returns_the_cause_of_a_lasting_failure() {
         ] {
             println!("{api:?}: {cause}");
             run(async {
-                let broker = broker(1);
-                produce(&broker, 0, 1);
+                let broker = broker_with(&[1]);
                 broker.inject(fault.on(api));
-                let mut consumer = consumer(&broker);
-                consumer.assign([tp(0)]).await.unwrap();
+                let mut consumer = reader_of(&broker, 1, &[]).await;
                 if api == ApiKey::OffsetForLeaderEpoch {
                     consumer.seek_with_epoch(&tp(0), 1, 0).await.unwrap();
                 }

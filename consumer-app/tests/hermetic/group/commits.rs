@@ -9,13 +9,12 @@ use super::support::{
     Listener, Protocol, asked, automatic, commits_of, committed, each, each_of, group_error,
     joined, joins, leaves, manual, member_id, members, read, story,
 };
-use crate::support::{broker, broker_of, poll, produce, run, settle, tp};
+use crate::support::{broker, broker_of, broker_with, poll, produce, run, settle, tp};
 
 #[test]
 fn b134_offset_metadata_and_epoch_are_read_back_as_committed() {
     each(|protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5, 0]);
         let mut consumer = joined(manual(&broker, protocol), 2).await;
         let offset = OffsetAndMetadata {
             offset: 3,
@@ -94,8 +93,7 @@ fn b123_b127_b154_a_commit_survives_what_passes() {
         ResponseError::UnknownTopicOrPartition,
     ] {
         each(|protocol| async move {
-            let broker = broker(1);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3]);
             let mut consumer = joined(manual(&broker, protocol), 1).await;
             read(&mut consumer, 3).await;
             let fault = Fault::error(error).on(ApiKey::OffsetCommit).times(2);
@@ -158,8 +156,7 @@ fn f021_b132_a_member_that_a_commit_finds_out_of_the_group_joins_again() {
         ),
     ] {
         each_of(protocols, |protocol| async move {
-            let broker = broker(1);
-            produce(&broker, 0, 2);
+            let broker = broker_with(&[2]);
             let mut consumer = joined(manual(&broker, protocol), 1).await;
             read(&mut consumer, 1).await;
             let id = member_id(&broker);
@@ -181,8 +178,7 @@ fn f021_b132_a_member_that_a_commit_finds_out_of_the_group_joins_again() {
 #[test]
 fn f021_b146_a_commit_of_a_member_that_was_kicked_out_fails_and_commits_nothing() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 2);
+        let broker = broker_with(&[2]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
         read(&mut consumer, 1).await;
         assert!(broker.expel_member("g", &member_id(&broker)));
@@ -225,8 +221,7 @@ fn f018_what_is_not_assigned_is_not_committed() {
 #[test]
 fn b122_b135_only_what_was_processed_is_committed_automatically() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 30);
+        let broker = broker_with(&[30]);
         let builder = automatic(&broker, protocol).set("max.poll.records", "10");
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
@@ -253,8 +248,7 @@ fn b122_b135_only_what_was_processed_is_committed_automatically() {
 #[test]
 fn b122_b130_an_automatic_commit_never_takes_back_what_was_committed_by_hand() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 30);
+        let broker = broker_with(&[30]);
         let builder = automatic(&broker, protocol).set("max.poll.records", "10");
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
@@ -282,8 +276,7 @@ fn b126_without_a_position_nothing_is_committed() {
 #[test]
 fn b124_one_automatic_commit_at_a_time() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 2);
+        let broker = broker_with(&[2]);
         let builder = automatic(&broker, protocol).set("auto.commit.interval.ms", "100");
         let mut consumer = joined(builder, 1).await;
         read(&mut consumer, 1).await;
@@ -299,8 +292,7 @@ fn b124_one_automatic_commit_at_a_time() {
 #[test]
 fn b125_an_automatic_commit_that_failed_for_now_is_made_anew_with_the_newest_offset() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let mut consumer = joined(
             automatic(&broker, protocol).set("retry.backoff.ms", "1000"),
             1,
@@ -324,8 +316,7 @@ fn b125_an_automatic_commit_that_failed_for_now_is_made_anew_with_the_newest_off
 #[test]
 fn b136_close_commits_what_was_given() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let mut consumer = joined(automatic(&broker, protocol), 1).await;
         read(&mut consumer, 7).await;
         consumer.close(Duration::from_secs(5)).await.unwrap();
@@ -337,8 +328,7 @@ fn b136_close_commits_what_was_given() {
 #[test]
 fn b139_what_was_not_processed_is_not_committed_by_a_drop() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let mut consumer = joined(automatic(&broker, protocol), 1).await;
         read(&mut consumer, 7).await;
         drop(consumer);
@@ -356,8 +346,7 @@ fn f062_the_last_commit_finds_the_coordinator_again() {
         ResponseError::CoordinatorNotAvailable,
     ] {
         each(|protocol| async move {
-            let broker = broker(1);
-            produce(&broker, 0, 10);
+            let broker = broker_with(&[10]);
             let mut consumer = joined(automatic(&broker, protocol), 1).await;
             read(&mut consumer, 10).await;
             broker.clear_requests();
@@ -378,9 +367,7 @@ fn f062_the_last_commit_finds_the_coordinator_again() {
 #[test]
 fn b105_b106_b198_partitions_assigned_by_hand_start_where_the_group_committed() {
     each(|protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 0, 10);
-        produce(&broker, 1, 10);
+        let broker = broker_with(&[10, 10]);
         broker.set_committed("g", "t", 0, 4).unwrap();
         let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
         consumer.assign([tp(0), tp(1)]).await.unwrap();
@@ -436,8 +423,7 @@ fn b108_without_a_committed_offset_and_a_reset_policy_the_partition_is_named() {
 #[test]
 fn f018_who_was_thrown_out_does_not_commit_what_it_was_given_before() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let listener = Listener::default();
         let builder = manual(&broker, Protocol::Consumer).rebalance_listener(listener.clone());
         let mut consumer = joined(builder, 1).await;
@@ -461,8 +447,7 @@ fn f018_who_was_thrown_out_does_not_commit_what_it_was_given_before() {
 #[test]
 fn a_commit_is_of_the_moment_at_which_it_is_asked_for() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
         read(&mut consumer, 2).await;
         let commit = consumer.commit();
@@ -486,8 +471,7 @@ fn a_commit_is_of_the_moment_at_which_it_is_asked_for() {
 #[test]
 fn what_was_called_before_a_close_is_done_before_it() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
         read(&mut consumer, 4).await;
         drop(consumer.seek(&tp(0), 1));
@@ -504,8 +488,7 @@ fn a_listener_keeps_what_is_in_work_until_the_next_poll() {
     impl consumer_app::RebalanceListener for Silent {}
 
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let builder = manual(&broker, protocol).rebalance_listener(Silent);
         let mut one = joined(builder, 1).await;
         read(&mut one, 2).await;

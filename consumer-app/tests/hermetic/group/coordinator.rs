@@ -9,7 +9,7 @@ use super::support::{
     Protocol, asked, automatic, committed, each, each_of, heartbeats, joined, joins, leaves,
     manual, member_id, members, read,
 };
-use crate::support::{broker, broker_of, produce, run, tp};
+use crate::support::{broker, broker_of, broker_with, produce, run, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -246,8 +246,7 @@ fn f061_b200_close_ends_in_time_whatever_the_coordinator_does() {
     ] {
         for sleep in [0, 1, 50, 3000] {
             each(|protocol| async move {
-                let broker = broker(1);
-                produce(&broker, 0, 3);
+                let broker = broker_with(&[3]);
                 broker.inject(Fault::silence().on(api));
                 let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
                 consumer.subscribe(["t"]).await.unwrap();
@@ -264,8 +263,7 @@ fn f061_b200_close_ends_in_time_whatever_the_coordinator_does() {
 #[test]
 fn f023_b152_of_two_members_with_one_instance_id_the_older_one_ends_with_an_error() {
     each_of(&Protocol::CLASSIC, |protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 1);
+        let broker = broker_with(&[1]);
         let builder = || manual(&broker, protocol).set("group.instance.id", "i");
         let mut older = joined(builder(), 1).await;
         read(&mut older, 1).await;
@@ -342,8 +340,7 @@ fn a_failure_ends_with_the_next_subscription_even_if_nobody_waits_for_it() {
 #[test]
 fn b147_a_failure_ends_with_its_subscription() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 2);
+        let broker = broker_with(&[2]);
         let builder = || manual(&broker, Protocol::Consumer).set("group.instance.id", "i");
         let _older = joined(builder(), 1).await;
         let mut newer = builder().spawn_local().unwrap();

@@ -17,7 +17,7 @@ use super::support::{
     Listener, Protocol, asked, automatic, each, each_of, joined, joins, manual, members, read,
 };
 use crate::support::pipes::Pipe;
-use crate::support::{broker, poll_error, produce, run, tp};
+use crate::support::{broker, broker_with, poll_error, produce, run, tp};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -49,8 +49,7 @@ fn an_unexpected_heartbeat_error_is_retried_silently() {
 #[test]
 fn a_rejected_join_is_reported_once_and_retried() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 1);
+        let broker = broker_with(&[1]);
         let full = Fault::error(ResponseError::GroupMaxSizeReached);
         broker.inject(full.on(protocol.membership()[0]).times(1));
         let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
@@ -232,7 +231,7 @@ fn a_failed_consumer_leaves_its_group() {
     for api in [ApiKey::Metadata, ApiKey::OffsetFetch] {
         each(|protocol| async move {
             let broker = broker(1);
-            let connector = Arc::new(Breakable(Pipe(broker.clone()), AtomicBool::new(false)));
+            let connector = Arc::new(Breakable(Pipe::new(&broker), AtomicBool::new(false)));
             let builder = automatic(&broker, protocol).rebalance_listener(Listener::default());
             let mut consumer = joined(builder.connector(Arc::<_>::clone(&connector) as _), 1).await;
             consumer.poll(5 * SECOND).await.unwrap();

@@ -5,15 +5,13 @@ use std::time::Duration;
 use test_broker::ApiKey;
 
 use super::support::{asked, committed, each, joined, manual, members};
-use crate::support::{broker_of, offsets_of, poll, produce_batches, settle, tp};
+use crate::support::{broker_of, fill_each, offsets_of, poll, settle, tp};
 
 #[test]
 fn f013_with_a_full_buffer_heartbeats_commits_seeks_and_lookups_go_on() {
     each(|protocol| async move {
         let broker = broker_of(3, 6);
-        for partition in 0..6 {
-            produce_batches(&broker, partition, 100, 50_000);
-        }
+        fill_each(&broker, 0..6, 100, 50_000);
         let builder = manual(&broker, protocol)
             .set("buffer.memory", "1048576")
             .set("auto.offset.reset", "earliest");

@@ -11,7 +11,7 @@ use super::support::{
     Listener, Protocol, automatic, committed, each, each_of, joined, manual, member_id, members,
     owns, read,
 };
-use crate::support::{broker, offsets_of, produce, settle, tp};
+use crate::support::{broker, broker_with, offsets_of, settle, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -72,9 +72,7 @@ fn b174_b176_each_change_is_told_once_and_in_order() {
 fn b177_a_seek_in_assigned_comes_before_the_first_record() {
     for hurries in [false, true] {
         each(|protocol| async move {
-            let broker = broker(2);
-            produce(&broker, 0, 10);
-            produce(&broker, 1, 10);
+            let broker = broker_with(&[10, 10]);
             let told = Listener {
                 seeks_to: Some(7),
                 hurries,
@@ -95,8 +93,7 @@ fn b177_a_seek_in_assigned_comes_before_the_first_record() {
 #[test]
 fn b172_b179_a_pause_in_assigned_comes_before_the_first_record() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let told = Listener {
             pauses: true,
             ..Listener::default()
@@ -114,9 +111,7 @@ fn b172_b179_a_pause_in_assigned_comes_before_the_first_record() {
 #[test]
 fn what_revoked_commits_is_committed_though_it_does_not_wait_for_it() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 0, 100);
-        produce(&broker, 1, 100);
+        let broker = broker_with(&[100, 100]);
         let told = Listener {
             commits_on_revoke: true,
             hurries: true,
@@ -139,9 +134,7 @@ fn what_revoked_commits_is_committed_though_it_does_not_wait_for_it() {
 #[test]
 fn f020_b151_b171_b177_revoked_sees_and_commits_where_the_next_owner_starts() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 0, 100);
-        produce(&broker, 1, 100);
+        let broker = broker_with(&[100, 100]);
         let told = Listener {
             commits_on_revoke: true,
             ..Listener::default()
@@ -178,8 +171,7 @@ fn f020_b151_b171_b177_revoked_sees_and_commits_where_the_next_owner_starts() {
 #[test]
 fn b174_lost_after_the_session_is_over() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let told = Listener {
             commits_on_revoke: true,
             ..Listener::default()
@@ -203,8 +195,7 @@ fn b174_lost_after_the_session_is_over() {
 #[test]
 fn f060_b143_a_callback_goes_on_over_polls_that_are_dropped() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let gate = Arc::new(Semaphore::new(0));
         let told = Listener {
             gate: Some(Arc::clone(&gate)),
@@ -234,8 +225,7 @@ fn f060_b143_a_callback_goes_on_over_polls_that_are_dropped() {
 #[test]
 fn b198_close_calls_revoked_and_what_it_commits_is_committed() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let told = Listener {
             commits_on_revoke: true,
             ..Listener::default()
@@ -255,8 +245,7 @@ fn b198_close_calls_revoked_and_what_it_commits_is_committed() {
 #[test]
 fn b198_close_calls_lost_when_its_time_is_over() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let told = Listener::default();
         let builder = automatic(&broker, protocol).rebalance_listener(told.clone());
         let mut consumer = joined(builder, 1).await;
@@ -327,8 +316,7 @@ fn b200_close_ends_in_time_with_a_listener_that_does_not() {
 #[test]
 fn b200_close_gives_a_listener_all_the_time_that_it_was_given() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let gate = Arc::new(Semaphore::new(1));
         let told = Listener {
             gate: Some(Arc::clone(&gate)),
@@ -362,8 +350,7 @@ impl RebalanceListener for Panics {
 #[test]
 fn b173_a_listener_that_panics_leaves_a_consumer_that_works() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let builder = manual(&broker, protocol).rebalance_listener(Panics(false.into()));
         let consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
@@ -384,9 +371,7 @@ fn b173_a_listener_that_panics_leaves_a_consumer_that_works() {
 #[test]
 fn b175_a_slow_revoked_holds_nobody_up_for_longer_than_the_rebalance_timeout() {
     each(|protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 0, 1000);
-        produce(&broker, 1, 1000);
+        let broker = broker_with(&[1000, 1000]);
         let gate = Arc::new(Semaphore::new(1));
         let told = Listener {
             gate: Some(gate),

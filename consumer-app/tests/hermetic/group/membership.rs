@@ -7,15 +7,13 @@ use consumer_app::{Consumer, ConsumerBuilder};
 use test_broker::TestBroker;
 
 use super::support::{Protocol, each, each_of, manual, members, owns, read};
-use crate::support::{broker, produce, run, tp};
+use crate::support::{broker, produce, produce_each, run, tp};
 
 #[test]
 fn one_member_reads_everything_and_the_next_goes_on_where_it_committed() {
     each(|protocol| async move {
         let broker = broker(3);
-        for partition in 0..3 {
-            produce(&broker, partition, 10);
-        }
+        produce_each(&broker, 0..3, 10);
         let mut first = manual(&broker, protocol).spawn_local().unwrap();
         first.subscribe(["t"]).await.unwrap();
         assert_eq!(read(&mut first, 30).await.len(), 30);
@@ -112,9 +110,7 @@ fn what_a_member_had_that_leaves_is_read_on_within_two_heartbeats() {
                 one.poll(heartbeat / 10).await.unwrap();
             }
             let moves = two.assignment();
-            for partition in 0..4 {
-                produce(&broker, partition, 1);
-            }
+            produce_each(&broker, 0..4, 1);
             two.commit().await.unwrap();
             let begin = tokio::time::Instant::now();
             let closing = tokio::task::spawn_local(async move {
@@ -137,9 +133,7 @@ fn what_a_member_had_that_leaves_is_read_on_within_two_heartbeats() {
 fn b180_a_pause_lasts_as_long_as_the_assignment() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker(2);
-        for partition in 0..2 {
-            produce(&broker, partition, 5);
-        }
+        produce_each(&broker, 0..2, 5);
         let mut one = manual(&broker, protocol).spawn_local().unwrap();
         one.subscribe(["t"]).await.unwrap();
         owns(&mut one, 2).await;

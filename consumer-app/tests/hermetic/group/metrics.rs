@@ -6,7 +6,7 @@ use consumer_app::{Consumer, GroupCounts, Metrics};
 use test_broker::{ApiKey, Fault, ResponseError};
 
 use super::support::{Listener, Protocol, asked, each, each_of, heartbeats, joined, manual, owns};
-use crate::support::{broker, produce, run};
+use crate::support::{broker, broker_with, run};
 
 const COORDINATOR: &str = "consumer-coordinator-metrics";
 
@@ -41,8 +41,7 @@ fn joins_heartbeats_and_commits_are_counted_as_the_broker_counts_them() {
 #[test]
 fn commits_are_counted_and_timed() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
         for delay in [100, 300] {
             consumer.poll(Duration::from_secs(1)).await.unwrap();

@@ -9,13 +9,12 @@ use super::support::{
     Listener, Protocol, asked, automatic, committed, each, each_of, group_error, heartbeats,
     joined, joins, leaves, manual, member_id, members, owns, read,
 };
-use crate::support::{broker, offsets_of, produce, produce_batches, tp};
+use crate::support::{broker, broker_with, offsets_of, produce_batches, tp};
 
 #[test]
 fn f024_b145_whoever_does_not_poll_in_time_leaves_and_comes_back_with_the_next_poll() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let told = Listener::default();
         let builder = manual(&broker, protocol)
             .set("max.poll.interval.ms", "6000")
@@ -100,9 +99,7 @@ fn f024_a_poll_that_nobody_drives_is_over_with_its_time() {
 #[test]
 fn who_a_member_is_to_its_producer_changes_with_a_poll() {
     each(|protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 0, 5);
-        produce(&broker, 1, 5);
+        let broker = broker_with(&[5, 5]);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "20000");
         let mut one = joined(builder, 2).await;
         read(&mut one, 1).await;

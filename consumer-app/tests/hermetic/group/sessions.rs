@@ -6,7 +6,7 @@ use test_broker::ApiKey;
 
 use super::support::{Protocol, automatic, each, each_of, joined, manual, owns, read};
 use crate::support::traffic::{asked_at, asked_offsets, sessions};
-use crate::support::{broker, poll, produce, settle, tp};
+use crate::support::{broker, broker_with, poll, produce_each, settle, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -14,9 +14,7 @@ const STEP: Duration = Duration::from_millis(100);
 fn f008_a_revocation_costs_the_partitions_that_stay_nothing() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker(4);
-        for partition in 0..4 {
-            produce(&broker, partition, 200);
-        }
+        produce_each(&broker, 0..4, 200);
         let mut one = joined(manual(&broker, protocol), 4).await;
         read(&mut one, 20).await;
         for partition in 0..4 {
@@ -90,8 +88,7 @@ fn f008_a_revocation_costs_the_partitions_that_stay_nothing() {
 #[test]
 fn polls_of_a_member_cost_no_message_while_a_lease_lasts() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5000);
+        let broker = broker_with(&[5000]);
         let builder = automatic(&broker, protocol).set("max.poll.records", "10");
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();

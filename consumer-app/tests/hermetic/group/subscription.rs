@@ -11,7 +11,7 @@ use super::support::{
     Listener, Protocol, asked, automatic, committed, each, each_of, group_error, joined, joins,
     leaves, manual, member_id, members, owns, read,
 };
-use crate::support::{broker, consumer, produce, run, settle, tp};
+use crate::support::{broker, broker_with, consumer, produce, run, settle, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -64,8 +64,7 @@ fn b021_b149_the_assignment_fits_the_last_subscription() {
 #[test]
 fn b147_b170_unsubscribe_leaves_and_subscribe_joins_anew() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let mut consumer = joined(automatic(&broker, protocol), 1).await;
         read(&mut consumer, 2).await;
         consumer.unsubscribe().await.unwrap();
@@ -99,8 +98,7 @@ fn b147_b170_unsubscribe_leaves_and_subscribe_joins_anew() {
 #[test]
 fn b147_who_unsubscribes_and_does_not_poll_leaves_all_the_same() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let told = Listener::default();
         let builder = automatic(&broker, protocol).rebalance_listener(told.clone());
         let mut consumer = joined(builder, 1).await;
@@ -120,8 +118,7 @@ fn b147_who_unsubscribes_and_does_not_poll_leaves_all_the_same() {
 #[test]
 fn b147_who_unsubscribes_and_polls_leaves_when_its_listener_is_done() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 5);
+        let broker = broker_with(&[5]);
         let gate = Arc::new(Semaphore::new(1));
         let told = Listener {
             gate: Some(Arc::clone(&gate)),
@@ -203,8 +200,7 @@ fn b024_subscribe_and_assign_do_not_mix() {
 #[test]
 fn a_subscription_holds_even_if_nobody_waits_for_it() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 2);
+        let broker = broker_with(&[2]);
         let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
         for leave_in_words in [true, false] {
             drop(consumer.subscribe(["t"]));
@@ -226,8 +222,7 @@ fn a_subscription_holds_even_if_nobody_waits_for_it() {
 #[test]
 fn who_unsubscribes_and_assigns_by_hand_need_not_wait_in_between() {
     each(|protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 1, 2);
+        let broker = broker_with(&[0, 2]);
         let mut consumer = joined(automatic(&broker, protocol), 2).await;
         drop(consumer.unsubscribe());
         drop(consumer.assign([tp(1)]));
@@ -241,8 +236,7 @@ fn who_unsubscribes_and_assigns_by_hand_need_not_wait_in_between() {
 #[test]
 fn what_is_assigned_by_hand_after_a_subscription_begins_from_nothing() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
         assert_eq!(read(&mut consumer, 5).await[0].1, 0);
         drop(consumer.pause([&tp(0)]));
@@ -257,8 +251,7 @@ fn what_is_assigned_by_hand_after_a_subscription_begins_from_nothing() {
 #[test]
 fn a_position_that_was_sought_for_a_subscription_is_sought_anew() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 2);
+        let broker = broker_with(&[2]);
         let slow = Fault::delay(Duration::from_secs(2));
         broker.inject(slow.on(ApiKey::OffsetFetch).times(1));
         let mut consumer = joined(manual(&broker, protocol), 1).await;
@@ -272,8 +265,7 @@ fn a_position_that_was_sought_for_a_subscription_is_sought_anew() {
 #[test]
 fn a_seek_comes_before_the_commit_of_who_leaves() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 3);
+        let broker = broker_with(&[3]);
         let builder = automatic(&broker, protocol).set("auto.commit.interval.ms", "3600000");
         let mut consumer = joined(builder, 1).await;
         read(&mut consumer, 3).await;
@@ -290,8 +282,7 @@ fn a_seek_comes_before_the_commit_of_who_leaves() {
 fn what_was_processed_is_committed_before_what_is_assigned_by_hand_replaces_it() {
     for other_call in [false, true] {
         each(|protocol| async move {
-            let broker = broker(2);
-            produce(&broker, 0, 3);
+            let broker = broker_with(&[3, 0]);
             let builder = automatic(&broker, protocol).set("auto.commit.interval.ms", "3600000");
             let mut consumer = joined(builder, 2).await;
             read(&mut consumer, 3).await;
@@ -419,8 +410,7 @@ fn enforced_rebalances_are_rebalances_and_the_metadata_tells_who_a_member_is() {
 #[test]
 fn b152_b198_a_static_member_restarts_without_a_rebalance() {
     each(|protocol| async move {
-        let broker = broker(2);
-        produce(&broker, 0, 4);
+        let broker = broker_with(&[4, 0]);
         let builder = || automatic(&broker, protocol).set("group.instance.id", "i");
         let mut consumer = joined(builder(), 2).await;
         read(&mut consumer, 4).await;
@@ -455,8 +445,7 @@ fn b198_whether_to_leave_can_be_said() {
         (Some("i"), LeaveOption::RemainInGroup, false),
     ] {
         each(|protocol| async move {
-            let broker = broker(1);
-            produce(&broker, 0, 1);
+            let broker = broker_with(&[1]);
             let mut builder = automatic(&broker, protocol);
             if let Some(instance) = instance {
                 builder = builder.set("group.instance.id", instance);

@@ -8,7 +8,7 @@ use test_broker::{ApiKey, BatchBuilder, Fault, TestBroker};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::Event::{Eof, Record};
-use crate::support::{broker, builder, consumer, offsets, poll, produce, run, tp};
+use crate::support::{broker, broker_with, builder, offsets, poll, produce, reader_of, run, tp};
 
 const WINDOW: Duration = Duration::from_secs(10);
 
@@ -67,10 +67,8 @@ fn each_arrival_at_the_end_is_reported_once_after_its_records() {
 #[test]
 fn by_default_the_end_can_be_queried_but_is_not_reported() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 1);
-        let mut consumer = consumer(&broker);
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[1]);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
         assert_eq!(consumer.is_at_end(&tp(0)), None);
         sleep(WINDOW).await;
         assert_eq!(consumer.is_at_end(&tp(0)), Some(false));
@@ -82,8 +80,7 @@ fn by_default_the_end_can_be_queried_but_is_not_reported() {
 #[test]
 fn a_pending_signal_waits_for_resume_and_is_dropped_by_a_seek_or_unassignment() {
     run(async {
-        let broker = broker(2);
-        produce(&broker, 0, 1);
+        let broker = broker_with(&[1, 0]);
         let mut consumer = assigned(builder(&broker)).await;
         let reach_end = async |consumer: &Consumer| {
             consumer.seek(&tp(0), 1).await.unwrap();
@@ -109,8 +106,7 @@ fn a_pending_signal_waits_for_resume_and_is_dropped_by_a_seek_or_unassignment() 
 #[test]
 fn read_committed_ends_at_the_last_stable_offset_and_after_trailing_markers() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 1);
+        let broker = broker_with(&[1]);
         let open = BatchBuilder::new().producer(7, 0, 0).transactional();
         broker
             .append_raw("t", 0, &open.base_offset(1).record("v").build())

@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use super::warm_up;
 use crate::support::traffic::fetches;
-use crate::support::{broker_of, consumer, partitions, run};
+use crate::support::{broker_of, reader_of, run};
 
 const NODES: usize = 3;
 const MINUTE: Duration = Duration::from_secs(60);
@@ -16,8 +16,7 @@ fn an_idle_minute_is_two_requests_a_second_of_each_node_and_few_messages() {
     for polls in [false, true] {
         run(async {
             let broker = broker_of(NODES as i32, 12);
-            let mut consumer = consumer(&broker);
-            consumer.assign(partitions(12)).await.unwrap();
+            let mut consumer = reader_of(&broker, 12, &[]).await;
             warm_up(&broker, &mut consumer, &[0, 1, 2]).await;
             sleep(Duration::from_secs(2)).await;
             let before = consumer.metrics().await.unwrap();

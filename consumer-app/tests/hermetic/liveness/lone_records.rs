@@ -9,7 +9,7 @@ use tokio::time::sleep;
 
 use super::{delay_of_a_lone_record, warm_up};
 use crate::support::traffic::{fetches, session_fetches};
-use crate::support::{broker, builder, consumer, partitions, run, tp};
+use crate::support::{broker, consumer, partitions, reader_of, run, tp};
 
 /// Lane 2 polls for a moment at a time.
 const A_MOMENT: Duration = Duration::from_millis(52);
@@ -136,12 +136,8 @@ fn records_keep_coming_while_a_partition_is_on_its_way_back() {
 fn few_bytes_wait_for_fetch_max_wait_and_no_longer() {
     run(async {
         let broker = broker(2);
-        let mut consumer = builder(&broker)
-            .set("fetch.min.bytes", "1048576")
-            .set("fetch.max.wait.ms", "500")
-            .spawn_local()
-            .unwrap();
-        consumer.assign(partitions(2)).await.unwrap();
+        let settings = [("fetch.min.bytes", "1048576"), ("fetch.max.wait.ms", "500")];
+        let mut consumer = reader_of(&broker, 2, &settings).await;
         warm_up(&broker, &mut consumer, &[0]).await;
         broker.clear_requests();
         let begun = tokio::time::Instant::now();
@@ -164,8 +160,7 @@ fn few_bytes_wait_for_fetch_max_wait_and_no_longer() {
 fn one_live_partition_of_a_thousand() {
     run(async {
         let broker = broker(1_000);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(1_000)).await.unwrap();
+        let mut consumer = reader_of(&broker, 1_000, &[]).await;
         warm_up(&broker, &mut consumer, &[617]).await;
         sleep(Duration::from_secs(2)).await;
         broker.clear_requests();

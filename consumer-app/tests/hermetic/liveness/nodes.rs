@@ -7,7 +7,7 @@ use test_broker::{ApiKey, Fault, TestBroker};
 use tokio::time::{Instant, sleep};
 
 use super::{AT_ONCE, longest_delay, warm_up};
-use crate::support::{broker_of, consumer, partitions, poll, produce, run, tp};
+use crate::support::{broker_of, poll, produce, reader_of, run, tp};
 
 /// A record each 10 ms for 20 s.
 const RECORDS: usize = 2_000;
@@ -17,8 +17,7 @@ async fn world() -> (TestBroker, Consumer) {
     let broker = broker_of(3, 3);
     let leaders: Vec<_> = (0..3).map(|p| broker.leader("t", p).unwrap().0).collect();
     assert_eq!(leaders, [Some(1), Some(2), Some(3)]);
-    let consumer = consumer(&broker);
-    consumer.assign(partitions(3)).await.unwrap();
+    let consumer = reader_of(&broker, 3, &[]).await;
     (broker, consumer)
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use test_broker::{ApiKey, Fault};
 
 use crate::support::log::logged;
-use crate::support::{broker, builder, consumer, produce, read, run, tp};
+use crate::support::{broker, broker_with, builder, produce, read, reader_of, run};
 
 #[test]
 fn an_empty_client_id_is_generated_as_in_java() {
@@ -48,15 +48,13 @@ fn an_empty_client_id_is_generated_as_in_java() {
 fn a_long_throttle_time_is_not_reported_as_a_client_fault() {
     let (log, ()) = logged(|| {
         run(async {
-            let broker = broker(1);
-            produce(&broker, 0, 1);
+            let broker = broker_with(&[1]);
             broker.inject(
                 Fault::throttle(Duration::from_secs(120))
                     .on(ApiKey::Fetch)
                     .times(1),
             );
-            let mut consumer = consumer(&broker);
-            consumer.assign([tp(0)]).await.unwrap();
+            let mut consumer = reader_of(&broker, 1, &[]).await;
             assert!(
                 consumer
                     .poll(Duration::from_secs(100))

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use super::{AT_ONCE, delay_of_a_lone_record};
 use crate::support::delivered::Delivered;
 use crate::support::traffic::fetches;
-use crate::support::{broker_of, consumer, partitions, produce, run, tp};
+use crate::support::{broker_of, produce, reader_of, run, tp};
 
 const SEEDS: u64 = 300;
 const PARTITIONS: i32 = 6;
@@ -28,8 +28,7 @@ impl World {
     async fn new(seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
         let broker = broker_of(random.i32(1..=3), PARTITIONS);
-        let consumer = consumer(&broker);
-        consumer.assign(partitions(PARTITIONS)).await.unwrap();
+        let consumer = reader_of(&broker, PARTITIONS, &[]).await;
         Self {
             broker,
             consumer,

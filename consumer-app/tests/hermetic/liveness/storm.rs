@@ -7,14 +7,13 @@ use tokio::time::{Instant, interval};
 use super::AT_ONCE;
 use crate::support::delivered::Delivered;
 use crate::support::traffic::fetches;
-use crate::support::{broker_of, consumer, partitions, produce, run};
+use crate::support::{broker_of, produce, reader_of, run};
 
 #[test]
 fn f060_a_poll_dropped_each_millisecond_makes_progress_and_loses_nothing() {
     run(async {
         let broker = broker_of(3, 6);
-        let mut consumer = consumer(&broker);
-        consumer.assign(partitions(6)).await.unwrap();
+        let mut consumer = reader_of(&broker, 6, &[]).await;
         let mut delivered = Delivered::default();
         let mut tick = interval(Duration::from_millis(1));
         let (mut produced, mut dropped, mut longest) = (0, 0, Duration::ZERO);

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::{MIB, broker_of_large_batches, metrics};
 use crate::support::delivered::Delivered;
-use crate::support::{builder, partitions, poll, produce_batches, run, tp};
+use crate::support::{builder, fill_each, partitions, poll, produce_batches, run, tp};
 
 const BUDGET: usize = 4 * MIB;
 const SMALL: usize = 50_000;
@@ -109,9 +109,7 @@ fn it_is_discarded_at_most_once_among_busy_partitions_of_its_broker() {
             let broker = broker_of_large_batches(nodes, 6);
             produce_batches(&broker, large, 1, SMALL);
             produce_batches(&broker, large, 1, 3 * MIB);
-            for partition in 0..6 {
-                produce_batches(&broker, partition, 120, SMALL);
-            }
+            fill_each(&broker, 0..6, 120, SMALL);
             let mut consumer = slow_consumer(&broker);
             consumer.assign(partitions(6)).await.unwrap();
             let mut seconds = 0;

@@ -3,7 +3,7 @@
 use consumer_app::{Consumer, MetricsExporter, TopicPartition};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 
-use crate::support::{broker, builder, produce, read, run, tp};
+use crate::support::{broker_with, builder, read, reader_of, run, tp};
 
 /// What Prometheus would scrape after one more reading.
 async fn scrape(
@@ -24,16 +24,14 @@ async fn scrape(
 #[test]
 fn counters_go_on_with_the_next_consumer_and_gauges_end_with_theirs() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let recorder = PrometheusBuilder::new().build_recorder();
         for (count, total) in [(5, 5), (3, 8)] {
-            let mut consumer = builder(&broker)
-                .set("client.id", "billing")
-                .set("max.poll.records", &count.to_string())
-                .spawn_local()
-                .unwrap();
-            consumer.assign([tp(0)]).await.unwrap();
+            let settings = [
+                ("client.id", "billing"),
+                ("max.poll.records", &*count.to_string()),
+            ];
+            let mut consumer = reader_of(&broker, 1, &settings).await;
             read(&mut consumer, count).await;
             let mut exporter = MetricsExporter::default();
             let lines = scrape(&consumer, &recorder, &mut exporter).await;
@@ -54,14 +52,9 @@ fn counters_go_on_with_the_next_consumer_and_gauges_end_with_theirs() {
 #[test]
 fn prometheus_shows_javas_names_with_tags_as_labels() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
-        let mut consumer = builder(&broker)
-            .set("client.id", "billing")
-            .set("max.poll.records", "3")
-            .spawn_local()
-            .unwrap();
-        consumer.assign([tp(0)]).await.unwrap();
+        let broker = broker_with(&[10]);
+        let settings = [("client.id", "billing"), ("max.poll.records", "3")];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
         read(&mut consumer, 3).await;
         let recorder = PrometheusBuilder::new().build_recorder();
         let mut exporter = MetricsExporter::default();
@@ -95,8 +88,7 @@ fn prometheus_shows_javas_names_with_tags_as_labels() {
 #[test]
 fn metrics_of_an_unassigned_topic_expire_and_totals_keep_counting() {
     run(async {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         let mut consumer = builder(&broker).spawn_local().unwrap();
         let recorder = PrometheusBuilder::new().build_recorder();
         let mut exporter = MetricsExporter::default();

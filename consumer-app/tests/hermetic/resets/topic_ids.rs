@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::group::support::{Protocol, automatic, committed, each, manual};
 use crate::support::pipes::Pipe;
-use crate::support::{broker, builder, consumer, offsets, produce, read, run, tp};
+use crate::support::{broker, broker_with, builder, consumer, offsets, produce, read, run, tp};
 
 /// Polls for 20 s. Returns the delivered offsets and the errors.
 async fn drain(consumer: &mut Consumer) -> (Vec<i64>, Vec<Error>) {
@@ -52,7 +52,11 @@ impl Failover {
             cluster
         });
         let [primary, standby] = clusters.clone();
-        (primary, standby, Arc::new(Self(clusters.map(Pipe))))
+        (
+            primary,
+            standby,
+            Arc::new(Self(clusters.each_ref().map(Pipe::new))),
+        )
     }
 }
 
@@ -72,8 +76,7 @@ fn a_topic_recreated_after_partitions_for_and_assign_is_read_from_its_start() {
     // before and after the refresh that follows the assignment
     for seconds in [0, 10] {
         run(async {
-            let broker = broker(1);
-            produce(&broker, 0, 10);
+            let broker = broker_with(&[10]);
             let mut consumer = consumer(&broker);
             let partitions = consumer.partitions_for("t").await.unwrap();
             consumer.assign(partitions).await.unwrap();
@@ -100,8 +103,7 @@ fn an_offset_assigned_after_an_unnoticed_recreation_is_kept() {
 #[test]
 fn a_topic_recreated_after_a_rebalance_is_read_from_its_start() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         broker.create_topic("u", 1).unwrap();
         let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
         consumer.subscribe(["t", "u"]).await.unwrap();
@@ -118,8 +120,7 @@ fn a_topic_recreated_after_a_rebalance_is_read_from_its_start() {
 #[test]
 fn an_offset_of_the_old_topic_committed_during_a_rebalance_skips_nothing() {
     each(|protocol| async move {
-        let broker = broker(1);
-        produce(&broker, 0, 10);
+        let broker = broker_with(&[10]);
         broker.create_topic("u", 1).unwrap();
         let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
         consumer.subscribe(["t", "u"]).await.unwrap();
@@ -140,8 +141,7 @@ fn poll_reports_a_recreation_under_every_policy_that_can_skip_records() {
     for policy in ["latest", "by_duration:PT1H", "none"] {
         for records in [5, 15] {
             run(async {
-                let broker = broker(1);
-                produce(&broker, 0, 10);
+                let broker = broker_with(&[10]);
                 let builder = builder(&broker).set("auto.offset.reset", policy);
                 let mut consumer = builder.spawn_local().unwrap();
                 consumer.assign_at([(tp(0), 0)]).await.unwrap();

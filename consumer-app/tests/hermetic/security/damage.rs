@@ -31,7 +31,7 @@ struct Damaging {
 impl Connect for Damaging {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         if self.done.swap(true, Ordering::Relaxed) {
-            return Box::pin(async move { Pipe(self.broker.clone()).connect(host, port).await });
+            return Box::pin(async move { Pipe::new(&self.broker).connect(host, port).await });
         }
         Box::pin(async move {
             let (inner, writer) = split(self.broker.connect(1).map_err(io::Error::other)?);

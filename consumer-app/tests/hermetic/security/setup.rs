@@ -130,7 +130,7 @@ fn read_despite(quirk: Quirk) {
     run(async {
         let broker = sasl_broker(false, |settings| settings);
         produce(&broker, 0, 3);
-        let connector = Arc::new(Quirky(Pipe(broker.clone()), quirk));
+        let connector = Arc::new(Quirky(Pipe::new(&broker), quirk));
         read_in_a_group(alice(&broker, "SASL_PLAINTEXT", "PLAIN").connector(connector)).await;
     });
 }

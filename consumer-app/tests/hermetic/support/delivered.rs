@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use consumer_app::{Records, TopicPartition};
+use consumer_app::{Consumer, Records, TopicPartition};
 
 /// The next offset of each partition.
 #[derive(Debug, Default, Clone)]
@@ -23,6 +23,13 @@ impl Delivered {
             assert_eq!(record.offset(), *next, "{partition}");
             *next += 1;
             self.records += 1;
+        }
+    }
+
+    /// Polls until `total` records have been delivered.
+    pub(crate) async fn read_to(&mut self, consumer: &mut Consumer, total: usize) {
+        while self.records < total {
+            self.take(&super::poll(consumer).await);
         }
     }
 

@@ -8,26 +8,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use consumer_app::connect::{Connect, ConnectFuture, Stream};
-use test_broker::TestBroker;
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, ReadHalf, join, split};
+pub(crate) use consumer_app::testing::Pipe;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, join, split};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
-
-/// Connects to the nodes of a broker in this process.
-pub(crate) struct Pipe(pub(crate) TestBroker);
-
-impl Pipe {
-    fn open(&self, host: &str, port: u16) -> io::Result<DuplexStream> {
-        let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-        let node = self.0.node_at(host, port).ok_or_else(refused)?;
-        self.0.connect(node).map_err(|_| refused())
-    }
-}
-
-impl Connect for Pipe {
-    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
-        Box::pin(async move { Ok(Box::new(self.open(host, port)?) as Stream) })
-    }
-}
 
 /// Nodes at some distance: what they send arrives so much later.
 pub(crate) struct FarPipe {
@@ -39,7 +22,7 @@ impl Connect for FarPipe {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(async move {
             sleep(self.delay).await;
-            let (inner, writer) = split(self.pipe.open(host, port)?);
+            let (inner, writer) = split(self.pipe.connect(host, port).await?);
             let delay = self.delay;
             let reader = FarReader {
                 inner,
@@ -54,7 +37,7 @@ impl Connect for FarPipe {
 
 /// What is on its way, and when it arrives: a distance, but no limit of bandwidth.
 struct FarReader {
-    inner: ReadHalf<DuplexStream>,
+    inner: ReadHalf<Stream>,
     delay: Duration,
     under_way: VecDeque<(Instant, Vec<u8>)>,
     arrival: Pin<Box<Sleep>>,
@@ -114,7 +97,7 @@ impl Connect for MortalPipe {
         Box::pin(async move {
             let seed = self.seed.fetch_add(1, Ordering::Relaxed);
             let life = Duration::from_millis(fastrand::Rng::with_seed(seed).u64(500..=1500));
-            let inner = self.pipe.open(host, port)?;
+            let inner = self.pipe.connect(host, port).await?;
             let end = Box::pin(sleep_until(Instant::now() + life));
             Ok(Box::new(MortalStream { inner, end }) as Stream)
         })
@@ -122,7 +105,7 @@ impl Connect for MortalPipe {
 }
 
 struct MortalStream {
-    inner: DuplexStream,
+    inner: Stream,
     end: Pin<Box<Sleep>>,
 }
 

@@ -236,10 +236,8 @@ async fn await_coordinator() -> Result<()> {
         leave_open: false,
     };
     let spec = ProduceSpec {
-        topic: TOPIC.to_owned(),
-        records: 1,
         transactions: Some(transactions),
-        ..ProduceSpec::default()
+        ..ProduceSpec::new(TOPIC, 1)
     };
     spawn_blocking(|| {
         KAFKA.create_topic(TOPIC, 1, 1, &[])?;
