@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 /// The last numbers of both lists.
 const LAST: [(char, u32); 2] = [('F', 78), ('B', 209)];
 
-fn workspace() -> PathBuf {
+pub(crate) fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// All Rust sources, by their path from the top of the workspace.
-fn sources(folder: &Path, found: &mut Vec<(String, String)>) {
+/// All files whose names end in `suffix`: the path from the workspace root, and the text.
+pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
         let name = path
@@ -22,9 +22,9 @@ fn sources(folder: &Path, found: &mut Vec<(String, String)>) {
             .into_owned();
         if path.is_dir() {
             if name != "target" && !name.starts_with('.') {
-                sources(&path, found);
+                files(&path, suffix, found);
             }
-        } else if name.ends_with(".rs") {
+        } else if name.ends_with(suffix) {
             let short = path
                 .strip_prefix(workspace())
                 .expect("within the workspace");
@@ -46,7 +46,7 @@ fn numbers_of(name: &str) -> impl Iterator<Item = String> {
 /// The files that test each number.
 fn tested() -> BTreeMap<String, BTreeSet<String>> {
     let mut all = Vec::new();
-    sources(&workspace(), &mut all);
+    files(&workspace(), ".rs", &mut all);
     let mut tested: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for (file, text) in all {
         for line in text.lines() {

@@ -20,6 +20,7 @@ mod group;
 mod idle_connections;
 mod known_end;
 mod leaders;
+mod links;
 mod liveness;
 mod memory;
 mod memory_kept;
