@@ -45,8 +45,11 @@ impl MemoryQueue {
         self.waiting.iter().any(|reply| reply.ticket == ticket)
     }
 
+    #[inline]
     pub(super) fn forget(&mut self, ticket: TicketId) {
-        self.waiting.retain(|reply| reply.ticket != ticket);
+        if !self.waiting.is_empty() {
+            self.waiting.retain(|reply| reply.ticket != ticket);
+        }
         if self.overdrawn == Some(ticket) {
             self.overdrawn = None;
         }

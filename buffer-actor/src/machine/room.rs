@@ -82,9 +82,11 @@ impl Room {
 impl<D> BufferMachine<D> {
     /// Repeats the requests whose responses fit now, oldest first. Returns whether one still waits for memory.
     pub(super) fn serve_rooms(&mut self, effects: &mut Effects<D>) -> bool {
-        if self.rooms.is_empty() {
-            return false;
-        }
+        !self.rooms.is_empty() && self.serve_each_room(effects)
+    }
+
+    #[cold]
+    fn serve_each_room(&mut self, effects: &mut Effects<D>) -> bool {
         let mut rooms = std::mem::take(&mut self.rooms);
         rooms.retain(|room| self.is_needed(room));
         let waits = rooms
