@@ -12,7 +12,7 @@ use crate::case::{IDLE, Load, NODES, PARTITIONS};
 const LARGEST: &str = "20000000";
 
 pub(crate) enum Source {
-    Kafka(Cluster),
+    Kafka(Box<Cluster>),
     Embedded {
         broker: TestBroker,
         // last: the broker runs in it
@@ -39,7 +39,7 @@ impl Source {
                 kafka.produce(spec(load, partition))?;
             }
         }
-        Ok(Self::Kafka(kafka))
+        Ok(Self::Kafka(Box::new(kafka)))
     }
 
     pub(crate) fn embedded(loads: &[Load]) -> Result<Self> {
