@@ -29,5 +29,5 @@ quick_suites=(--test={data_path,failures,groups,security,assignors})
 kafka_test() {
     need javac default-jdk-headless
     need mvn maven
-    RUST_TEST_THREADS=4 cargo test --workspace --features integration-tests/real-kafka --locked "$@"
+    RUST_TEST_THREADS=4 cargo test --workspace --features integration-tests/real-kafka --locked --no-fail-fast "$@"
 }
