@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use consumer_app::{Consumer, TopicPartition};
+use consumer_app::{Consumer, Error, GroupError, TopicPartition};
 use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec};
 
 use super::member::{LIMIT, PROTOCOLS, builder};
@@ -37,10 +36,11 @@ async fn the_time_from_a_leave_to_the_first_record_at_the_new_owner() -> Result<
             .start()?,
     );
     kafka.create_topic("t", PARTITIONS, 1, &[])?;
-    let is_over = Arc::new(AtomicBool::new(false));
-    let (cluster, over) = (Arc::clone(&kafka), Arc::clone(&is_over));
+    // Dropped on every way out of the test: the runtime waits for the producer.
+    let running = Arc::new(());
+    let (cluster, test) = (Arc::clone(&kafka), Arc::downgrade(&running));
     let producer = tokio::task::spawn_blocking(move || -> Result<()> {
-        while !over.load(Ordering::Relaxed) {
+        while test.strong_count() > 0 {
             cluster.produce(ProduceSpec {
                 partitioning: Partitioning::RoundRobin,
                 ..ProduceSpec::new("t", 240)
@@ -62,7 +62,15 @@ async fn the_time_from_a_leave_to_the_first_record_at_the_new_owner() -> Result<
                 leaves.poll(Duration::from_millis(50)).await?;
             }
             leaves.poll(Duration::from_millis(50)).await?;
-            leaves.commit().await?;
+            match leaves.commit().await {
+                // If it joined first, it has polled through the rebalance without a commit.
+                Err(Error::Group(error))
+                    if matches!(*error, GroupError::PartitionsRevoked { .. }) =>
+                {
+                    println!("{error}")
+                }
+                committed => committed?,
+            }
             let moves: BTreeSet<TopicPartition> = leaves.assignment().into_iter().collect();
             let closing = tokio::spawn(async move { leaves.close(Duration::from_secs(5)).await });
             let begin = Instant::now();
@@ -86,6 +94,6 @@ async fn the_time_from_a_leave_to_the_first_record_at_the_new_owner() -> Result<
         times.sort();
         println!("{protocol}: heartbeats each {HEARTBEAT:?}, read again after {times:?}");
     }
-    is_over.store(true, Ordering::Relaxed);
+    drop(running);
     producer.await?
 }
