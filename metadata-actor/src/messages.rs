@@ -57,7 +57,7 @@ pub struct RefreshMetadata {
 #[rtype(result = "()")]
 pub struct LeadersTold(pub Vec<NewLeader>);
 
-/// Session -> Metadata: a node was reached, or could not be, or what it answers is of no use.
+/// Session -> Metadata: a node responded, was unreachable, or sent an invalid response.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct NodeReached {

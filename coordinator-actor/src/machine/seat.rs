@@ -1,8 +1,8 @@
 //! What a member owns, and how it is taken from the application and given to it.
 //!
-//! Partitions that are taken away leave the buffer at once: no later poll gives records of them. If offsets are committed
-//! automatically, the next poll makes what was given count as processed, that is committed, and only then the listener is called
-//! and the partitions are somebody else's. Without a listener and without automatic commits, the member keeps partitions with
+//! Revoked partitions leave the buffer at once, so no later poll delivers their records. With automatic commits, the next poll marks
+//! the delivered records as processed; the member commits them, calls the listener, and then releases the partitions.
+//! Without a listener and without automatic commits, the member keeps partitions with
 //! delivered, uncommitted records until those are committed or the next poll begins.
 
 use std::collections::{BTreeSet, VecDeque};

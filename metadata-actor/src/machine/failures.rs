@@ -17,11 +17,11 @@ use super::super::watch::lasts;
 use super::{Effect, MetadataMachine};
 use crate::messages::FetchStalled;
 
-/// So often in a row a broker must be of no use before the application hears of it: one broken answer is no news.
+/// Consecutive failures before a broker is reported, so that one damaged response does not fail a poll.
 const FAILURES_BEFORE_TOLD: u32 = 3;
 
 impl MetadataMachine {
-    /// A node was reached, or not, by somebody else; `failures` times in a row it was of no use.
+    /// A session reports a success at a node, or the latest of `failures` consecutive failures.
     pub(crate) fn node_reached(
         &mut self,
         now: Instant,
