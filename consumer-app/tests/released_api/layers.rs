@@ -4,9 +4,9 @@
 const LAYERS: [&[&str]; 8] = [
     &["kafka-types", "actor-kit"],
     &["kafka-wire", "record-batch"],
-    &["buffer-actor", "test-broker"],
+    &["buffer-actor", "test-broker", "kafka-auth"],
     &["metadata-actor"],
-    &["session-actor", "coordinator-actor"],
+    &["session-actor", "coordinator-actor", "producer-actor"],
     &["fetch-actor"],
     &["consumer-app"],
     &["integration-tests", "stage-bench"],

@@ -1,0 +1,1 @@
+//! Authentication providers for Kafka clients: OIDC, AWS MSK IAM, Google and Kerberos.
