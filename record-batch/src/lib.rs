@@ -64,6 +64,7 @@ mod control;
 mod crc;
 mod decoded_batch;
 mod decoder;
+pub mod encode;
 mod entries;
 mod error;
 mod legacy;

@@ -1,5 +1,6 @@
-use bytes::{BufMut, Bytes};
-use record_batch::{Compression, produced};
+use bytes::Bytes;
+use record_batch::Compression;
+use record_batch::encode::{BatchFields, put_record};
 
 use super::ProducerRecord;
 use super::compress::compress;
@@ -169,76 +170,34 @@ impl BatchBuilder {
             None => times.max().unwrap_or(self.timestamp),
         };
         let mut records = Vec::new();
-        let mut scratch = Vec::new();
         for (offset_delta, record) in &self.records {
             let timestamp_delta = self.time_of(record).wrapping_sub(base_timestamp);
-            scratch.clear();
-            put_record(&mut scratch, timestamp_delta, *offset_delta, record);
-            put_varint(&mut records, scratch.len() as i64);
-            records.extend_from_slice(&scratch);
+            let (key, value) = (record.key.as_deref(), record.value.as_deref());
+            put_record(
+                &mut records,
+                timestamp_delta,
+                *offset_delta,
+                key,
+                value,
+                &record.headers,
+            );
         }
         let records = compress(self.compression, records).expect("a codec that writes to memory");
 
         let last_record = self.records.last().map_or(0, |(delta, _)| *delta);
-        let (producer_id, producer_epoch, base_sequence) = self.producer;
-        let mut batch = Vec::with_capacity(61 + records.len());
-        batch.put_i64(self.base_offset);
-        batch.put_i32(i32::try_from(49 + records.len()).expect("a batch of less than 2 GiB"));
-        batch.put_i32(self.leader_epoch);
-        batch.put_i8(2);
-        batch.put_u32(0);
-        batch.put_i16(self.attributes | i16::from(self.compression.id()));
-        batch.put_i32(self.last_offset_delta.unwrap_or(last_record));
-        batch.put_i64(base_timestamp);
-        batch.put_i64(max_timestamp);
-        batch.put_i64(producer_id);
-        batch.put_i16(producer_epoch);
-        batch.put_i32(base_sequence);
-        batch.put_i32(self.record_count.unwrap_or(self.records.len() as i32));
-        batch.extend(records);
-        produced::write_crc(&mut batch).expect("one whole batch");
-        Bytes::from(batch)
+        let mut fields = BatchFields::default();
+        fields.base_offset = self.base_offset;
+        fields.leader_epoch = self.leader_epoch;
+        fields.attributes = self.attributes | i16::from(self.compression.id());
+        fields.last_offset_delta = self.last_offset_delta.unwrap_or(last_record);
+        fields.base_timestamp = base_timestamp;
+        fields.max_timestamp = max_timestamp;
+        fields.producer = self.producer;
+        fields.record_count = self.record_count.unwrap_or(self.records.len() as i32);
+        fields.encode(&records)
     }
 
     fn time_of(&self, record: &ProducerRecord) -> i64 {
         record.timestamp.unwrap_or(self.timestamp)
     }
-}
-
-fn put_record(
-    buffer: &mut Vec<u8>,
-    timestamp_delta: i64,
-    offset_delta: i32,
-    record: &ProducerRecord,
-) {
-    buffer.put_i8(0);
-    put_varint(buffer, timestamp_delta);
-    put_varint(buffer, i64::from(offset_delta));
-    put_nullable(buffer, record.key.as_deref());
-    put_nullable(buffer, record.value.as_deref());
-    put_varint(buffer, record.headers.len() as i64);
-    for (name, value) in &record.headers {
-        put_nullable(buffer, Some(name));
-        put_nullable(buffer, value.as_deref());
-    }
-}
-
-fn put_nullable(buffer: &mut Vec<u8>, bytes: Option<&[u8]>) {
-    match bytes {
-        Some(bytes) => {
-            put_varint(buffer, bytes.len() as i64);
-            buffer.extend_from_slice(bytes);
-        }
-        None => put_varint(buffer, -1),
-    }
-}
-
-/// Zigzag, seven bits a byte, least significant first.
-fn put_varint(buffer: &mut Vec<u8>, value: i64) {
-    let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
-    while rest >= 0x80 {
-        buffer.push(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    buffer.push(rest as u8);
 }
