@@ -64,6 +64,7 @@ mod group;
 mod metrics;
 mod offsets;
 mod positions;
+mod producer;
 mod reader;
 mod records;
 mod security;

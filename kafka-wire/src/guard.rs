@@ -10,6 +10,7 @@
 
 mod cluster;
 mod groups;
+mod produce;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -20,6 +21,7 @@ pub use groups::{
     FIND_COORDINATOR, HEARTBEAT, JOIN_GROUP, LEAVE_GROUP, OFFSET_COMMIT, OFFSET_FETCH,
     SASL_AUTHENTICATE, SASL_HANDSHAKE, SYNC_GROUP,
 };
+pub use produce::PRODUCE;
 pub use schema::Schema;
 
 use schema::{Field, Kind};
@@ -38,6 +40,7 @@ const MAX_UNKNOWN_TAGS: u32 = 1 << 20;
 pub fn response(api: ApiKey) -> Option<&'static Schema> {
     match api {
         ApiKey::ApiVersions => Some(&API_VERSIONS),
+        ApiKey::Produce => Some(&PRODUCE),
         ApiKey::Metadata => Some(&METADATA),
         ApiKey::ListOffsets => Some(&LIST_OFFSETS),
         ApiKey::OffsetForLeaderEpoch => Some(&OFFSET_FOR_LEADER_EPOCH),

@@ -6,6 +6,7 @@ use actor_kit::Backoff;
 use buffer_actor::{BufferConfig, Policy, ResetPolicy};
 use kafka_types::Address;
 use metadata_actor::MetadataConfig;
+use producer_actor::ProducerConfig;
 use record_batch::DecodeOptions;
 use session_actor::machine::SessionConfig;
 
@@ -71,6 +72,17 @@ pub(super) fn metadata(config: &ConsumerConfig) -> MetadataConfig {
         api_timeout: config.default_api_timeout(),
         max_age: config.metadata_max_age(),
     }
+}
+
+pub(super) fn producer(config: &ConsumerConfig) -> ProducerConfig {
+    let mut producer = ProducerConfig::new(bootstrap(config));
+    producer.retry = retry(config);
+    producer.request_timeout = config.request_timeout();
+    producer.delivery_timeout = config.default_api_timeout();
+    producer.metadata_max_age = config.metadata_max_age();
+    producer.max_idle = config.connections_max_idle();
+    producer.auto_create_topics = config.allow_auto_create_topics();
+    producer
 }
 
 pub(crate) fn bootstrap(config: &ConsumerConfig) -> Vec<Address> {

@@ -11,7 +11,7 @@ use fetch_actor::messages::CloseAll;
 use tokio::sync::oneshot;
 use tracing::{debug, error};
 
-use super::Ports;
+use super::{LazyProducer, Ports};
 
 /// Upper limit on the time to close the fetch sessions.
 const LONGEST_CLOSE: Duration = Duration::from_secs(30);
@@ -21,6 +21,7 @@ const FAILED_CLOSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct FacadeActor {
     pub(super) ports: Ports,
+    pub(super) producer: LazyProducer,
     /// Dropped to signal that shutdown is complete.
     pub(super) ended: Option<oneshot::Sender<()>>,
 }
@@ -110,6 +111,7 @@ impl Handler<Close> for FacadeActor {
             let _ = tokio::time::timeout_at(until, closed).await;
         };
         ctx.spawn(closing.into_actor(self).map(|(), actor, ctx| {
+            actor.producer.stop();
             actor.ports.fetch.do_send(Stop);
             actor.ports.metadata.do_send(Stop);
             actor.ports.buffer.do_send(Stop);

@@ -10,6 +10,7 @@ use coordinator_actor::{CoordinatorActor, GroupConfig, LinkOptions};
 use fetch_actor::{FetchActor, LaneReports, OpenLane};
 use kafka_types::{Address, NodeId, Peer};
 use metadata_actor::MetadataActor;
+use producer_actor::{Producer, ProducerActor};
 use session_actor::{LaneNeighbours, LaneOptions, SessionActor};
 
 use super::{Ports, settings};
@@ -45,11 +46,7 @@ impl<R: Route> Wiring<R> {
     ) -> Result<GroupPort, AssignError> {
         let (config, ports, route) = (&self.plan.config, &self.ports, &self.route);
         let (events, port) = GroupPort::new();
-        let link = LinkOptions {
-            client_id: config.client_id().into(),
-            setup_timeout: config.socket_connection_setup_timeout(),
-            connector: Arc::clone(&self.plan.connector),
-        };
+        let link = self.link_options();
         let neighbours = coordinator_actor::Neighbours {
             assign: route.to(&ports.buffer),
             found: route.to(&ports.buffer),
@@ -155,8 +152,10 @@ impl<R: Route> Wiring<R> {
             connector: Arc::clone(&self.plan.connector),
         };
         let coordinator = ports.coordinator.iter().map(|actor| route.to(actor));
+        // The facade keeps the broker list for a producer that starts later.
+        let others = [route.to(&ports.fetch), ports.facade.clone().recipient()];
         let neighbours = metadata_actor::Neighbours {
-            snapshot: coordinator.chain([route.to(&ports.fetch)]).collect(),
+            snapshot: coordinator.chain(others).collect(),
             found: route.to(&ports.buffer),
             epochs_end: route.to(&ports.buffer),
             recreated: route.to(&ports.buffer),
@@ -166,6 +165,21 @@ impl<R: Route> Wiring<R> {
         let status = Box::new(ports.status.clone());
         let actor = MetadataActor::new(settings::metadata(config), options, neighbours, status);
         context.run(actor.watched(self.vital("metadata")))
+    }
+
+    pub(super) fn start_producer(&self) -> Producer {
+        let config = settings::producer(&self.plan.config);
+        let actor = ProducerActor::new(config, self.link_options(), fastrand::u64(..));
+        Producer::start(actor.watched(self.vital("producer")))
+    }
+
+    fn link_options(&self) -> LinkOptions {
+        let config = &self.plan.config;
+        LinkOptions {
+            client_id: config.client_id().into(),
+            setup_timeout: config.socket_connection_setup_timeout(),
+            connector: Arc::clone(&self.plan.connector),
+        }
     }
 
     fn vital(&self, actor: &'static str) -> Vital {

@@ -40,7 +40,8 @@ macro_rules! case {
     };
 }
 
-pub(crate) const CASES: [Case; 16] = [
+pub(crate) const CASES: [Case; 17] = [
+    case!(ProduceResponse, PRODUCE, produce),
     case!(ApiVersionsResponse, API_VERSIONS, api_versions),
     case!(MetadataResponse, METADATA, metadata),
     case!(ListOffsetsResponse, LIST_OFFSETS, list_offsets),
@@ -431,4 +432,37 @@ fn subscription(random: &mut Random, version: i16) -> ConsumerProtocolSubscripti
             .with_topic(random.text().into())
             .with_partitions(random.list(Random::i32))
     }))
+}
+
+fn produce(random: &mut Random, version: i16) -> ProduceResponse {
+    use kafka_protocol::messages::produce_response::*;
+    let partition = |random: &mut Random| {
+        let mut partition = PartitionProduceResponse::default()
+            .with_index(random.i32())
+            .with_error_code(random.i16())
+            .with_error_message(random.maybe(Random::text))
+            .with_record_errors(random.list(|random| {
+                BatchIndexAndErrorMessage::default()
+                    .with_batch_index_error_message(random.maybe(Random::text))
+            }))
+            .with_unknown_tagged_fields(random.tags());
+        if version >= 10 {
+            partition.current_leader.leader_epoch = random.i32();
+        }
+        partition
+    };
+    let mut response = ProduceResponse::default().with_responses(random.list(|random| {
+        TopicProduceResponse::default()
+            .with_name(random.text().into())
+            .with_topic_id(random.uuid())
+            .with_partition_responses(random.list(partition))
+    }));
+    if version >= 10 {
+        response.node_endpoints = random.list(|random| {
+            NodeEndpoint::default()
+                .with_host(random.text())
+                .with_rack(random.maybe(Random::text))
+        });
+    }
+    response
 }

@@ -1,0 +1,142 @@
+//! Why a send failed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
+
+/// A record was not acknowledged. It may still have been written, if a response was lost.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProduceError {
+    /// The topic did not appear before the deadline.
+    #[error(
+        "Produce to {topic} failed: {}; create the topic",
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+    )]
+    #[non_exhaustive]
+    UnknownTopic {
+        /// The destination.
+        topic: Arc<str>,
+    },
+    /// An ACL is missing.
+    #[error(
+        "Produce to {topic} failed: {}; grant Write on the topic",
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED
+    )]
+    #[non_exhaustive]
+    Unauthorized {
+        /// The destination.
+        topic: Arc<str>,
+    },
+    /// The record is too large even in a batch of its own.
+    #[error(
+        "Produce to {topic} failed: {code}; the record and its headers must fit the topic's max.message.bytes and \
+         segment.bytes, and may not exceed 100 MB"
+    )]
+    #[non_exhaustive]
+    TooLarge {
+        /// The destination.
+        topic: Arc<str>,
+        /// `MESSAGE_TOO_LARGE` or `RECORD_LIST_TOO_LARGE`.
+        code: ErrorCode,
+    },
+    /// Any other error code in a Produce or Metadata response.
+    #[error("Produce to {topic} failed: {code}{}", suffix(": ", reason.as_ref()))]
+    #[non_exhaustive]
+    Rejected {
+        /// The destination.
+        topic: Arc<str>,
+        /// The broker's error code.
+        code: ErrorCode,
+        /// The broker's error message (KIP-467).
+        reason: Option<Arc<str>>,
+    },
+    /// There was no usable response.
+    #[error("Produce to {topic} failed: {source}")]
+    #[non_exhaustive]
+    Connection {
+        /// The destination.
+        topic: Arc<str>,
+        /// The cause.
+        source: WireError,
+    },
+    /// Retries did not succeed before the deadline.
+    #[error(
+        "Produce to {topic} was not acknowledged within {} ms (default.api.timeout.ms){}",
+        after.as_millis(),
+        suffix("; last error: ", last.as_ref())
+    )]
+    #[non_exhaustive]
+    TimedOut {
+        /// The destination.
+        topic: Arc<str>,
+        /// The timeout.
+        after: Duration,
+        /// The error of the last completed attempt.
+        last: Option<Box<Self>>,
+    },
+    /// The producer has stopped.
+    #[error("Produce failed: the producer has stopped")]
+    Closed,
+}
+
+fn suffix(separator: &str, detail: Option<impl std::fmt::Display>) -> String {
+    detail.map_or_else(String::new, |detail| format!("{separator}{detail}"))
+}
+
+impl ProduceError {
+    /// Whether sending the record again may succeed without an operator's action.
+    pub fn is_retriable(&self) -> bool {
+        match self {
+            Self::TimedOut { .. } => true,
+            Self::Rejected { code, .. } => code.is_retriable(),
+            Self::Connection { source, .. } => source.is_retriable(),
+            Self::UnknownTopic { .. }
+            | Self::Unauthorized { .. }
+            | Self::TooLarge { .. }
+            | Self::Closed => false,
+        }
+    }
+
+    pub(crate) fn from_code(topic: &Arc<str>, code: ErrorCode, reason: Option<&str>) -> Self {
+        let topic = Arc::clone(topic);
+        match code {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Self::UnknownTopic { topic },
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => Self::Unauthorized { topic },
+            ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => {
+                Self::TooLarge { topic, code }
+            }
+            _ => Self::Rejected {
+                topic,
+                code,
+                reason: reason.map(Arc::from),
+            },
+        }
+    }
+
+    pub(crate) fn from_wire(topic: &Arc<str>, source: &WireError) -> Self {
+        Self::Connection {
+            topic: Arc::clone(topic),
+            source: source.clone(),
+        }
+    }
+
+    /// Whether the producer retries until the deadline. A new topic takes time to reach every broker.
+    pub(crate) fn is_transient(&self) -> bool {
+        self.is_retriable() || matches!(self, Self::UnknownTopic { .. })
+    }
+
+    /// Whether one record can cause this error for its whole batch. Brokers before 2.4 report invalid records as corrupt.
+    pub(crate) const fn is_caused_by_record(&self) -> bool {
+        matches!(
+            self,
+            Self::TooLarge { .. }
+                | Self::Rejected {
+                    code: ErrorCode::INVALID_RECORD | ErrorCode::CORRUPT_MESSAGE,
+                    ..
+                }
+        )
+    }
+}
