@@ -1,12 +1,13 @@
 //! The configuration: every key of the Java consumer, by its own name.
 //!
 //! Each key is declared once, in the module of its subject (`client`, `fetch`, `group`, `tls`, `sasl`, `tokens`), and keys that
-//! can have no effect are in `refused`. From these come the getters of [`ConsumerConfig`], the checks, and
+//! can have no effect are in `compat`. From these come the getters of [`ConsumerConfig`], the checks, and
 //! `docs/configuration.md`. What does not concern one key alone is in `rules`.
 
 mod bootstrap;
 mod choice;
 mod client;
+mod compat;
 mod document;
 mod environment;
 mod error;
@@ -17,7 +18,6 @@ mod key;
 mod kind;
 mod offset_reset;
 mod properties;
-mod refused;
 mod rules;
 mod sasl;
 mod secret;
@@ -73,6 +73,7 @@ pub struct ConsumerConfig {
     tokens: tokens::Tokens,
     /// The keys that were given, whatever their values: some must not be given at all beside others.
     given: BTreeSet<&'static str>,
+    skipped: BTreeSet<String>,
 }
 
 impl ConsumerConfig {
@@ -89,6 +90,7 @@ impl ConsumerConfig {
                 self.given.insert(found.name);
                 Ok(())
             }
+            Slot::Alias(target) => self.set(target, value),
             Slot::Nowhere { accepted, .. }
                 if accepted
                     .iter()
@@ -109,7 +111,11 @@ impl ConsumerConfig {
                     reason,
                     accepted,
                 },
-                KeyStatus::Supported => return Ok(()),
+                KeyStatus::Skipped(_) => {
+                    self.skipped.insert(key.to_owned());
+                    return Ok(());
+                }
+                KeyStatus::Supported | KeyStatus::Alias(_) => return Ok(()),
             }),
         }
     }
@@ -138,6 +144,7 @@ impl ConsumerConfig {
                 self.given.insert(key.name);
             }
         }
+        self.skipped.extend(later.skipped.iter().cloned());
         self
     }
 
@@ -146,7 +153,13 @@ impl ConsumerConfig {
     /// # Errors
     /// All errors found.
     pub fn validate(&self) -> Result<Vec<ConfigWarning>, ConfigErrors> {
-        rules::check(self)
+        let mut warnings = rules::check(self)?;
+        if !self.skipped.is_empty() {
+            warnings.push(ConfigWarning::Skipped {
+                keys: self.skipped.iter().cloned().collect(),
+            });
+        }
+        Ok(warnings)
     }
 
     /// All known keys, grouped by subject.
@@ -164,7 +177,7 @@ impl ConsumerConfig {
             .filter(|key| self.is_given(key.name))
             .filter_map(|key| match &key.slot {
                 Slot::Field(field) => (field.write)(self).map(|value| (key, value)),
-                Slot::Nowhere { .. } => None,
+                Slot::Alias(_) | Slot::Nowhere { .. } => None,
             })
     }
 }

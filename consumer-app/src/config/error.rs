@@ -216,6 +216,13 @@ pub enum ConfigWarning {
     /// An entry of `bootstrap.servers` cannot be used; the others are.
     #[error("bootstrap.servers: ignoring {0}")]
     IgnoredServer(super::IgnoredServer),
+    /// Keys of other clients that have no effect here.
+    #[error("skipped keys that do not apply to this consumer: {}", .keys.join(", "))]
+    #[non_exhaustive]
+    Skipped {
+        /// Their names, sorted.
+        keys: Vec<String>,
+    },
     /// An initial backoff or timeout exceeds its maximum, so the maximum applies.
     #[error("{key} exceeds {maximum}, which is used instead")]
     AboveMaximum {

@@ -7,7 +7,7 @@ use kafka_wire::fetch::IsolationLevel;
 
 use super::ConsumerConfig;
 use super::key::{ConfigKey, Field, Nature, Slot};
-use super::kind::{Flag, Kind, Number, OneOf, Reset, Shown, Span, shown_by_copy};
+use super::kind::{Flag, Kind, LibrdkafkaFlag, Number, OneOf, Reset, Shown, Span, shown_by_copy};
 use super::offset_reset::OffsetReset;
 use super::section::{returned, section};
 
@@ -45,7 +45,7 @@ section! {
 
     /// Whether a poll reports, in `partition_eofs`, each partition whose position has reached the high watermark (the last
     /// stable offset under `read_committed`). The key is librdkafka's; here the signal is not an error.
-    "enable.partition.eof" => pub enable_partition_eof: bool = Flag, false;
+    "enable.partition.eof" => pub enable_partition_eof: bool = LibrdkafkaFlag, false;
 
     /// Whether each batch's CRC is verified before its records are delivered.
     "check.crcs" => pub check_crcs: bool = Flag, true;

@@ -5,7 +5,9 @@ use std::time::Duration;
 use super::ConsumerConfig;
 use super::choice::{Assignor, GroupProtocol};
 use super::key::{ConfigKey, Field, Nature, Slot};
-use super::kind::{Assignors, Flag, Kind, OneOf, Optional, Shown, Span, Text, shown_by_copy};
+use super::kind::{
+    Assignors, Flag, Kind, LibrdkafkaFlag, OneOf, Optional, Shown, Span, Text, shown_by_copy,
+};
 use super::section::{returned, section};
 
 shown_by_copy!(GroupProtocol);
@@ -47,7 +49,7 @@ section! {
 
     /// Whether delivered records count as processed without a call of `store_offset`. If `false`, automatic commits, `commit` and
     /// `close` commit only stored offsets, as in librdkafka.
-    "enable.auto.offset.store" => pub enable_auto_offset_store: bool = Flag, true;
+    "enable.auto.offset.store" => pub enable_auto_offset_store: bool = LibrdkafkaFlag, true;
 
     /// The time between automatic commits.
     "auto.commit.interval.ms" => pub auto_commit_interval: Duration = Span::int_ms(0), Duration::from_secs(5);

@@ -3,7 +3,7 @@
 use super::error::{ConfigError, excerpt};
 use super::feature::Feature;
 use super::kind::{Kind, Refusal};
-use super::{ConsumerConfig, client, fetch, group, refused, sasl, tls, tokens};
+use super::{ConsumerConfig, client, compat, fetch, group, sasl, tls, tokens};
 
 /// What a key of the configuration is: [`ConsumerConfig::keys`] has all of them.
 pub struct ConfigKey {
@@ -16,6 +16,8 @@ pub struct ConfigKey {
 pub(super) enum Slot {
     /// Into a field of the configuration.
     Field(Field),
+    /// Into the field of the key with this name.
+    Alias(&'static str),
     /// Nowhere: the key is known, and can have no effect.
     Nowhere {
         type_name: &'static str,
@@ -58,6 +60,10 @@ pub enum KeyStatus {
     NotYet(&'static str),
     /// It cannot have one, for the reason given here.
     Refused(&'static str),
+    /// It is another name for the key given here.
+    Alias(&'static str),
+    /// It is ignored for the reason given here, and named in [`ConfigWarning::Skipped`](super::ConfigWarning::Skipped).
+    Skipped(&'static str),
 }
 
 impl ConfigKey {
@@ -78,6 +84,7 @@ impl ConfigKey {
     pub fn type_name(&self) -> &'static str {
         match &self.slot {
             Slot::Field(field) => (field.nature)().type_name,
+            Slot::Alias(target) => named(target).map_or("string", Self::type_name),
             Slot::Nowhere { type_name, .. } => type_name,
         }
     }
@@ -87,6 +94,7 @@ impl ConfigKey {
     pub fn default_value(&self) -> Option<String> {
         match &self.slot {
             Slot::Field(field) => (field.write)(&ConsumerConfig::default()),
+            Slot::Alias(_) => None,
             Slot::Nowhere { accepted, .. } => accepted.first().map(|first| (*first).to_owned()),
         }
     }
@@ -96,6 +104,7 @@ impl ConfigKey {
     pub fn allowed(&self) -> String {
         match &self.slot {
             Slot::Field(field) => (field.nature)().allowed,
+            Slot::Alias(target) => named(target).map(Self::allowed).unwrap_or_default(),
             Slot::Nowhere { accepted, .. } => {
                 let values = accepted
                     .iter()
@@ -114,6 +123,7 @@ impl ConfigKey {
                 ..
             }) if !feature.is_built() => KeyStatus::NotYet(feature.describe()),
             Slot::Field(_) => KeyStatus::Supported,
+            Slot::Alias(target) => KeyStatus::Alias(target),
             Slot::Nowhere { status, .. } => *status,
         }
     }
@@ -134,18 +144,27 @@ const FAMILIES: [(&str, &str); 2] = [
     ("internal.", "internal to the Java client"),
 ];
 
-/// All keys, as they are documented: by subject.
+/// The keys that have a field, under their headings in the documentation.
+pub(super) static SECTIONS: &[(&str, &[ConfigKey])] = &[
+    ("Client", client::KEYS),
+    ("Fetching", fetch::KEYS),
+    ("Groups", group::KEYS),
+    ("TLS", tls::KEYS),
+    ("SASL", sasl::KEYS),
+    ("Tokens (OAUTHBEARER)", tokens::KEYS),
+];
+
+/// All keys, by subject.
 pub(super) fn all() -> impl Iterator<Item = &'static ConfigKey> {
-    let sections = [
-        client::KEYS,
-        fetch::KEYS,
-        group::KEYS,
-        tls::KEYS,
-        sasl::KEYS,
-        tokens::KEYS,
-        refused::KEYS,
-    ];
-    sections.into_iter().flatten()
+    SECTIONS
+        .iter()
+        .flat_map(|(_, keys)| *keys)
+        .chain(compat::keys())
+}
+
+/// The key with exactly this name.
+pub(super) fn named(name: &str) -> Option<&'static ConfigKey> {
+    all().find(|key| key.name == name)
 }
 
 /// Finds a key.
@@ -153,7 +172,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static ConfigKey> {
 /// # Errors
 /// That there is none of this name, with the one that looks most like it.
 pub(super) fn find(name: &str) -> Result<&'static ConfigKey, ConfigError> {
-    if let Some(key) = all().find(|key| key.name == name) {
+    if let Some(key) = named(name) {
         return Ok(key);
     }
     let shown = excerpt(name);

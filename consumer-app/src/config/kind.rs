@@ -13,7 +13,7 @@ use super::secret::Secret;
 
 pub(super) use combined::{ListOf, Optional};
 pub(super) use named::{Assignors, Protocol, Reset, Servers};
-pub(super) use number::{Flag, Number, OrMinusOne, Span};
+pub(super) use number::{Flag, LibrdkafkaFlag, Number, OrMinusOne, Span};
 pub(super) use text::{OneOf, Password, Text};
 
 /// Why a text was not read: nothing to add to what is allowed, or what exactly is wrong.

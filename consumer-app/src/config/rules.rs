@@ -1,10 +1,10 @@
 //! What does not concern one key alone: what must be given, what excludes each other, what is asked for and not
 //! there.
 
+use super::compat::kerberos::NO_KERBEROS;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::feature::Feature;
 use super::key::{self, Field, Slot};
-use super::refused::NO_KERBEROS;
 use super::{ConsumerConfig, GroupProtocol, SaslMechanism, SecurityProtocol};
 
 /// Applies all rules.

@@ -6,8 +6,10 @@ mod documentation;
 mod java;
 mod keys;
 mod rules;
+mod sasl;
 mod secrets;
 mod sources;
+mod tls;
 
 use super::{ConfigError, ConfigErrors, ConsumerConfig};
 

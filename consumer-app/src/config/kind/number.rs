@@ -33,6 +33,33 @@ impl Kind for Flag {
     }
 }
 
+/// A boolean of a key that only librdkafka has, which also takes `t`, `f`, `1` and `0`.
+pub(in crate::config) struct LibrdkafkaFlag;
+
+impl Kind for LibrdkafkaFlag {
+    type Value = bool;
+
+    fn type_name(&self) -> &'static str {
+        Flag.type_name()
+    }
+
+    fn allowed(&self) -> String {
+        Flag.allowed()
+    }
+
+    fn parse(&self, text: &str) -> Result<bool, Refusal> {
+        match text {
+            "t" | "T" | "1" => Ok(true),
+            "f" | "F" | "0" => Ok(false),
+            _ => Flag.parse(text),
+        }
+    }
+
+    fn write(&self, value: &bool) -> Option<String> {
+        Flag.write(value)
+    }
+}
+
 /// A number in a range.
 pub(in crate::config) struct Number<T> {
     least: T,

@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use crate::config::key::KeyStatus;
-use crate::config::{ConfigKey, client, fetch, group, refused, sasl, tls, tokens};
+use crate::config::compat;
+use crate::config::key::{KeyStatus, SECTIONS};
 
 const HEAD: &str = "\
 # Configuration
@@ -21,21 +21,18 @@ This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-app 
 ";
 
 fn page() -> String {
-    let sections: [(&str, &[ConfigKey]); 7] = [
-        ("Client", client::KEYS),
-        ("Fetching", fetch::KEYS),
-        ("Groups", group::KEYS),
-        ("TLS", tls::KEYS),
-        ("SASL", sasl::KEYS),
-        ("Tokens (OAUTHBEARER)", tokens::KEYS),
-        ("Unsupported keys", refused::KEYS),
-    ];
+    let sections = SECTIONS
+        .iter()
+        .map(|(title, keys)| (*title, Vec::from_iter(*keys)))
+        .chain([("Keys of other clients", compat::keys().collect())]);
     let mut page = HEAD.to_owned();
     for (title, keys) in sections {
         write!(page, "\n## {title}\n\n| key | type | default | valid | status | meaning |\n|---|---|---|---|---|---|\n").unwrap();
         for key in keys {
             let status = match key.status() {
                 KeyStatus::Supported => "supported".to_owned(),
+                KeyStatus::Alias(target) => format!("alias of `{target}`"),
+                KeyStatus::Skipped(reason) => format!("skipped: {reason}"),
                 KeyStatus::NotYet(what) => format!("not yet: {what}"),
                 KeyStatus::Refused(reason) => format!("rejected: {reason}"),
             };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{given, with};
+use super::{given, sasl, tls, with};
 use crate::config::key::{Slot, find};
 use crate::config::*;
 
@@ -35,7 +35,7 @@ max.partition.fetch.bytes | 1048576 | 0 ~ 2147483647 | -1
 max.poll.records | 500 | 1 ~ 2147483647 | 0 ~ -1
 auto.offset.reset | latest | latest ~ earliest ~ none ~ by_duration:PT1H -> by_duration:PT3600S ~ by_duration:pt0.5s -> by_duration:PT0.500000000S | EARLIEST ~ smallest ~ by_duration: ~ by_duration:1h ~ by_duration:-PT1H ~ BY_DURATION:PT1H
 isolation.level | read_uncommitted | read_committed ~ read_uncommitted | READ_COMMITTED ~ ∅
-enable.partition.eof | false | true ~ false | 1 ~ yes
+enable.partition.eof | false | true ~ false ~ 1 -> true ~ F -> false | 2 ~ yes
 check.crcs | true | false ~ TRUE -> true | no
 buffer.memory | 67108864 | 1048576 ~ 9223372036854775807 | 1048575 ~ 0 ~ -1 ~ 64MiB
 max.decompressed.batch.bytes | 134217728 | 1 ~ 2147483647 | 0 ~ -1 ~ 2147483648
@@ -48,40 +48,9 @@ session.timeout.ms | 45000 | 1 ~ 2147483647 | 0 ~ -1
 heartbeat.interval.ms | 3000 | 1 ~ 2147483647 | 0 ~ -1
 max.poll.interval.ms | 300000 | 1 ~ 2147483647 | 0 ~ 2147483648
 enable.auto.commit | true | false ~ true | on
-enable.auto.offset.store | true | true ~ false | 1 ~ yes
+enable.auto.offset.store | true | true ~ false ~ 1 -> true ~ F -> false | 2 ~ yes
 auto.commit.interval.ms | 5000 | 0 ~ 2147483647 | -1
 exclude.internal.topics | true | false | 0
-ssl.protocol | TLSv1.3 | TLSv1.2 | SSLv3 ~ tlsv1.3
-ssl.enabled.protocols | TLSv1.2,TLSv1.3 | TLSv1.3 | TLSv1.1 ~ TLSv1.3,
-ssl.cipher.suites | ∅ | A, B -> A,B ~ ∅ | A,,B
-ssl.endpoint.identification.algorithm | https | ∅ ~ HTTPS -> https | LDAPS
-ssl.keystore.type | JKS | PEM ~ pkcs12 -> PKCS12 | BKS
-ssl.keystore.location | | key.pem ~ ∅ |
-ssl.keystore.password | | x -> [hidden] ~ ∅ -> [hidden] |
-ssl.keystore.key | | x -> [hidden] |
-ssl.keystore.certificate.chain | | x -> [hidden] |
-ssl.key.password | | x -> [hidden] |
-ssl.truststore.type | JKS | PEM | x
-ssl.truststore.location | | ca.pem |
-ssl.truststore.password | | x -> [hidden] |
-ssl.truststore.certificates | | x -> [hidden] |
-sasl.mechanism | GSSAPI | PLAIN ~ SCRAM-SHA-256 ~ SCRAM-SHA-512 ~ OAUTHBEARER | plain ~ ∅
-sasl.jaas.config | | x -> [hidden] |
-sasl.login.refresh.window.factor | 0.8 | 0.5 ~ 1.0 -> 1 ~ 0.75 | 0.49 ~ 1.01 ~ NaN ~ inf ~ x
-sasl.login.refresh.window.jitter | 0.05 | 0 ~ 0.25 | 0.26 ~ -0.1 ~ NaN
-sasl.login.refresh.min.period.seconds | 60 | 0 ~ 900 | 901 ~ -1
-sasl.login.refresh.buffer.seconds | 300 | 0 ~ 3600 | 3601 ~ -1
-sasl.login.connect.timeout.ms | | 0 ~ 2147483647 | -1
-sasl.login.read.timeout.ms | | 0 ~ 2147483647 | -1
-sasl.login.retry.backoff.ms | 100 | 0 ~ 9223372036854775807 | -1
-sasl.login.retry.backoff.max.ms | 10000 | 0 ~ 9223372036854775807 | -1
-sasl.oauthbearer.token.endpoint.url | | https://idp/token |
-sasl.oauthbearer.scope | | kafka |
-sasl.oauthbearer.client.credentials.client.id | | me |
-sasl.oauthbearer.client.credentials.client.secret | | x -> [hidden] |
-sasl.oauthbearer.header.urlencode | false | true | 1
-sasl.oauthbearer.scope.claim.name | scope | scp |
-sasl.oauthbearer.sub.claim.name | sub | client_id |
 ";
 
 /// key | values that ask for nothing, hence are taken | others.
@@ -103,47 +72,17 @@ metrics.recording.level | INFO | DEBUG
 io.threads | 1 | 2 ~ 0 ~ x
 share.acknowledgement.mode | | implicit ~ explicit
 share.acquire.mode | | batch_optimized ~ record_limit
-ssl.provider | ∅ | SunJSSE
-ssl.engine.factory.class | ∅ | com.example.Engine
-ssl.keymanager.algorithm | SunX509 ~ PKIX | x
-ssl.trustmanager.algorithm | PKIX | x
-ssl.secure.random.implementation | ∅ | SHA1PRNG
-sasl.client.callback.handler.class | ∅ | com.example.Handler
-sasl.login.callback.handler.class | ∅ | com.example.Handler
-sasl.login.class | ∅ | com.example.Login
-sasl.kerberos.service.name | ∅ | kafka
-sasl.kerberos.kinit.cmd | /usr/bin/kinit | /bin/kinit
-sasl.kerberos.ticket.renew.window.factor | 0.8 | 0.5
-sasl.kerberos.ticket.renew.jitter | 0.05 | 0.1
-sasl.kerberos.min.time.before.relogin | 60000 | 1
-sasl.oauthbearer.jwt.retriever.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever | x
-sasl.oauthbearer.jwt.validator.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator | x
-sasl.oauthbearer.assertion.algorithm | RS256 ~ rs256 | ES256
-sasl.oauthbearer.assertion.claim.aud | ∅ | x
-sasl.oauthbearer.assertion.claim.exp.seconds | 300 | 1
-sasl.oauthbearer.assertion.claim.iss | ∅ | x
-sasl.oauthbearer.assertion.claim.jti.include | false | true
-sasl.oauthbearer.assertion.claim.nbf.seconds | 60 | 1
-sasl.oauthbearer.assertion.claim.sub | ∅ | x
-sasl.oauthbearer.assertion.file | ∅ | x
-sasl.oauthbearer.assertion.private.key.file | ∅ | x
-sasl.oauthbearer.assertion.private.key.passphrase | ∅ | x
-sasl.oauthbearer.assertion.template.file | ∅ | x
-sasl.oauthbearer.expected.audience | ∅ | x
-sasl.oauthbearer.expected.issuer | ∅ | x
-sasl.oauthbearer.allow.unverified.audience | false | true
-sasl.oauthbearer.allow.unverified.issuer | false | true
-sasl.oauthbearer.clock.skew.seconds | 30 | 1
-sasl.oauthbearer.jwks.endpoint.url | ∅ | x
-sasl.oauthbearer.jwks.endpoint.refresh.ms | 3600000 | 1
-sasl.oauthbearer.jwks.endpoint.retry.backoff.ms | 100 | 1
-sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms | 10000 | 1
 internal.throw.on.fetch.stable.offset.unsupported | false | true
 internal.leave.group.on.close | | true ~ false
 ";
 
-fn rows(table: &'static str) -> impl Iterator<Item = Vec<&'static str>> {
-    let lines = table.lines().filter(|line| !line.is_empty());
+const ALL_SUPPORTED: &[&str] = &[SUPPORTED, tls::SUPPORTED, sasl::SUPPORTED];
+
+fn rows(tables: &[&'static str]) -> impl Iterator<Item = Vec<&'static str>> {
+    let lines = tables
+        .iter()
+        .flat_map(|table| table.lines())
+        .filter(|line| !line.is_empty());
     lines.map(|line| line.split('|').map(str::trim).collect())
 }
 
@@ -154,7 +93,7 @@ fn values(cell: &'static str) -> impl Iterator<Item = &'static str> {
 
 #[test]
 fn every_key_has_its_default_and_takes_what_is_allowed_and_nothing_else() {
-    for row in rows(SUPPORTED) {
+    for row in rows(ALL_SUPPORTED) {
         let [key, default, taken, refused] = row[..] else {
             panic!("{row:?}")
         };
@@ -202,7 +141,7 @@ fn every_key_has_its_default_and_takes_what_is_allowed_and_nothing_else() {
 
 #[test]
 fn keys_without_effect_take_only_what_asks_for_nothing() {
-    for row in rows(WITHOUT_EFFECT) {
+    for row in rows(&[WITHOUT_EFFECT, tls::WITHOUT_EFFECT, sasl::WITHOUT_EFFECT]) {
         let [key, taken, refused] = row[..] else {
             panic!("{row:?}")
         };
@@ -225,27 +164,38 @@ fn keys_without_effect_take_only_what_asks_for_nothing() {
 }
 
 #[test]
-fn every_key_is_in_one_of_the_tables_above_once() {
-    let listed = |table| rows(table).map(|row| row[0]).collect::<Vec<_>>();
-    let names = |has_field: bool| {
-        let keys = ConsumerConfig::keys()
-            .filter(move |key| matches!(key.slot, Slot::Field(_)) == has_field);
-        keys.map(ConfigKey::name).collect::<BTreeSet<_>>()
-    };
-    let supported = listed(SUPPORTED);
-    assert_eq!(supported.len(), names(true).len());
-    assert_eq!(supported.into_iter().collect::<BTreeSet<_>>(), names(true));
+fn every_field_has_one_row() {
+    let mut listed: Vec<_> = rows(ALL_SUPPORTED).map(|row| row[0]).collect();
+    let fields = ConsumerConfig::keys().filter(|key| matches!(key.slot, Slot::Field(_)));
+    let mut fields: Vec<_> = fields.map(ConfigKey::name).collect();
+    listed.sort_unstable();
+    fields.sort_unstable();
+    assert_eq!(listed, fields);
+}
 
-    // these two stand for families of keys that are not listed one by one
-    let families = [
-        "config.providers.file.class",
-        "internal.leave.group.on.close",
-    ];
-    let without_effect = listed(WITHOUT_EFFECT)
-        .into_iter()
-        .filter(|key| !families.contains(key));
-    assert_eq!(without_effect.clone().count(), names(false).len());
-    assert_eq!(without_effect.collect::<BTreeSet<_>>(), names(false));
+#[test]
+fn every_key_is_declared_once_and_behaves_as_its_status_says() {
+    let mut seen = BTreeSet::new();
+    for key in ConsumerConfig::keys() {
+        let name = key.name();
+        assert!(seen.insert(name), "{name}");
+        match key.status() {
+            KeyStatus::Alias(target) => assert!(
+                matches!(find(target).unwrap().slot, Slot::Field(_)),
+                "{name}"
+            ),
+            KeyStatus::Skipped(_) => assert_ne!(
+                with(name, "x").unwrap(),
+                ConsumerConfig::default(),
+                "{name}"
+            ),
+            KeyStatus::Refused(reason) => assert!(
+                with(name, "x").unwrap_err().to_string().contains(reason),
+                "{name}"
+            ),
+            KeyStatus::Supported | KeyStatus::NotYet(_) => {}
+        }
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Secrets are shown nowhere.
 
-use crate::config::key::find;
+use crate::config::key::{Slot, find};
 use crate::config::{ConfigError, ConfigKey, ConsumerConfig};
 
 const MARK: &str = "hunter2";
@@ -13,18 +13,15 @@ fn secret_keys() -> Vec<&'static str> {
 }
 
 #[test]
-fn the_secret_keys_are_the_password_keys_of_java() {
-    let java = include_str!("java/keys.tsv")
-        .lines()
-        .filter(|line| line.split('\t').nth(1) == Some("PASSWORD"));
-    let mut ours = secret_keys();
-    ours.sort_unstable();
-    assert_eq!(
-        ours,
-        java.filter_map(|line| line.split('\t').next())
-            .collect::<Vec<_>>()
-    );
-    assert_eq!(ours.len(), 9);
+fn the_password_keys_of_java_are_secret() {
+    let lines = include_str!("java/keys.tsv").lines();
+    let java: Vec<_> = lines
+        .filter_map(|line| line.split_once("\tPASSWORD\t"))
+        .collect();
+    assert_eq!(java.len(), 9);
+    for (key, _) in java {
+        assert!(secret_keys().contains(&key), "{key}");
+    }
 }
 
 #[test]
@@ -48,7 +45,9 @@ fn a_secret_is_in_no_debug_output_error_warning_or_document() {
             assert!(!text.contains(MARK), "{key}: {text}");
         }
         assert!(
-            set.is_err() || format!("{config:?}").contains(key),
+            !matches!(find(key).unwrap().slot, Slot::Field(_))
+                || set.is_err()
+                || format!("{config:?}").contains(key),
             "that it was given is shown"
         );
     }

@@ -1,0 +1,66 @@
+//! The SASL rows of the tables in `keys` and `java`.
+
+pub(super) const SUPPORTED: &str = "
+sasl.mechanism | GSSAPI | PLAIN ~ SCRAM-SHA-256 ~ SCRAM-SHA-512 ~ OAUTHBEARER | plain ~ ∅
+sasl.jaas.config | | x -> [hidden] |
+sasl.login.refresh.window.factor | 0.8 | 0.5 ~ 1.0 -> 1 ~ 0.75 | 0.49 ~ 1.01 ~ NaN ~ inf ~ x
+sasl.login.refresh.window.jitter | 0.05 | 0 ~ 0.25 | 0.26 ~ -0.1 ~ NaN
+sasl.login.refresh.min.period.seconds | 60 | 0 ~ 900 | 901 ~ -1
+sasl.login.refresh.buffer.seconds | 300 | 0 ~ 3600 | 3601 ~ -1
+sasl.login.connect.timeout.ms | | 0 ~ 2147483647 | -1
+sasl.login.read.timeout.ms | | 0 ~ 2147483647 | -1
+sasl.login.retry.backoff.ms | 100 | 0 ~ 9223372036854775807 | -1
+sasl.login.retry.backoff.max.ms | 10000 | 0 ~ 9223372036854775807 | -1
+sasl.oauthbearer.token.endpoint.url | | https://idp/token |
+sasl.oauthbearer.scope | | kafka |
+sasl.oauthbearer.client.credentials.client.id | | me |
+sasl.oauthbearer.client.credentials.client.secret | | x -> [hidden] |
+sasl.oauthbearer.header.urlencode | false | true | 1
+sasl.oauthbearer.scope.claim.name | scope | scp |
+sasl.oauthbearer.sub.claim.name | sub | client_id |
+";
+
+pub(super) const WITHOUT_EFFECT: &str = "
+sasl.client.callback.handler.class | ∅ | com.example.Handler
+sasl.login.callback.handler.class | ∅ | com.example.Handler
+sasl.login.class | ∅ | com.example.Login
+sasl.kerberos.service.name | ∅ | kafka
+sasl.kerberos.kinit.cmd | /usr/bin/kinit | /bin/kinit
+sasl.kerberos.ticket.renew.window.factor | 0.8 | 0.5
+sasl.kerberos.ticket.renew.jitter | 0.05 | 0.1
+sasl.kerberos.min.time.before.relogin | 60000 | 1
+sasl.oauthbearer.jwt.retriever.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever | x
+sasl.oauthbearer.jwt.validator.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator | x
+sasl.oauthbearer.assertion.algorithm | RS256 ~ rs256 | ES256
+sasl.oauthbearer.assertion.claim.aud | ∅ | x
+sasl.oauthbearer.assertion.claim.exp.seconds | 300 | 1
+sasl.oauthbearer.assertion.claim.iss | ∅ | x
+sasl.oauthbearer.assertion.claim.jti.include | false | true
+sasl.oauthbearer.assertion.claim.nbf.seconds | 60 | 1
+sasl.oauthbearer.assertion.claim.sub | ∅ | x
+sasl.oauthbearer.assertion.file | ∅ | x
+sasl.oauthbearer.assertion.private.key.file | ∅ | x
+sasl.oauthbearer.assertion.private.key.passphrase | ∅ | x
+sasl.oauthbearer.assertion.template.file | ∅ | x
+sasl.oauthbearer.expected.audience | ∅ | x
+sasl.oauthbearer.expected.issuer | ∅ | x
+sasl.oauthbearer.allow.unverified.audience | false | true
+sasl.oauthbearer.allow.unverified.issuer | false | true
+sasl.oauthbearer.clock.skew.seconds | 30 | 1
+sasl.oauthbearer.jwks.endpoint.url | ∅ | x
+sasl.oauthbearer.jwks.endpoint.refresh.ms | 3600000 | 1
+sasl.oauthbearer.jwks.endpoint.retry.backoff.ms | 100 | 1
+sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms | 10000 | 1
+";
+
+/// Keys that reject a value which Java's `ConfigDef` accepts, and why.
+pub(super) const STRICTER: &[(&str, &str)] = &[
+    ("sasl.mechanism", "one of those that there are"),
+    ("sasl.login.connect.timeout.ms", "a negative time is none"),
+    ("sasl.login.read.timeout.ms", "a negative time is none"),
+    ("sasl.login.retry.backoff.ms", "a negative time is none"),
+    ("sasl.login.retry.backoff.max.ms", "a negative time is none"),
+];
+
+/// Keys that accept a value which it rejects, and why.
+pub(super) const LAXER: &[(&str, &str)] = &[];
