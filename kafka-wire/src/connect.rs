@@ -18,8 +18,10 @@ pub use tcp::{Resolve, ResolveFuture, TcpConnect, TcpOptions};
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 
-use super::sasl::Credentials;
+use super::ApiVersionsMap;
+use super::sasl::{Credentials, Provider};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// A bidirectional byte stream.
@@ -78,4 +80,12 @@ pub trait Connect: Send + Sync {
     fn credentials(&self) -> Option<&Credentials> {
         None
     }
+
+    /// The SASL mechanism that authenticates each new connection if there are no [`credentials`](Self::credentials).
+    fn sasl_provider(&self) -> Option<&Arc<dyn Provider>> {
+        None
+    }
+
+    /// For diagnostics: called on the outermost connector after ApiVersions has succeeded, before authentication.
+    fn negotiated(&self, _versions: &ApiVersionsMap) {}
 }

@@ -5,7 +5,7 @@ use super::error::{SetupStep, WireError};
 use super::frame::{FrameReader, FrameWriter};
 use super::guarded::guarded;
 use super::negotiate::{ApiVersionsMap, negotiate};
-use super::sasl::Authenticator;
+use super::sasl::{Authenticator, Method};
 use kafka_types::Peer;
 use std::io;
 use std::sync::Arc;
@@ -86,11 +86,11 @@ impl Connection {
             let versions = timeout(terms.request_timeout, negotiating)
                 .await
                 .map_err(|_| timed_out("the ApiVersions request", terms.request_timeout))??;
+            connector.negotiated(&versions);
             let (mut authenticator, mut authenticate_at) = (None, None);
-            if let Some(credentials) = connector.credentials() {
+            if let Some(method) = Method::of(connector) {
                 step = SetupStep::Authentication;
-                let ours =
-                    Authenticator::new(peer.clone(), credentials.clone(), &versions, client_id)?;
+                let ours = Authenticator::new(peer.clone(), method, &versions, client_id)?;
                 ours.begin(&mut writer);
                 writer.flush().await?;
                 authenticate_at = ours.finish(&mut reader, &mut writer).await?;

@@ -1,19 +1,22 @@
 //! SASL authentication, which precedes every request except ApiVersions (KIP-43, KIP-152).
 //!
-//! Each mechanism is a pure state machine; [`Authenticator`] performs the I/O.
+//! Each built-in mechanism is a pure state machine; [`Authenticator`] performs the I/O.
 
 mod authenticate;
 mod credentials;
 mod error;
 mod oauthbearer;
 mod plain;
+mod provider;
 mod scram;
 #[cfg(test)]
 mod tests;
 
 pub use authenticate::Authenticator;
+pub(crate) use authenticate::Method;
 pub use credentials::{Credentials, Login, Token, TokenFuture, TokenSource};
 pub use error::AuthenticationError;
+pub use provider::{Conversation, Provider, StepFuture};
 
 use std::fmt;
 
@@ -29,6 +32,8 @@ pub enum Mechanism {
     ScramSha512,
     /// A bearer token (RFC 7628, KIP-255).
     OAuthBearer,
+    /// Kerberos (RFC 4752), through a [`Provider`].
+    Gssapi,
 }
 
 impl Mechanism {
@@ -40,6 +45,7 @@ impl Mechanism {
             Self::ScramSha256 => "SCRAM-SHA-256",
             Self::ScramSha512 => "SCRAM-SHA-512",
             Self::OAuthBearer => "OAUTHBEARER",
+            Self::Gssapi => "GSSAPI",
         }
     }
 }
@@ -57,4 +63,16 @@ trait Exchange {
 
     /// The broker said this, and accepted all that was said before. `None` when there is nothing left to say.
     fn reply(&mut self, said: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError>;
+}
+
+/// A built-in mechanism, whose steps complete immediately.
+struct BuiltIn<'a>(Box<dyn Exchange + 'a>);
+
+impl Conversation for BuiltIn<'_> {
+    fn step<'a>(&'a mut self, challenge: Option<&'a [u8]>) -> StepFuture<'a> {
+        Box::pin(std::future::ready(match challenge {
+            None => Ok(Some(self.0.begin())),
+            Some(challenge) => self.0.reply(challenge),
+        }))
+    }
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{Connect, ConnectFuture};
 use crate::Address;
-use crate::sasl::Credentials;
+use crate::sasl::{Credentials, Provider};
 
 /// History older than this is discarded. A restarting broker also disconnects during ApiVersions, and must not stay on v0,
 /// which does not carry the client's name (KIP-511).
@@ -48,6 +48,10 @@ impl Connect for Adaptive {
 
     fn credentials(&self) -> Option<&Credentials> {
         self.below.credentials()
+    }
+
+    fn sasl_provider(&self) -> Option<&Arc<dyn Provider>> {
+        self.below.sasl_provider()
     }
 
     fn setup_history(&self) -> Option<&SetupHistory> {

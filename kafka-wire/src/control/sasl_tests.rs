@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::ControlClient;
 use crate::WireError;
 use crate::connect::Authenticated;
-use crate::sasl::{Credentials, Login};
+use crate::sasl::{Conversation, Credentials, Login, Mechanism, Provider, StepFuture};
 use crate::scripted_broker::{Received, ScriptedBroker, peer};
 
 const LIMIT: Duration = Duration::from_secs(30);
@@ -242,5 +242,50 @@ async fn whatever_is_said_in_place_of_an_answer_is_an_error() {
         .await;
         let error = client.expect_err("no connection");
         assert!(expected(&error), "{said:?}: {error}");
+    }
+}
+
+/// Returns every challenge to the broker, so the exchange never completes.
+struct Echo;
+
+impl Provider for Echo {
+    fn mechanism(&self) -> Mechanism {
+        Mechanism::Gssapi
+    }
+
+    fn start(&self, _: &str) -> Box<dyn Conversation> {
+        Box::new(Self)
+    }
+}
+
+impl Conversation for Echo {
+    fn step<'a>(&'a mut self, challenge: Option<&'a [u8]>) -> StepFuture<'a> {
+        assert_ne!(challenge, Some(&b"panic"[..]));
+        Box::pin(async move { Ok(Some(challenge.unwrap_or_default().to_vec())) })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_provider_that_panics_or_never_completes_fails_the_connection() {
+    for (challenge, messages, expected) in [("panic", 1, "panicked"), ("more", 7, "too many steps")]
+    {
+        let (pipe, mut broker) = ScriptedBroker::new(1 << 16);
+        let connector = Authenticated::with_provider(Arc::new(pipe), Arc::new(Echo));
+        let connecting = ControlClient::connect(&connector, peer(), "tests", 1 << 20, LIMIT);
+        let responding = async {
+            broker
+                .agree(&[(18, 0, 4), (HANDSHAKE, 0, 1), (AUTHENTICATE, 0, 2)])
+                .await;
+            let handshake = broker.receive().await;
+            assert!(handshake.rest.ends_with(b"GSSAPI"));
+            answer(&mut broker, &handshake, &SaslHandshakeResponse::default()).await;
+            let response = SaslAuthenticateResponse::default().with_auth_bytes(challenge.into());
+            for _ in 0..messages {
+                let request = broker.receive().await;
+                answer(&mut broker, &request, &response).await;
+            }
+        };
+        let error = tokio::join!(connecting, responding).0.unwrap_err();
+        assert!(error.to_string().contains(expected), "{error}");
     }
 }

@@ -1,5 +1,7 @@
 //! How the messages of a mechanism go over a connection: SaslHandshake names it, SaslAuthenticate carries them (KIP-152).
 
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -16,7 +18,11 @@ use super::error::shown;
 use super::oauthbearer::OAuthBearer;
 use super::plain::Plain;
 use super::scram::Scram;
-use super::{AuthenticationError, Credentials, Exchange};
+use super::{
+    AuthenticationError, BuiltIn, Conversation, Credentials, Exchange, Mechanism, Provider, Token,
+    TokenSource,
+};
+use crate::connect::Connect;
 use crate::control;
 use crate::frame::{FrameReader, FrameWriter};
 use crate::guarded::guarded;
@@ -27,14 +33,34 @@ use crate::{ErrorCode, Peer, RequestHeader, WireError, guard, header};
 const HANDSHAKE: VersionRange = VersionRange { min: 1, max: 1 };
 
 /// The correlation id of a handshake; those of what follows are counted up from it. Requests begin at the other end, so that no answer is
-/// taken for another one's (KAFKA-9854). No exchange is as long as that there were not enough of them.
+/// taken for another one's (KAFKA-9854). This limits an exchange to seven messages.
 const FIRST_ID: i32 = i32::MAX - 7;
+
+/// How a connector authenticates.
+pub(crate) enum Method {
+    BuiltIn(Credentials),
+    Provided(Arc<dyn Provider>),
+}
+
+impl Method {
+    pub(crate) fn of(connector: &dyn Connect) -> Option<Self> {
+        let built_in = connector.credentials().cloned().map(Self::BuiltIn);
+        built_in.or_else(|| connector.sasl_provider().cloned().map(Self::Provided))
+    }
+
+    fn mechanism(&self) -> Mechanism {
+        match self {
+            Self::BuiltIn(credentials) => credentials.mechanism(),
+            Self::Provided(provider) => provider.mechanism(),
+        }
+    }
+}
 
 /// Authenticates a new connection, and re-authenticates before its session expires (KIP-368). No other request may be in flight
 /// meanwhile.
 pub struct Authenticator {
     peer: Peer,
-    credentials: Credentials,
+    method: Method,
     client_id: Box<str>,
     /// The frame that names the mechanism.
     handshake: Bytes,
@@ -45,12 +71,12 @@ pub struct Authenticator {
 impl Authenticator {
     pub(crate) fn new(
         peer: Peer,
-        credentials: Credentials,
+        method: Method,
         versions: &ApiVersionsMap,
         client_id: &str,
     ) -> Result<Self, WireError> {
         let version = versions.choose(ApiKey::SaslHandshake, HANDSHAKE)?;
-        let name = StrBytes::from_static_str(credentials.mechanism().as_str());
+        let name = StrBytes::from_static_str(method.mechanism().as_str());
         let request = SaslHandshakeRequest::default().with_mechanism(name);
         let header = RequestHeader {
             correlation_id: FIRST_ID,
@@ -62,7 +88,7 @@ impl Authenticator {
             version: versions
                 .choose(ApiKey::SaslAuthenticate, SaslAuthenticateRequest::VERSIONS)?,
             peer,
-            credentials,
+            method,
             client_id: client_id.into(),
             handshake: frame.freeze(),
         })
@@ -87,29 +113,69 @@ impl Authenticator {
         let named: SaslHandshakeResponse =
             self.decode(ApiKey::SaslHandshake, HANDSHAKE.max, body)?;
         self.judge(&named)?;
-        let token;
-        let mut exchange: Box<dyn Exchange> = match &self.credentials {
+        let authenticating = pin!(self.authenticate(reader, writer));
+        guarded(|| authenticating).await.map_err(|panic| {
+            self.failed(AuthenticationError::Provider(format!(
+                "the SASL mechanism panicked: {panic}"
+            )))
+        })?
+    }
+
+    async fn authenticate(
+        &self,
+        reader: &mut FrameReader<impl AsyncRead + Unpin>,
+        writer: &mut FrameWriter<impl AsyncWrite + Unpin>,
+    ) -> Result<Option<Instant>, WireError> {
+        let credentials = match &self.method {
+            Method::BuiltIn(credentials) => credentials,
+            Method::Provided(provider) => {
+                let mut conversation = provider.start(self.peer.address.host());
+                return self.converse(reader, writer, &mut *conversation).await;
+            }
+        };
+        let mut bearer = None;
+        let exchange: Box<dyn Exchange> = match credentials {
             Credentials::Plain(login) => Box::new(Plain(login)),
             Credentials::ScramSha256(login) => Box::new(Scram::<Sha256>::new(login, nonce())),
             Credentials::ScramSha512(login) => Box::new(Scram::<Sha512>::new(login, nonce())),
             Credentials::OAuthBearer(source) => {
-                let given = guarded(|| source.token()).await;
-                let given =
-                    given.unwrap_or_else(|said| Err(format!("the token source panicked: {said}")));
-                token =
-                    given.map_err(|reason| self.failed(AuthenticationError::NoToken(reason)))?;
-                Box::new(OAuthBearer::new(&token))
+                let token = obtain(&**source)
+                    .await
+                    .map_err(|reason| self.failed(reason))?;
+                let (_, token) = bearer.insert((source, token));
+                Box::new(OAuthBearer::new(token))
             }
         };
-        let mut next = Some(exchange.begin());
+        let result = self.converse(reader, writer, &mut BuiltIn(exchange)).await;
+        if let Some((source, token)) = &bearer
+            && let Err(WireError::Authentication {
+                reason: AuthenticationError::Refused(_),
+                ..
+            }) = &result
+        {
+            source.rejected(token);
+        }
+        result
+    }
+
+    async fn converse(
+        &self,
+        reader: &mut FrameReader<impl AsyncRead + Unpin>,
+        writer: &mut FrameWriter<impl AsyncWrite + Unpin>,
+        conversation: &mut dyn Conversation,
+    ) -> Result<Option<Instant>, WireError> {
+        let mut next = conversation.step(None).await;
         let mut lifetime = 0;
         let mut correlation_id = FIRST_ID;
-        while let Some(message) = next {
-            correlation_id += 1;
-            let answer = self.say(reader, writer, correlation_id, message).await?;
-            let heard = exchange.reply(&answer.auth_bytes);
-            next = heard.map_err(|reason| self.failed(reason))?;
-            lifetime = answer.session_lifetime_ms;
+        while let Some(message) = next.map_err(|reason| self.failed(reason))? {
+            correlation_id = correlation_id.checked_add(1).ok_or_else(|| {
+                self.failed(AuthenticationError::Impostor(
+                    "the SASL exchange has too many steps",
+                ))
+            })?;
+            let response = self.say(reader, writer, correlation_id, message).await?;
+            next = conversation.step(Some(&response.auth_bytes)).await;
+            lifetime = response.session_lifetime_ms;
         }
         let lifetime = u64::try_from(lifetime).ok().filter(|ms| *ms > 0);
         let renewal = lifetime.map(|ms| renewal(Duration::from_millis(ms), fastrand::f64()));
@@ -170,10 +236,25 @@ impl Authenticator {
     fn failed(&self, reason: AuthenticationError) -> WireError {
         WireError::Authentication {
             peer: self.peer.clone(),
-            mechanism: self.credentials.mechanism(),
+            mechanism: self.method.mechanism(),
             reason,
         }
     }
+}
+
+async fn obtain(source: &dyn TokenSource) -> Result<Token, AuthenticationError> {
+    let obtaining = pin!(async {
+        source.token().await.map_err(|reason| {
+            if source.is_denied() {
+                AuthenticationError::TokenDenied(reason)
+            } else {
+                AuthenticationError::NoToken(reason)
+            }
+        })
+    });
+    guarded(|| obtaining).await.map_err(|panic| {
+        AuthenticationError::NoToken(format!("the token source panicked: {panic}"))
+    })?
 }
 
 /// After how much of the time for which a broker believes us we tell it anew: 85 to 95 %, as the Java client does, so that it is not too

@@ -117,4 +117,13 @@ pub trait TokenSource: Send + Sync {
     /// Returns a currently valid token. Called on the actors' thread for each authentication and re-authentication. Cancelled if
     /// connection setup exceeds `socket.connection.setup.timeout.ms`.
     fn token(&self) -> TokenFuture<'_>;
+
+    /// Whether the latest failure of [`token`](Self::token) needs intervention, as a wrong client secret does. The consumer then
+    /// reports it immediately.
+    fn is_denied(&self) -> bool {
+        false
+    }
+
+    /// Called when a broker rejects a token, so that a cache can drop it.
+    fn rejected(&self, _token: &Token) {}
 }

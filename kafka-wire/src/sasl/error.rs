@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 pub enum AuthenticationError {
     /// The broker rejected the credentials.
     #[error(
-        "the broker rejected the credentials ({0}); check sasl.jaas.config and that the user exists"
+        "the broker rejected the credentials ({0}); check them (sasl.jaas.config or the other sasl.* keys) and that the user exists"
     )]
     Refused(String),
     /// The mechanism is not enabled on this listener.
@@ -29,17 +29,29 @@ pub enum AuthenticationError {
     /// The broker returned an error unrelated to the credentials.
     #[error("the broker returned {0}")]
     Failed(crate::ErrorCode),
+    /// The token source cannot obtain a token without intervention.
+    #[error("cannot obtain a token: {0}")]
+    TokenDenied(String),
+    /// A [`Provider`](super::Provider) failed in a way that needs intervention, such as a wrong keytab.
+    #[error("{0}")]
+    Provider(String),
+    /// A [`Provider`](super::Provider) failed temporarily, for example because the KDC is unreachable.
+    #[error("{0}")]
+    ProviderUnavailable(String),
 }
 
 impl AuthenticationError {
     /// Whether a retry may succeed without intervention.
     pub const fn is_retriable(&self) -> bool {
         match self {
-            Self::NoToken(_) => true,
+            Self::NoToken(_) | Self::ProviderUnavailable(_) => true,
             Self::Failed(code) => code.is_retriable(),
-            Self::Refused(_) | Self::Mechanism { .. } | Self::Impostor(_) | Self::NotWanted => {
-                false
-            }
+            Self::Refused(_)
+            | Self::Mechanism { .. }
+            | Self::Impostor(_)
+            | Self::NotWanted
+            | Self::TokenDenied(_)
+            | Self::Provider(_) => false,
         }
     }
 }
