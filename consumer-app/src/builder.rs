@@ -15,7 +15,7 @@ use crate::config::{ConfigError, ConfigErrors, ConsumerConfig, OffsetReset};
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 use crate::facade;
-use crate::group::{Membership, RebalanceListener};
+use crate::group::{Callbacks, Membership, RebalanceListener};
 use crate::security::secured;
 
 /// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors together.
@@ -177,6 +177,17 @@ impl ConsumerBuilder {
             drop(end);
         });
         Ok(consumer)
+    }
+
+    /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the application's.
+    pub(crate) fn for_processor(
+        mut self,
+        listener: impl FnOnce(Option<Arc<dyn Callbacks>>) -> Arc<dyn Callbacks>,
+    ) -> Self {
+        self.config.commit_manually();
+        self.config.halve_buffer_memory();
+        self.membership.listener = Some(listener(self.membership.listener.take()));
+        self
     }
 
     pub(crate) fn check(mut self) -> Result<Plan> {

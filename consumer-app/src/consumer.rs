@@ -169,6 +169,23 @@ impl Consumer {
         .fuse()
     }
 
+    /// Like [`poll`](Self::poll), for at least one and at most `count` records.
+    pub(crate) async fn poll_at_most(
+        &mut self,
+        count: usize,
+        timeout: Duration,
+    ) -> Result<Records> {
+        let configured = usize::try_from(self.config.max_poll_records()).unwrap_or(1);
+        self.reader.limit_records(count.clamp(1, configured));
+        self.poll(timeout).await
+    }
+
+    /// A poll that delivers no records.
+    pub(crate) async fn poll_events(&mut self) -> Result<()> {
+        self.check_pollable(Duration::ZERO).await?;
+        self.reader.poll_events().await
+    }
+
     async fn check_pollable(&mut self, timeout: Duration) -> Result<()> {
         let status = &self.handle.ports.status;
         let is_stuck =

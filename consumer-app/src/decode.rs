@@ -108,16 +108,25 @@ impl<'a> Record<'a> {
     where
         E: Into<Box<dyn StdError + Send + Sync>>,
     {
-        let bytes = match field {
-            Field::Key => self.key(),
-            Field::Value => self.value(),
-        };
-        let decoded = bytes.map(decoder).transpose();
-        decoded.map_err(|source| NotDecodable {
-            partition: self.topic_partition().clone(),
-            offset: self.offset(),
-            field,
-            source: source.into(),
-        })
+        decode_field(self.topic_partition(), self.inner, field, decoder)
     }
+}
+
+pub(crate) fn decode_field<'a, T, E: Into<Box<dyn StdError + Send + Sync>>>(
+    partition: &TopicPartition,
+    record: record_batch::Record<'a>,
+    field: Field,
+    decoder: impl FnOnce(&'a [u8]) -> Result<T, E>,
+) -> Result<Option<T>, NotDecodable> {
+    let bytes = match field {
+        Field::Key => record.key(),
+        Field::Value => record.value(),
+    };
+    let decoded = bytes.map(decoder).transpose();
+    decoded.map_err(|source| NotDecodable {
+        partition: partition.clone(),
+        offset: record.offset(),
+        field,
+        source: source.into(),
+    })
 }

@@ -52,6 +52,7 @@
 //! | `cli` | the command-line tool, which depends on clap and the test broker |
 
 pub mod config;
+pub mod processor;
 #[cfg(feature = "test-util")]
 pub mod testing;
 

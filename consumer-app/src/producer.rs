@@ -12,7 +12,6 @@ use crate::facade::GetProducer;
 impl ConsumerHandle {
     /// Returns the consumer's producer, which the first call starts. It shares the consumer's thread, connector and
     /// configuration, and stops after the consumer has left its group.
-    #[cfg_attr(not(test), expect(dead_code, reason = "only the processor calls it"))]
     pub(crate) async fn producer(&self) -> Result<Producer> {
         let producer = self.ports.facade.send(GetProducer).await;
         producer.map_err(|_| self.ports.status.gone())

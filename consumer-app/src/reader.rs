@@ -6,6 +6,7 @@ mod eof;
 mod held;
 mod kept;
 mod lasting;
+mod limited;
 mod part;
 #[cfg(test)]
 mod tests;

@@ -16,7 +16,7 @@ use crate::reader::{HeldToken, Polled};
 pub struct Record<'a> {
     state: &'a PartitionState,
     batch: &'a DecodedBatch,
-    inner: record_batch::Record<'a>,
+    pub(crate) inner: record_batch::Record<'a>,
 }
 
 impl<'a> Record<'a> {

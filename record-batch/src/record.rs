@@ -134,6 +134,12 @@ impl OwnedRecord {
         Headers::new(&self.headers)
     }
 
+    /// The bytes of the key, the value and the encoded headers.
+    pub fn size(&self) -> usize {
+        let fields = self.key.iter().chain(&self.value).chain([&self.headers]);
+        fields.map(Bytes::len).sum()
+    }
+
     /// A borrowed view, equal to the original record.
     pub fn as_record(&self) -> Record<'_> {
         Record {

@@ -60,6 +60,10 @@ section! {
 }
 
 impl ConsumerConfig {
+    pub(crate) const fn halve_buffer_memory(&mut self) {
+        self.fetch.buffer_memory /= 2;
+    }
+
     pub(crate) fn read_limit(&self) -> ReadLimit {
         match self.isolation_level() {
             IsolationLevel::ReadUncommitted => ReadLimit::HighWatermark,

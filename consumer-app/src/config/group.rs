@@ -59,6 +59,12 @@ section! {
 }
 
 impl ConsumerConfig {
+    /// Turns off automatic commits and automatic offset storage.
+    pub(crate) const fn commit_manually(&mut self) {
+        self.group.auto_commit_asked = false;
+        self.group.enable_auto_offset_store = false;
+    }
+
     /// Resets `group.id` and every other group key to its default.
     pub(crate) fn clear_group(&mut self) {
         self.group = Group::default();

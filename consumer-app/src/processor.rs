@@ -1,0 +1,189 @@
+//! Concurrent handlers with at-least-once delivery, retries and dead letters.
+//!
+//! ```no_run
+//! use consumer_app::Consumer;
+//! use consumer_app::processor::{Delivery, Order};
+//!
+//! # async fn charge(_: Option<&[u8]>, _: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! Consumer::builder()
+//!     .bootstrap_servers("localhost:9092")
+//!     .group_id("billing")
+//!     .processor(["orders"])
+//!     .order(Order::Key)
+//!     .concurrency(64)
+//!     .run(|record: Delivery| async move {
+//!         charge(record.key(), record.value()).await
+//!     })
+//!     .await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! A commit never passes an unfinished record. Records can be delivered again after a crash, so handlers must be idempotent. The
+//! guide is `docs/guide/processor.md`.
+
+mod attempt;
+mod budget;
+mod commits;
+mod dead_letter;
+mod delivery;
+mod driver;
+mod error;
+mod handlers;
+mod handover;
+mod intake;
+mod metadata;
+mod metrics;
+mod queue;
+mod scheduler;
+mod settings;
+mod shared;
+mod span;
+mod stream;
+mod tracker;
+
+use std::future::{Pending, pending};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+pub use self::dead_letter::{DeadLetter, DeadLetterSink};
+pub use self::delivery::Delivery;
+pub use self::error::{BoxError, Failure, Outage, Permanent, ProcessorError};
+pub use self::metrics::{ProcessorHandle, ProcessorMetrics, UnfinishedRecord};
+pub use self::settings::Order;
+use self::settings::{FOREVER, LastResort, Settings};
+use self::shared::Shared;
+pub use self::stream::PendingDelivery;
+use crate::ConsumerBuilder;
+
+impl ConsumerBuilder {
+    /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor makes all commits, whatever
+    /// `enable.auto.commit` and `enable.auto.offset.store` say.
+    pub fn processor(self, topics: impl IntoIterator<Item: AsRef<str>>) -> Processor {
+        let topics = topics.into_iter().map(|topic| topic.as_ref().to_owned());
+        Processor {
+            builder: self,
+            settings: Settings::new(topics.collect()),
+            last_resort: LastResort::Stop,
+            started: watch::Sender::new(None),
+            shutdown: pending(),
+        }
+    }
+}
+
+/// Configures and runs concurrent handlers; see the [module](self). `S` is the shutdown signal.
+#[must_use = "a processor does nothing until it is run"]
+pub struct Processor<S = Pending<()>> {
+    builder: ConsumerBuilder,
+    settings: Settings,
+    last_resort: LastResort,
+    started: watch::Sender<Option<Arc<Shared>>>,
+    shutdown: S,
+}
+
+impl<S> Processor<S> {
+    /// Which records are handled one after another. The default is [`Order::Key`].
+    pub fn order(mut self, order: Order) -> Self {
+        self.settings.order = order;
+        self
+    }
+
+    /// The maximum number of simultaneous handler calls, from 1 to 100,000. The default is 16.
+    pub fn concurrency(mut self, calls: usize) -> Self {
+        self.settings.concurrency = calls;
+        self
+    }
+
+    /// The attempts per record, including the first. The default is 5. When the last one fails, the processor stops with
+    /// [`ProcessorError::RecordFailed`], unless it is set to skip the record or to write a dead letter.
+    pub fn max_attempts(mut self, attempts: u32) -> Self {
+        self.settings.max_attempts = attempts;
+        self
+    }
+
+    /// The delay before the first retry, which doubles up to `max`, with 20 % jitter. The defaults are 200 ms and 30 s. A record in
+    /// backoff occupies no handler, and delays only the records that are ordered after it.
+    pub fn retry_backoff(mut self, initial: Duration, max: Duration) -> Self {
+        self.settings.backoff.base = initial.min(FOREVER);
+        self.settings.backoff.max = max.min(FOREVER);
+        self
+    }
+
+    /// Cancels a handler call after `timeout`, as a failed attempt. There is no timeout by default.
+    pub fn handler_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.handler_timeout = Some(timeout);
+        self
+    }
+
+    /// Logs and commits a record that fails its last attempt. **The record is not delivered again.** Replaces a dead-letter setting.
+    pub fn skip_failed(self) -> Self {
+        self.last_resort(LastResort::Skip)
+    }
+
+    /// Writes a record that fails its last attempt to `topic` on the same cluster, with its original bytes and
+    /// [headers](DeadLetter::headers). It is finished once the write is acknowledged with `acks=all`; a failed write stops the
+    /// processor. Replaces [`skip_failed`](Self::skip_failed) or a sink.
+    pub fn dead_letter_topic(mut self, topic: &str) -> Self {
+        self.settings.dead_letter_topic = Some(topic.to_owned());
+        self
+    }
+
+    /// Like [`dead_letter_topic`](Self::dead_letter_topic), for any other destination.
+    pub fn dead_letter_sink(self, sink: impl DeadLetterSink) -> Self {
+        self.last_resort(LastResort::DeadLetter(Arc::new(sink)))
+    }
+
+    fn last_resort(mut self, last_resort: LastResort) -> Self {
+        self.settings.dead_letter_topic = None;
+        self.last_resort = last_resort;
+        self
+    }
+
+    /// The time between commits. The default is 1 s. The processor also commits on revocation and at shutdown.
+    pub fn commit_interval(mut self, interval: Duration) -> Self {
+        self.settings.commit_interval = interval.min(FOREVER);
+        self
+    }
+
+    /// How long a revocation or shutdown waits for running handlers before it cancels them. The default is 15 s. A revocation waits
+    /// at most half of `max.poll.interval.ms`.
+    pub fn drain_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.drain_timeout = timeout.min(FOREVER);
+        self
+    }
+
+    /// Shuts down when `signal` completes: drains, commits and leaves the group, within the
+    /// [`drain_timeout`](Self::drain_timeout) plus 10 s.
+    pub fn shutdown_on<T: IntoFuture>(self, signal: T) -> Processor<T::IntoFuture> {
+        Processor {
+            builder: self.builder,
+            settings: self.settings,
+            last_resort: self.last_resort,
+            started: self.started,
+            shutdown: signal.into_future(),
+        }
+    }
+
+    /// Starts no threads, and runs the consumer in the current tokio `LocalSet`, like [`ConsumerBuilder::spawn_local`]. For
+    /// paused-clock tests and simulations.
+    pub fn local(mut self) -> Self {
+        self.settings.is_local = true;
+        self
+    }
+
+    /// A handle for metrics. Take it before running the processor.
+    pub fn handle(&self) -> ProcessorHandle {
+        ProcessorHandle(self.started.subscribe())
+    }
+}
+
+impl<S> std::fmt::Debug for Processor<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Processor")
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,209 @@
+//! One handler call, from its start to a success, a retry, a skip, a dead letter or a stop.
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tracing::{Instrument, Span, warn};
+
+use super::dead_letter::{AnySink, summary};
+use super::delivery::Received;
+use super::error::{Mark, Unavailable};
+use super::queue::Job;
+use super::scheduler::{Outcome, Work};
+use super::settings::LastResort;
+use super::shared::Shared;
+use super::{BoxError, DeadLetter, Delivery, Failure, ProcessorError, ProcessorMetrics, span};
+use crate::metrics::application::clock;
+
+/// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
+pub(super) struct Attempt {
+    pub(super) shared: Arc<Shared>,
+    /// `None` once settled.
+    work: Option<Work<Arc<Received>>>,
+    pub(super) first: Delivery,
+    pub(super) span: Span,
+}
+
+fn delivery(job: &Job<Arc<Received>>) -> Delivery {
+    Delivery {
+        received: Arc::clone(&job.record),
+        attempt: job.failures.saturating_add(1),
+    }
+}
+
+impl Attempt {
+    /// Cancel-safe.
+    pub(super) async fn next(shared: &Arc<Shared>) -> Self {
+        let work = shared.next_work().await;
+        let mut attempt = Self {
+            shared: Arc::clone(shared),
+            first: delivery(&work.first),
+            work: Some(work),
+            span: Span::none(),
+        };
+        attempt.span = span::process(&attempt);
+        attempt
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.work.as_ref().map_or(0, |work| 1 + work.rest.len())
+    }
+
+    pub(super) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
+        let rest = self.work.iter().flat_map(|work| &work.rest).map(delivery);
+        std::iter::once(self.first.clone()).chain(rest)
+    }
+
+    /// Calls a handler and acts on its result.
+    pub(super) async fn run<F, E>(self, handler: impl FnOnce(&Self) -> F)
+    where
+        F: Future<Output = Result<(), E>>,
+        E: Into<BoxError>,
+    {
+        let call = async { handler(&self).await.map_err(Into::into) };
+        match self
+            .supervise(call, self.shared.settings.handler_timeout)
+            .await
+        {
+            Some(Ok(())) => self.succeed(),
+            Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
+                self.shared.fail(ProcessorError::HandlerUnavailable(error));
+            }
+            Some(Err(failure)) => self.fail(failure),
+            None => {}
+        }
+    }
+
+    /// Runs application code. Returns `None` if it was cancelled. Either way it has been dropped before the key is released.
+    async fn supervise(
+        &self,
+        call: impl Future<Output = Result<(), BoxError>>,
+        timeout: Option<Duration>,
+    ) -> Option<Result<(), Failure>> {
+        if self.first.is_cancelled() {
+            return None;
+        }
+        let expired = async {
+            tokio::time::sleep(timeout?).await;
+            timeout
+        };
+        let raced = async {
+            tokio::select! {
+                biased;
+                result = call => Some(result.map_err(Failure::Error)),
+                () = self.first.cancelled() => None,
+                Some(limit) = expired => Some(Err(Failure::TimedOut(limit))),
+            }
+        };
+        let caught = AssertUnwindSafe(raced.instrument(self.span.clone()))
+            .catch_unwind()
+            .await;
+        caught.unwrap_or_else(|payload| Some(Err(Failure::panicked(&*payload))))
+    }
+
+    pub(super) fn succeed(self) {
+        self.finish(|totals| &mut totals.succeeded);
+    }
+
+    fn finish(mut self, total: impl FnOnce(&mut ProcessorMetrics) -> &mut u64) {
+        let count = self.len() as u64;
+        let Some(work) = self.work.take() else { return };
+        self.shared.with(|state| {
+            *total(&mut state.totals) += count;
+            state.scheduler.settle(work, Outcome::Finished);
+        });
+    }
+
+    pub(super) fn fail(mut self, failure: Failure) {
+        span::failed(&self.span, &failure);
+        if self.first.is_cancelled() {
+            return;
+        }
+        let (partition, offset, attempt) = (
+            self.first.topic_partition().clone(),
+            self.first.offset(),
+            self.first.attempt,
+        );
+        let log = |action| warn!(%partition, offset, attempt, error = summary(&failure), "handler failed; {action}");
+        if self.len() > 1 {
+            log("retrying the records of the batch one by one");
+            return self.retry();
+        }
+        if failure.mark() == Some(Mark::Outage) {
+            log("retrying with backoff until the outage ends");
+            return self.retry();
+        }
+        if let Some(work) = &mut self.work {
+            work.first.failures = attempt;
+        }
+        if !failure.is_permanent() && attempt < self.shared.settings.max_attempts {
+            log("retrying with backoff");
+            return self.retry();
+        }
+        match &self.shared.last_resort {
+            // A delivery may be dropped before the application has seen it.
+            LastResort::Skip if !matches!(failure, Failure::Dropped) => {
+                log("skipping the record");
+                self.finish(|totals| &mut totals.skipped);
+            }
+            LastResort::Stop | LastResort::Skip => self.shared.fail(ProcessorError::RecordFailed {
+                partition,
+                offset,
+                attempts: attempt,
+                failure,
+            }),
+            LastResort::DeadLetter(sink) => {
+                log("writing a dead letter");
+                let (sink, runtime) = (Arc::clone(sink), self.shared.runtime.clone());
+                runtime.spawn(self.write_dead_letter(sink, failure));
+            }
+        }
+    }
+
+    fn retry(mut self) {
+        let Some(work) = self.work.take() else { return };
+        self.shared.with(|state| {
+            let delay = self
+                .shared
+                .settings
+                .backoff
+                .delay(work.first.retries, state.jitter.next());
+            state.totals.retries += 1;
+            state
+                .scheduler
+                .settle(work, Outcome::RetryAt(clock() + delay));
+        });
+    }
+
+    async fn write_dead_letter(self, sink: Arc<dyn AnySink>, failure: Failure) {
+        let letter = DeadLetter {
+            record: self.first.clone(),
+            failure,
+            group: self.shared.group().to_owned(),
+        };
+        match self
+            .supervise(async { sink.write_boxed(letter).await }, None)
+            .await
+        {
+            Some(Ok(())) => self.finish(|totals| &mut totals.dead_letters),
+            Some(Err(cause)) => self.shared.fail(ProcessorError::DeadLetterFailed {
+                partition: self.first.topic_partition().clone(),
+                offset: self.first.offset(),
+                cause,
+            }),
+            None => {}
+        }
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if let Some(work) = self.work.take() {
+            let due = clock() + self.shared.settings.backoff.max;
+            self.shared
+                .with(|state| state.scheduler.settle(work, Outcome::RetryAt(due)));
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Records that failed their last attempt, and where they go.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use producer_actor::Message;
+
+use super::{BoxError, Delivery, Failure};
+use crate::producer::Producer;
+
+/// The names that brokers use for the dead letters of share groups (KIP-1191).
+const HEADER_PREFIX: &str = "__dlq.errors.";
+const MAX_MESSAGE_BYTES: usize = 1024;
+
+/// A record that failed its last attempt.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct DeadLetter {
+    /// The original record.
+    pub record: Delivery,
+    /// The last failure.
+    pub failure: Failure,
+    /// `group.id`.
+    pub group: String,
+}
+
+impl DeadLetter {
+    /// The original headers, followed by `__dlq.errors.` + `topic`, `partition`, `offset`, `group`, `delivery.count` and `message`
+    /// (at most 1,024 bytes), as text. These six replace earlier ones, so a replayed record does not grow.
+    pub fn headers(&self) -> Vec<(Bytes, Option<Bytes>)> {
+        let added = [
+            ("topic", self.record.topic().to_owned()),
+            ("partition", self.record.partition().to_string()),
+            ("offset", self.record.offset().to_string()),
+            ("group", self.group.clone()),
+            ("delivery.count", self.record.attempt().to_string()),
+            ("message", summary(&self.failure)),
+        ]
+        .map(|(name, value)| {
+            (
+                Bytes::from(format!("{HEADER_PREFIX}{name}")),
+                Some(value.into()),
+            )
+        });
+        let mut headers: Vec<_> = self
+            .record
+            .headers()
+            .into_iter()
+            .filter(|header| added.iter().all(|(name, _)| name != header.key()))
+            .map(|header| {
+                (
+                    Bytes::copy_from_slice(header.key()),
+                    header.value().map(Bytes::copy_from_slice),
+                )
+            })
+            .collect();
+        headers.extend(added);
+        headers
+    }
+}
+
+/// The failure's text, capped for headers and logs.
+pub(super) fn summary(failure: &Failure) -> String {
+    let mut text = failure.to_string();
+    text.truncate(text.floor_char_boundary(MAX_MESSAGE_BYTES));
+    text
+}
+
+/// A destination for dead letters, such as a database table; see [`Processor::dead_letter_sink`](super::Processor::dead_letter_sink).
+pub trait DeadLetterSink: Send + Sync + 'static {
+    /// Stores the letter. Return `Ok` only once it is durable, because the record is then committed. An error or a panic stops the
+    /// processor, so retry transient failures here. Calls are concurrent, and are cancelled like handlers.
+    fn write(&self, letter: DeadLetter) -> impl Future<Output = Result<(), BoxError>> + Send;
+}
+
+/// A [`DeadLetterSink`] of any type.
+pub(super) trait AnySink: Send + Sync {
+    fn write_boxed(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), BoxError>>;
+}
+
+impl<S: DeadLetterSink> AnySink for S {
+    fn write_boxed(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), BoxError>> {
+        Box::pin(self.write(letter))
+    }
+}
+
+pub(super) struct TopicSink {
+    pub(super) producer: Producer,
+    pub(super) topic: Arc<str>,
+}
+
+impl DeadLetterSink for TopicSink {
+    async fn write(&self, letter: DeadLetter) -> Result<(), BoxError> {
+        let record = &letter.record;
+        let message = Message::new(
+            Arc::clone(&self.topic),
+            record.partition(),
+            record.received.record.key().cloned(),
+            record.value_bytes(),
+            letter.headers(),
+        );
+        Ok(self.producer.send(message).await?)
+    }
+}

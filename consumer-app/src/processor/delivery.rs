@@ -1,0 +1,176 @@
+//! The record that a handler receives.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tokio::sync::SetOnce;
+
+use super::BoxError;
+use crate::decode::decode_field;
+use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicPartition};
+
+/// One period of owning a partition.
+#[derive(Debug)]
+pub(super) struct Assignment {
+    pub(super) partition: TopicPartition,
+    /// Set when its handlers must stop.
+    pub(super) cancelled: SetOnce<()>,
+}
+
+/// A record copied out of its batch, so that a slow record does not retain a whole Fetch response.
+#[derive(Debug)]
+pub(super) struct Received {
+    pub(super) assignment: Arc<Assignment>,
+    pub(super) record: OwnedRecord,
+}
+
+/// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
+#[derive(Clone)]
+pub struct Delivery {
+    pub(super) received: Arc<Received>,
+    pub(super) attempt: u32,
+}
+
+impl Delivery {
+    /// The attempt, from 1. The count restarts when the partition is assigned again.
+    pub const fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
+    /// The topic.
+    pub fn topic(&self) -> &str {
+        self.topic_partition().topic()
+    }
+
+    /// The partition index.
+    pub fn partition(&self) -> i32 {
+        self.topic_partition().partition()
+    }
+
+    /// Topic and partition.
+    pub fn topic_partition(&self) -> &TopicPartition {
+        &self.received.assignment.partition
+    }
+
+    /// The offset in the partition.
+    pub fn offset(&self) -> i64 {
+        self.received.record.offset()
+    }
+
+    /// Unix time in milliseconds, or -1 if absent.
+    pub fn timestamp(&self) -> i64 {
+        self.received.record.timestamp()
+    }
+
+    /// Whether the producer or the broker set the timestamp.
+    pub fn timestamp_type(&self) -> TimestampType {
+        self.received.record.timestamp_type()
+    }
+
+    /// The epoch of the leader that appended it, if its format has one.
+    pub fn leader_epoch(&self) -> Option<i32> {
+        self.received.record.leader_epoch()
+    }
+
+    /// The key; `None` is null.
+    pub fn key(&self) -> Option<&[u8]> {
+        self.received.record.as_record().key()
+    }
+
+    /// The value; `None` is null.
+    pub fn value(&self) -> Option<&[u8]> {
+        self.received.record.as_record().value()
+    }
+
+    /// The value as shared bytes, without a copy.
+    pub fn value_bytes(&self) -> Option<Bytes> {
+        self.received.record.value().cloned()
+    }
+
+    /// The headers, in order and including duplicate names.
+    pub fn headers(&self) -> Headers<'_> {
+        self.received.record.headers()
+    }
+
+    /// The record without its partition. Copies no data.
+    pub fn to_owned(&self) -> OwnedRecord {
+        self.received.record.clone()
+    }
+
+    /// The key as text; `None` is null.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn key_str(&self) -> Result<Option<&str>, NotDecodable> {
+        self.decode(Field::Key, std::str::from_utf8)
+    }
+
+    /// The value as text; `None` is null.
+    ///
+    /// # Errors
+    /// It is not UTF-8.
+    pub fn value_str(&self) -> Result<Option<&str>, NotDecodable> {
+        self.decode(Field::Value, std::str::from_utf8)
+    }
+
+    /// The key as JSON; `None` is null.
+    ///
+    /// # Errors
+    /// It is not valid JSON for `T`.
+    #[cfg(feature = "json")]
+    pub fn key_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
+        self.decode(Field::Key, serde_json::from_slice)
+    }
+
+    /// The value as JSON; `None` is null.
+    ///
+    /// # Errors
+    /// It is not valid JSON for `T`.
+    #[cfg(feature = "json")]
+    pub fn value_json<'a, T: serde::Deserialize<'a>>(&'a self) -> Result<Option<T>, NotDecodable> {
+        self.decode(Field::Value, serde_json::from_slice)
+    }
+
+    /// Applies a custom decoder to a non-null key or value.
+    ///
+    /// # Errors
+    /// The decoder's error, with the partition and offset.
+    pub fn decode<'a, T, E: Into<BoxError>>(
+        &'a self,
+        field: Field,
+        decoder: impl FnOnce(&'a [u8]) -> Result<T, E>,
+    ) -> Result<Option<T>, NotDecodable> {
+        decode_field(
+            self.topic_partition(),
+            self.received.record.as_record(),
+            field,
+            decoder,
+        )
+    }
+
+    /// Completes when the processor has stopped waiting for this record's partition: it was lost, or has drained for a revocation or
+    /// shutdown. Handler futures are dropped at that point. Work that runs elsewhere, as in a stream or an actor, should stop too.
+    pub async fn cancelled(&self) {
+        self.received.assignment.cancelled.wait().await;
+    }
+
+    /// Whether [`cancelled`](Self::cancelled) has completed.
+    pub fn is_cancelled(&self) -> bool {
+        self.received.assignment.cancelled.initialized()
+    }
+}
+
+/// The reply is the acknowledgement; see [`Processor::run_actor`](super::Processor::run_actor).
+impl actix::Message for Delivery {
+    type Result = Result<(), BoxError>;
+}
+
+impl std::fmt::Debug for Delivery {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Delivery")
+            .field("partition", &format_args!("{}", self.topic_partition()))
+            .field("offset", &self.offset())
+            .field("attempt", &self.attempt)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,177 @@
+//! The task that owns the consumer. It has its own thread, so that even handlers that block the application's runtime cannot delay a
+//! poll or a commit.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout_at};
+use tracing::warn;
+
+use super::dead_letter::TopicSink;
+use super::handover::{self, Listener};
+use super::intake::Intake;
+use super::settings::LastResort;
+use super::shared::Shared;
+use super::{Processor, ProcessorError, commits};
+use crate::metrics::application::clock;
+use crate::{Consumer, Error};
+
+/// The limit for the final commit after a full drain, and again for leaving the group.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A record that is the oldest of its partition at two checks in a row is logged.
+const STUCK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// A started processor. Dropping it makes the driver commit and close in the background.
+pub(super) struct Running {
+    pub(super) shared: Arc<Shared>,
+    /// Its sender is dropped when the driver has ended.
+    ended: oneshot::Receiver<Infallible>,
+}
+
+impl Running {
+    /// Waits for the driver's end. Cancel-safe, but completes only once.
+    pub(super) async fn result(&mut self) -> Result<(), ProcessorError> {
+        let _ = (&mut self.ended).await;
+        self.shared
+            .with(|state| state.error.take())
+            .map_or(Ok(()), Err)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.shared.halt();
+    }
+}
+
+impl<S> Processor<S> {
+    /// Returns the shutdown signal too, for the caller to watch.
+    pub(super) async fn start(self) -> Result<(Running, S), ProcessorError> {
+        if let Some(rule) = self.settings.violation() {
+            return Err(ProcessorError::InvalidSetting(rule));
+        }
+        let runtime = Handle::try_current().map_err(cannot_start)?;
+        let (processor, is_local) = (self.handle(), self.settings.is_local);
+        let builder = self.builder.for_processor(|application| {
+            Arc::new(Listener {
+                processor,
+                application,
+            })
+        });
+        let consumer = if is_local {
+            builder.spawn_local()?
+        } else {
+            builder.build().await?
+        };
+        consumer.subscribe(&self.settings.topics).await?;
+        let handle = consumer.handle();
+        let last_resort = match self.settings.dead_letter_topic.as_deref() {
+            Some(topic) => LastResort::DeadLetter(Arc::new(TopicSink {
+                producer: handle.producer().await?,
+                topic: topic.into(),
+            })),
+            None => self.last_resort,
+        };
+        let shared = Arc::new(Shared::new(self.settings, last_resort, handle, runtime));
+        self.started.send_replace(Some(Arc::clone(&shared)));
+        let (end, ended) = oneshot::channel();
+        let running = Running {
+            shared: Arc::clone(&shared),
+            ended,
+        };
+        if is_local {
+            tokio::task::spawn_local(async move {
+                drive(&shared, consumer).await;
+                drop(end);
+            });
+        } else {
+            let thread = std::thread::Builder::new().name("kafka-processor".to_owned());
+            let spawned = thread.spawn(move || {
+                match Builder::new_current_thread().enable_all().build() {
+                    Ok(runtime) => runtime.block_on(drive(&shared, consumer)),
+                    Err(error) => shared.fail(cannot_start(error)),
+                }
+                drop(end);
+            });
+            spawned.map_err(cannot_start)?;
+        }
+        Ok((running, self.shutdown))
+    }
+}
+
+fn cannot_start(error: impl ToString) -> ProcessorError {
+    Error::Start(error.to_string()).into()
+}
+
+async fn drive(shared: &Shared, mut consumer: Consumer) {
+    let shutdown = async {
+        shared.stopping.wait().await;
+        handover::hand_back(
+            shared,
+            &shared.assigned(),
+            shared.settings.drain_timeout,
+            CLOSE_TIMEOUT,
+        )
+        .await
+    };
+    let life = async {
+        let committed = tokio::select! {
+            biased;
+            committed = shutdown => committed,
+            never = end_backoffs(shared) => match never {},
+            never = commits::commit_periodically(shared) => match never {},
+            never = log_stuck_records(shared) => match never {},
+            never = Intake::new(shared).run(&mut consumer) => match never {},
+        };
+        committed.and(consumer.close(CLOSE_TIMEOUT).await)
+    };
+    // The application's rebalance listener may panic.
+    let result = AssertUnwindSafe(life).catch_unwind().await;
+    if let Err(error) = result.unwrap_or(Err(Error::Failed)) {
+        shared.fail(error.into());
+        handover::release(shared, &shared.assigned());
+    }
+}
+
+async fn end_backoffs(shared: &Shared) -> Infallible {
+    loop {
+        let next = shared.with(|state| {
+            state.scheduler.end_backoffs(clock());
+            state.scheduler.next_retry()
+        });
+        let changed = shared.retry_changed.notified();
+        match next {
+            Some(due) => timeout_at(due.into(), changed).await.unwrap_or_default(),
+            None => changed.await,
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+async fn log_stuck_records(shared: &Shared) -> Infallible {
+    let mut seen = BTreeSet::new();
+    loop {
+        sleep(STUCK_CHECK_INTERVAL).await;
+        let previous = std::mem::take(&mut seen);
+        for record in shared.metrics().oldest_unfinished {
+            let id = (record.partition.clone(), record.offset);
+            if previous.contains(&id) {
+                warn!(
+                    partition = %record.partition,
+                    offset = record.offset,
+                    age = ?record.age,
+                    paused = record.is_partition_full,
+                    "an unfinished record blocks the committed offset; check the handler, handler_timeout and max_attempts"
+                );
+            }
+            seen.insert(id);
+        }
+    }
+}

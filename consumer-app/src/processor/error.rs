@@ -1,0 +1,161 @@
+//! Why an attempt fails, and why a processor stops.
+
+use std::any::Any;
+use std::error::Error as StdError;
+use std::fmt;
+use std::time::Duration;
+
+use crate::{Error, TopicPartition};
+
+/// Any error of a handler or a dead-letter sink.
+pub type BoxError = Box<dyn StdError + Send + Sync>;
+
+/// Why a processor stopped. Unfinished records are delivered again after a restart.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ProcessorError {
+    /// A setting of the processor is invalid.
+    #[error("invalid processor setting: {0}")]
+    InvalidSetting(&'static str),
+    /// The consumer could not start, failed in a way that needs an operator, or could not make the final commit.
+    #[error(transparent)]
+    Consumer(#[from] Error),
+    /// A record failed its last attempt.
+    #[error(
+        "{partition} at offset {offset}: attempt {attempts} failed: {failure}; fix the cause, or use dead_letter_topic or skip_failed"
+    )]
+    #[non_exhaustive]
+    RecordFailed {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The record's offset.
+        offset: i64,
+        /// The number of attempts.
+        attempts: u32,
+        /// The last failure.
+        failure: Failure,
+    },
+    /// A dead letter could not be written.
+    #[error("{partition} at offset {offset}: cannot write the dead letter: {cause}")]
+    #[non_exhaustive]
+    DeadLetterFailed {
+        /// The record's partition.
+        partition: TopicPartition,
+        /// The record's offset.
+        offset: i64,
+        /// The sink's failure.
+        cause: Failure,
+    },
+    /// The actor has stopped, or the service's `poll_ready` has failed. No record is skipped or dead-lettered for that.
+    #[error("the handler is unavailable: {0}")]
+    HandlerUnavailable(BoxError),
+}
+
+/// Why one attempt failed. It displays an error with all its sources.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Failure {
+    /// The call returned an error.
+    Error(BoxError),
+    /// The call panicked with this message.
+    Panicked(String),
+    /// The call exceeded this timeout.
+    TimedOut(Duration),
+    /// A [`PendingDelivery`](super::PendingDelivery) was dropped without an acknowledgement.
+    Dropped,
+}
+
+impl Failure {
+    pub(super) fn panicked(payload: &(dyn Any + Send)) -> Self {
+        let text = payload.downcast_ref::<String>().map(String::as_str);
+        let text = text.or_else(|| payload.downcast_ref::<&str>().copied());
+        Self::Panicked(text.unwrap_or("no message").to_owned())
+    }
+
+    /// Whether the error or one of its sources is [`Permanent`].
+    pub fn is_permanent(&self) -> bool {
+        self.mark() == Some(Mark::Permanent)
+    }
+
+    /// The outermost mark.
+    pub(super) fn mark(&self) -> Option<Mark> {
+        let Self::Error(error) = self else {
+            return None;
+        };
+        chain(&**error).find_map(|error| Some(error.downcast_ref::<Marked>()?.1))
+    }
+}
+
+fn chain<'a>(
+    error: &'a (dyn StdError + 'static),
+) -> impl Iterator<Item = &'a (dyn StdError + 'static)> {
+    std::iter::successors(Some(error), |&error| error.source())
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Error(error) => {
+                let mut messages: Vec<_> = chain(&**error).map(ToString::to_string).collect();
+                // Many errors repeat their source in their own message.
+                messages.dedup_by(|source, outer| outer.ends_with(source.as_str()));
+                f.write_str(&messages.join(": "))
+            }
+            Self::Panicked(message) => write!(f, "panicked: {message}"),
+            Self::TimedOut(limit) => write!(f, "timed out after {limit:?}"),
+            Self::Dropped => f.write_str("the delivery was dropped without ack"),
+        }
+    }
+}
+
+/// Marks an error that a retry cannot resolve, which makes this attempt the record's last. It is also recognised as the source of
+/// another error, and inside `anyhow::Error`.
+///
+/// ```
+/// use consumer_app::processor::{BoxError, Delivery, Permanent};
+///
+/// async fn handle(record: Delivery) -> Result<(), BoxError> {
+///     let text = record.value_str().map_err(Permanent::new)?;
+///     println!("{text:?}");
+///     Ok(())
+/// }
+/// ```
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Permanent(#[source] Marked);
+
+impl Permanent {
+    /// Wraps an error or a message.
+    pub fn new(error: impl Into<BoxError>) -> Self {
+        Self(Marked(error.into(), Mark::Permanent))
+    }
+}
+
+/// Marks an error that is not the record's fault, such as an unavailable database. The record is retried with backoff without using
+/// up its attempts, so an outage neither stops the processor nor fills the dead-letter topic. It is recognised like [`Permanent`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Outage(#[source] Marked);
+
+impl Outage {
+    /// Wraps an error or a message.
+    pub fn new(error: impl Into<BoxError>) -> Self {
+        Self(Marked(error.into(), Mark::Outage))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mark {
+    Permanent,
+    Outage,
+}
+
+/// A boxed `anyhow::Error` hides the type of its outermost error but not of the sources, so the mark is one level down.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Marked(#[source] BoxError, Mark);
+
+/// The error of an adapter whose actor or service can take no more records.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct Unavailable(pub(super) BoxError);

@@ -1,0 +1,140 @@
+//! The entry points that call a handler: a function, a batch function, an actor or a service.
+
+use std::sync::Arc;
+
+use actix::Recipient;
+use futures_util::FutureExt;
+use tokio::task::JoinSet;
+
+use super::attempt::Attempt;
+use super::error::Unavailable;
+use super::{BoxError, Delivery, Processor, ProcessorError};
+
+impl<S: Future> Processor<S> {
+    /// Calls `handler` for each record, in tasks on the current tokio runtime, until [shutdown](Self::shutdown_on) or an error. A
+    /// record is finished when the handler returns `Ok`.
+    ///
+    /// Dropping this future cancels the running handlers. Finished records are then committed in the background, if the process
+    /// lives long enough.
+    ///
+    /// # Errors
+    /// Any [`ProcessorError`]. The processor drains, commits and leaves its group first.
+    pub async fn run<H, F, E>(self, handler: H) -> Result<(), ProcessorError>
+    where
+        H: Fn(Delivery) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        self.run_workers(move |attempt| handler(attempt.first.clone()))
+            .await
+    }
+
+    /// Like [`run`](Self::run), with up to `max_records` records of one partition per call, in offset order. It does not wait to fill
+    /// a batch. Under [`Order::Key`](super::Order::Key) a key can occur repeatedly in a batch, but not in two running batches.
+    ///
+    /// The records of a failed batch are retried one by one, each with all its attempts, so that only the faulty ones fail for good.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run).
+    pub async fn run_batches<H, F, E>(
+        mut self,
+        max_records: usize,
+        handler: H,
+    ) -> Result<(), ProcessorError>
+    where
+        H: Fn(Vec<Delivery>) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        self.settings.batch_size = max_records;
+        self.run_workers(move |attempt| handler(attempt.deliveries().collect()))
+            .await
+    }
+
+    /// Like [`run`](Self::run), with an actor whose reply is the acknowledgement. The processor cannot stop a call that the actor has
+    /// begun, so an asynchronous handler should watch [`Delivery::cancelled`] and apply its own timeout.
+    ///
+    /// # Errors
+    /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if the actor stops; [`ProcessorError::InvalidSetting`] with a
+    /// [`handler_timeout`](Self::handler_timeout), whose retry would overlap the call that timed out.
+    pub async fn run_actor(self, actor: Recipient<Delivery>) -> Result<(), ProcessorError> {
+        self.reject_handler_timeout()?;
+        self.run(move |record| {
+            actor
+                .send(record)
+                .map(|reply| reply.map_err(|error| Unavailable(error.into()))?)
+        })
+        .await
+    }
+
+    /// Like [`run`](Self::run), with a `tower::Service`. Each call waits for its readiness, and that wait counts towards the
+    /// [`handler_timeout`](Self::handler_timeout).
+    ///
+    /// # Errors
+    /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if `poll_ready` fails.
+    #[cfg(feature = "tower")]
+    pub async fn run_service<T>(self, service: T) -> Result<(), ProcessorError>
+    where
+        T: tower_service::Service<Delivery, Response = (), Error: Into<BoxError>, Future: Send>
+            + Send
+            + 'static,
+    {
+        // A service must not be used again after `poll_ready` has failed.
+        let service = Arc::new(tokio::sync::Mutex::new(Ok::<T, String>(service)));
+        self.run(move |record| {
+            let service = Arc::clone(&service);
+            async move {
+                let mut guard = service.lock().await;
+                let service = guard
+                    .as_mut()
+                    .map_err(|error| Unavailable(error.as_str().into()))?;
+                let ready = std::future::poll_fn(|task| {
+                    service.poll_ready(task).map_err(Into::<BoxError>::into)
+                });
+                if let Err(error) = ready.await {
+                    *guard = Err(error.to_string());
+                    return Err(BoxError::from(Unavailable(error)));
+                }
+                let call = service.call(record);
+                drop(guard);
+                call.await.map_err(Into::into)
+            }
+        })
+        .await
+    }
+
+    pub(super) fn reject_handler_timeout(&self) -> Result<(), ProcessorError> {
+        const RULE: &str =
+            "handler_timeout cannot cancel the work of a stream or an actor; apply a timeout there";
+        self.settings
+            .handler_timeout
+            .map_or(Ok(()), |_| Err(ProcessorError::InvalidSetting(RULE)))
+    }
+
+    async fn run_workers<H, F, E>(self, handler: H) -> Result<(), ProcessorError>
+    where
+        H: Fn(&Attempt) -> F + Send + Sync + 'static,
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Into<BoxError> + 'static,
+    {
+        let mut workers = JoinSet::<std::convert::Infallible>::new();
+        let (mut running, shutdown) = self.start().await?;
+        let handler = Arc::new(handler);
+        for _ in 0..running.shared.settings.concurrency {
+            let (shared, handler) = (Arc::clone(&running.shared), Arc::clone(&handler));
+            workers.spawn(async move {
+                loop {
+                    Attempt::next(&shared).await.run(&*handler).await;
+                }
+            });
+        }
+        tokio::select! {
+            biased;
+            result = running.result() => return result,
+            _ = shutdown => running.shared.stop(),
+            // Only a panic outside the handler ends a worker, for example in an error's `Display`.
+            Some(Err(error)) = workers.join_next() => running.shared.fail(ProcessorError::HandlerUnavailable(error.into())),
+        }
+        running.result().await
+    }
+}

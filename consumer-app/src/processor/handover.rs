@@ -1,0 +1,198 @@
+//! Takes partitions over from their last commit, and hands them back: drain, cancel, commit, release.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use coordinator_actor::RebalanceEvent;
+use futures_util::future::BoxFuture;
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, sleep, timeout};
+use tracing::warn;
+
+use super::delivery::Assignment;
+use super::metadata::Finished;
+use super::shared::Shared;
+use super::tracker::{Checkpoint, Position, Tracker};
+use super::{ProcessorHandle, commits};
+use crate::group::Callbacks;
+use crate::{OffsetAndMetadata, RebalanceContext, Result, TopicPartition};
+
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long cancelled handlers have to be dropped. One that blocks its thread is not waited for any longer.
+const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The processor's rebalance listener. It calls the application's listener when no handler of the partitions is running.
+pub(super) struct Listener {
+    pub(super) processor: ProcessorHandle,
+    pub(super) application: Option<Arc<dyn Callbacks>>,
+}
+
+impl Callbacks for Listener {
+    fn call(
+        self: Arc<Self>,
+        context: RebalanceContext,
+        event: RebalanceEvent,
+    ) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if let Some(shared) = self.processor.shared() {
+                rebalance(&shared, &event).await;
+            }
+            if let Some(listener) = self.application.clone() {
+                listener.call(context, event).await;
+            }
+        })
+    }
+}
+
+async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
+    // A listener call that takes all of this interval costs the membership.
+    let interval = shared.consumer.config().max_poll_interval();
+    match event {
+        RebalanceEvent::Checkpoint => {}
+        RebalanceEvent::Assigned(partitions) => take_over(shared, partitions, interval / 2).await,
+        RebalanceEvent::Revoked(partitions) => {
+            let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
+            match hand_back(shared, partitions, drain_timeout, interval / 4).await {
+                Ok(()) => {}
+                Err(error) if shared.stopping.initialized() => shared.fail(error.into()),
+                Err(error) => shared.tolerate(error),
+            }
+        }
+        RebalanceEvent::Lost(partitions) => {
+            release(shared, partitions);
+            drain(shared, partitions, CANCEL_TIMEOUT.min(interval / 8)).await;
+        }
+    }
+}
+
+async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Duration) {
+    if partitions.is_empty() {
+        return;
+    }
+    let fetched = tokio::select! {
+        biased;
+        _ = shared.stopping.wait() => return,
+        fetched = timeout(limit, shared.consumer.committed(partitions)) => fetched,
+    };
+    let committed = fetched
+        .ok()
+        .and_then(|fetched| fetched.map_err(|error| shared.tolerate(error)).ok());
+    let committed = committed.unwrap_or_else(|| {
+        warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
+        Default::default()
+    });
+    let trackers = partitions.iter().map(|partition| {
+        let committed = committed.get(partition).and_then(Option::as_ref);
+        (
+            partition.clone(),
+            committed
+                .map(|next| restore(partition, next))
+                .unwrap_or_default(),
+        )
+    });
+    let trackers: Vec<_> = trackers.collect();
+    release(shared, partitions);
+    shared.with(|state| {
+        if shared.stopping.initialized() {
+            return;
+        }
+        state.scheduler.assign(trackers);
+        for partition in partitions {
+            let assignment = Assignment {
+                partition: partition.clone(),
+                cancelled: SetOnce::new(),
+            };
+            state
+                .assignments
+                .insert(partition.clone(), Arc::new(assignment));
+        }
+    });
+    // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
+    drop(shared.consumer.resume(partitions));
+}
+
+fn restore(partition: &TopicPartition, committed: &OffsetAndMetadata) -> Tracker {
+    let OffsetAndMetadata {
+        offset,
+        leader_epoch,
+        ..
+    } = *committed;
+    let finished = Finished::decode(&committed.metadata, partition, offset).unwrap_or_else(|reason| {
+        warn!(%partition, offset, "ignoring the commit metadata because {reason}; delivering all records from the committed offset");
+        Finished::default()
+    });
+    Tracker::restore(Checkpoint {
+        position: Position {
+            offset,
+            leader_epoch,
+        },
+        finished,
+    })
+}
+
+/// Ends the processing of these partitions within the sum of the two timeouts. Returns the result of the last commit.
+pub(super) async fn hand_back(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    drain_timeout: Duration,
+    commit_timeout: Duration,
+) -> Result<()> {
+    let deadline = Instant::now() + drain_timeout + commit_timeout;
+    if !drain(shared, partitions, drain_timeout).await {
+        warn!(
+            ?drain_timeout,
+            "cancelling handlers that did not finish in time; their records will be redelivered"
+        );
+    }
+    cancel(shared, partitions);
+    drain(shared, partitions, CANCEL_TIMEOUT.min(commit_timeout / 2)).await;
+    let result = commits::commit_finally(shared, partitions, deadline).await;
+    release(shared, partitions);
+    result
+}
+
+/// Waits for running handlers, and returns whether they ended in time. Waiting records start only while the commit metadata cannot
+/// hold all finished offsets, because the next owner would repeat the rest.
+async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> bool {
+    let is_active = |partition: &&TopicPartition| {
+        shared.with(|state| {
+            let assignment = state.assignments.get(*partition);
+            let is_open = !state.is_halted
+                && assignment.is_some_and(|assignment| !assignment.cancelled.initialized())
+                && commits::encode(state, partition).is_some_and(|(_, fits)| !fits);
+            state.scheduler.set_open(partition, is_open);
+            state.scheduler.is_active(partition)
+        })
+    };
+    let drained = async {
+        while partitions.iter().filter(is_active).count() > 0 {
+            sleep(DRAIN_CHECK_INTERVAL).await;
+        }
+    };
+    timeout(limit, drained).await.is_ok()
+}
+
+fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
+    for partition in partitions {
+        let assignment = shared.with(|state| {
+            state.scheduler.set_open(partition, false);
+            state.assignments.get(partition).cloned()
+        });
+        if let Some(assignment) = assignment {
+            let _ = assignment.cancelled.set(());
+        }
+    }
+}
+
+/// Cancels the handlers of these partitions and forgets their records, without a commit.
+pub(super) fn release(shared: &Shared, partitions: &[TopicPartition]) {
+    cancel(shared, partitions);
+    shared.with(|state| {
+        state.scheduler.revoke(partitions);
+        for partition in partitions {
+            state.assignments.remove(partition);
+            state.sent.remove(partition);
+        }
+    });
+}

@@ -1,0 +1,142 @@
+//! The commit metadata: which offsets after the committed one are already finished.
+//!
+//! This is a stored format, specified in `docs/decisions/processor.md`. Every later release must read version 1.
+
+use std::ops::Range;
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kafka_types::TopicPartition;
+
+/// The brokers' default `offset.metadata.max.bytes`. Longer metadata is neither written nor read.
+pub(super) const MAX_LENGTH: usize = 4096;
+
+const PREFIX: &str = "done.v1:";
+const CHECKSUM_BYTES: usize = 4;
+
+/// Offsets that need no further delivery.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Finished {
+    /// Ascending and not empty, each preceded by at least one unfinished offset.
+    pub(super) ranges: Vec<Range<i64>>,
+    /// No record in the ranges had a higher leader epoch.
+    pub(super) leader_epoch: Option<i32>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Unreadable {
+    #[error("it was written by another client or a newer version")]
+    Foreign,
+    #[error("it is damaged, or belongs to another offset or partition")]
+    Damaged,
+}
+
+impl Finished {
+    /// Encodes the lowest ranges that fit into `limit` characters. Returns the text and the number of ranges in it.
+    pub(super) fn encode(
+        &self,
+        partition: &TopicPartition,
+        committed: i64,
+        limit: usize,
+    ) -> (String, usize) {
+        let capacity = limit.min(MAX_LENGTH).saturating_sub(PREFIX.len()) * 3 / 4;
+        let mut body = Vec::new();
+        let epoch = self
+            .leader_epoch
+            .and_then(|epoch| u64::try_from(epoch).ok());
+        put_varint(&mut body, epoch.map_or(0, |epoch| epoch + 1));
+        let (mut position, mut count) = (committed, 0);
+        for range in &self.ranges {
+            let length = body.len();
+            put_varint(&mut body, range.start.abs_diff(position));
+            put_varint(&mut body, range.end.abs_diff(range.start));
+            if body.len() + CHECKSUM_BYTES > capacity {
+                body.truncate(length);
+                break;
+            }
+            position = range.end;
+            count += 1;
+        }
+        if count == 0 {
+            return (String::new(), 0);
+        }
+        (seal(body, partition, committed), count)
+    }
+
+    pub(super) fn decode(
+        text: &str,
+        partition: &TopicPartition,
+        committed: i64,
+    ) -> Result<Self, Unreadable> {
+        if text.is_empty() {
+            return Ok(Self::default());
+        }
+        let encoded = text.strip_prefix(PREFIX).ok_or(Unreadable::Foreign)?;
+        if text.len() > MAX_LENGTH {
+            return Err(Unreadable::Damaged);
+        }
+        let bytes = URL_SAFE_NO_PAD
+            .decode(encoded)
+            .or(Err(Unreadable::Damaged))?;
+        bytes
+            .split_last_chunk()
+            .filter(|(body, sum)| **sum == checksum(body, partition, committed))
+            .and_then(|(body, _)| Self::parse(body, committed))
+            .ok_or(Unreadable::Damaged)
+    }
+
+    fn parse(mut body: &[u8], committed: i64) -> Option<Self> {
+        let epoch = take_varint(&mut body)?.checked_sub(1);
+        let leader_epoch = epoch.map(i32::try_from).transpose().ok()?;
+        let mut position = committed;
+        let mut end_of_run = |body: &mut &[u8]| {
+            position = position.checked_add_unsigned(take_varint(body).filter(|run| *run > 0)?)?;
+            Some(position)
+        };
+        let mut ranges = Vec::new();
+        while !body.is_empty() {
+            ranges.push(end_of_run(&mut body)?..end_of_run(&mut body)?);
+        }
+        Some(Self {
+            ranges,
+            leader_epoch,
+        })
+    }
+}
+
+/// Adds the checksum and the prefix.
+pub(super) fn seal(mut body: Vec<u8>, partition: &TopicPartition, committed: i64) -> String {
+    body.extend(checksum(&body, partition, committed));
+    PREFIX.to_owned() + &URL_SAFE_NO_PAD.encode(body)
+}
+
+/// Covers the partition and the offset too, because tools that move or translate offsets may keep their metadata.
+fn checksum(body: &[u8], partition: &TopicPartition, committed: i64) -> [u8; CHECKSUM_BYTES] {
+    let mut crc = crc32fast::Hasher::new();
+    crc.update(partition.topic().as_bytes());
+    crc.update(&partition.partition().to_be_bytes());
+    crc.update(&committed.to_be_bytes());
+    crc.update(body);
+    crc.finalize().to_be_bytes()
+}
+
+fn put_varint(out: &mut Vec<u8>, mut value: u64) {
+    while value >= 0x80 {
+        out.push(value as u8 | 0x80);
+        value >>= 7;
+    }
+    out.push(value as u8);
+}
+
+/// Reads at most 63 bits.
+fn take_varint(bytes: &mut &[u8]) -> Option<u64> {
+    let mut value = 0;
+    for shift in (0..63).step_by(7) {
+        let byte = *bytes.split_off_first()?;
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Some(value);
+        }
+    }
+    None
+}

@@ -1,0 +1,84 @@
+//! Observing a processor from other tasks.
+
+#[cfg(feature = "metrics")]
+mod export;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::shared::Shared;
+use crate::{ConsumerHandle, Error, TopicPartition};
+
+/// A snapshot of a processor.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct ProcessorMetrics {
+    /// Records in a handler, or being written as dead letters.
+    pub in_flight: usize,
+    /// Records that wait for a free handler or for an earlier record.
+    pub waiting: usize,
+    /// Records in retry backoff.
+    pub retrying: usize,
+    /// The memory of all those records, including bookkeeping.
+    pub held_bytes: u64,
+    /// Total records handled successfully.
+    pub succeeded: u64,
+    /// Total failed handler calls for which a retry was scheduled.
+    pub retries: u64,
+    /// Total records skipped after their last attempt.
+    pub skipped: u64,
+    /// Total dead letters written.
+    pub dead_letters: u64,
+    /// Total poll and commit errors that did not stop the processor.
+    pub consumer_errors: u64,
+    /// The most recent of those errors. It remains after recovery.
+    pub last_consumer_error: Option<Error>,
+    /// The lowest unfinished record of each partition that has one. Commits cannot pass it.
+    pub oldest_unfinished: Vec<UnfinishedRecord>,
+}
+
+/// The record at which a partition's commits stop.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct UnfinishedRecord {
+    /// Its partition.
+    pub partition: TopicPartition,
+    /// Its offset.
+    pub offset: i64,
+    /// The time since the processor received it.
+    pub age: Duration,
+    /// Whether the partition is paused because its unfinished records fill its memory.
+    pub is_partition_full: bool,
+}
+
+/// Observes a processor; see [`Processor::handle`](super::Processor::handle). Cheap to clone.
+#[derive(Clone)]
+pub struct ProcessorHandle(pub(super) watch::Receiver<Option<Arc<Shared>>>);
+
+impl ProcessorHandle {
+    /// Returns a snapshot: all zeros before the processor starts, and the final totals after it stops.
+    pub fn metrics(&self) -> ProcessorMetrics {
+        self.shared()
+            .map(|shared| shared.metrics())
+            .unwrap_or_default()
+    }
+
+    /// Waits for the start and returns the underlying consumer, for its metrics, assignment and lag; `None` if the start failed.
+    /// Leave commits, seeks, pauses and closing to the processor.
+    pub async fn consumer(&self) -> Option<ConsumerHandle> {
+        self.0.clone().wait_for(Option::is_some).await.ok()?;
+        Some(self.shared()?.consumer.clone())
+    }
+
+    pub(super) fn shared(&self) -> Option<Arc<Shared>> {
+        self.0.borrow().clone()
+    }
+}
+
+impl std::fmt::Debug for ProcessorHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ProcessorHandle").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,172 @@
+//! The scheduler behind a lock, and the signals between the driver and the handlers. No application code runs under the lock.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use actor_kit::Jitter;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, SetOnce};
+use tracing::{error, warn};
+
+use super::delivery::{Assignment, Received};
+use super::scheduler::{Limits, Scheduler, Work};
+use super::settings::{LastResort, Settings};
+use super::{ProcessorError, ProcessorMetrics, metadata};
+use crate::metrics::application::clock;
+use crate::{ConsumerHandle, Error, OffsetAndMetadata, TopicPartition};
+
+pub(super) struct Shared {
+    pub(super) settings: Settings,
+    pub(super) last_resort: LastResort,
+    pub(super) consumer: ConsumerHandle,
+    /// The application's runtime.
+    pub(super) runtime: Handle,
+    pub(super) stopping: SetOnce<()>,
+    /// More records are wanted, or a partition can be resumed.
+    pub(super) intake_changed: Notify,
+    /// The earliest backoff has changed.
+    pub(super) retry_changed: Notify,
+    work_ready: Notify,
+    state: Mutex<State>,
+}
+
+pub(super) struct State {
+    pub(super) scheduler: Scheduler<Arc<Received>>,
+    pub(super) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
+    /// The last commit of each partition, unless it failed.
+    pub(super) sent: BTreeMap<TopicPartition, OffsetAndMetadata>,
+    pub(super) metadata_limit: usize,
+    pub(super) totals: ProcessorMetrics,
+    pub(super) jitter: Jitter,
+    /// No record may start any more, not even to complete a drain.
+    pub(super) is_halted: bool,
+    pub(super) error: Option<ProcessorError>,
+}
+
+impl Shared {
+    pub(super) fn new(
+        settings: Settings,
+        last_resort: LastResort,
+        consumer: ConsumerHandle,
+        runtime: Handle,
+    ) -> Self {
+        let limits = Limits {
+            concurrency: settings.concurrency,
+            batch_size: settings.batch_size,
+            // The consumer was started with one half of the configured budget; this is the other.
+            bytes: consumer.config().buffer_memory(),
+        };
+        Self {
+            settings,
+            last_resort,
+            consumer,
+            runtime,
+            stopping: SetOnce::new(),
+            intake_changed: Notify::new(),
+            retry_changed: Notify::new(),
+            work_ready: Notify::new(),
+            state: Mutex::new(State {
+                scheduler: Scheduler::new(limits),
+                assignments: BTreeMap::new(),
+                sent: BTreeMap::new(),
+                metadata_limit: metadata::MAX_LENGTH,
+                totals: ProcessorMetrics::default(),
+                jitter: Jitter::new(fastrand::u64(..)),
+                is_halted: false,
+                error: None,
+            }),
+        }
+    }
+
+    pub(super) fn group(&self) -> &str {
+        self.consumer.config().group_id().unwrap_or_default()
+    }
+
+    /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
+    pub(super) fn with<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
+        let signals = |State { scheduler, .. }: &State| {
+            (
+                scheduler.demand() > 0,
+                scheduler.can_resume(),
+                scheduler.next_retry(),
+            )
+        };
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (had_demand, could_resume, old_retry) = signals(&state);
+        let result = access(&mut state);
+        let (has_demand, can_resume, retry) = signals(&state);
+        let can_start = state.scheduler.can_start();
+        drop(state);
+        if can_start {
+            self.work_ready.notify_one();
+        }
+        if (has_demand && !had_demand) || (can_resume && !could_resume) {
+            self.intake_changed.notify_one();
+        }
+        if retry != old_retry {
+            self.retry_changed.notify_one();
+        }
+        result
+    }
+
+    /// Waits for a free slot and a ready record. Cancel-safe.
+    pub(super) async fn next_work(&self) -> Work<Arc<Received>> {
+        // Handlers that never wait must not monopolise their thread.
+        tokio::task::coop::consume_budget().await;
+        loop {
+            if let Some(work) = self.with(|state| state.scheduler.start()) {
+                return work;
+            }
+            self.work_ready.notified().await;
+        }
+    }
+
+    /// Begins a graceful shutdown.
+    pub(super) fn stop(&self) {
+        let _ = self.stopping.set(());
+        self.with(|state| {
+            for name in state.assignments.keys() {
+                state.scheduler.set_open(name, false);
+            }
+        });
+    }
+
+    /// Begins a shutdown that starts no further record.
+    pub(super) fn halt(&self) {
+        self.with(|state| state.is_halted = true);
+        self.stop();
+    }
+
+    /// Halts. The first error becomes the processor's result.
+    pub(super) fn fail(&self, error: ProcessorError) {
+        error!(
+            group = self.group(),
+            error = error.to_string(),
+            "processor is stopping"
+        );
+        let mut error = Some(error);
+        self.with(|state| state.error = state.error.take().or_else(|| error.take()));
+        self.halt();
+    }
+
+    /// Reports an error that does not stop the processor.
+    pub(super) fn tolerate(&self, error: Error) {
+        warn!(group = self.group(), %error, "consumer error; the processor continues");
+        self.with(|state| {
+            state.totals.consumer_errors += 1;
+            state.totals.last_consumer_error = Some(error);
+        });
+    }
+
+    pub(super) fn assigned(&self) -> Vec<TopicPartition> {
+        self.with(|state| state.assignments.keys().cloned().collect())
+    }
+
+    pub(super) fn metrics(&self) -> ProcessorMetrics {
+        self.with(|state| {
+            let mut metrics = state.totals.clone();
+            state.scheduler.measure(&mut metrics, clock());
+            metrics
+        })
+    }
+}

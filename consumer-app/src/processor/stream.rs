@@ -1,0 +1,109 @@
+//! The entry point that leaves the handler calls to the application.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use futures_util::stream::{self, Stream, StreamExt};
+use tracing::Span;
+
+use super::attempt::Attempt;
+use super::{BoxError, Delivery, Failure, Processor, ProcessorError};
+
+impl<S: Future + Send + 'static> Processor<S> {
+    /// Starts the processor and returns its records, to be [acknowledged](PendingDelivery::ack) in any order. At most
+    /// [`concurrency`](Self::concurrency) are pending at a time, and the [`order`](Self::order) applies: the next record of a key
+    /// follows the acknowledgement of the previous one.
+    ///
+    /// The stream ends after the final commit of a [shutdown](Self::shutdown_on), or after one error. Dropping it stops the
+    /// processor in the background.
+    ///
+    /// # Errors
+    /// The settings are invalid, or include a [`handler_timeout`](Self::handler_timeout).
+    pub async fn stream(
+        self,
+    ) -> Result<
+        impl Stream<Item = Result<PendingDelivery, ProcessorError>> + Send + Unpin + 'static,
+        ProcessorError,
+    > {
+        self.reject_handler_timeout()?;
+        let (running, shutdown) = self.start().await?;
+        let shared = Arc::clone(&running.shared);
+        // A task, because the stream is not polled while the application is busy.
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                _ = shared.stopping.wait() => {}
+                _ = shutdown => shared.stop(),
+            }
+        });
+        let deliveries = stream::unfold(Some(running), |running| async {
+            let mut running = running?;
+            let shared = Arc::clone(&running.shared);
+            tokio::select! {
+                biased;
+                attempt = Attempt::next(&shared) => {
+                    let pending = PendingDelivery { record: attempt.first.clone(), span: attempt.span.clone(), attempt: Some(attempt) };
+                    Some((Ok(pending), Some(running)))
+                }
+                result = running.result() => Some((Err(result.err()?), None)),
+            }
+        });
+        Ok(deliveries.fuse().boxed())
+    }
+}
+
+/// A [`Delivery`] that awaits its acknowledgement. Dropping it counts as a failed attempt, except during shutdown. A dropped
+/// record is never skipped: after its last attempt it becomes a dead letter or stops the processor.
+#[must_use = "a delivery that is dropped without `ack` counts as failed"]
+pub struct PendingDelivery {
+    record: Delivery,
+    span: Span,
+    attempt: Option<Attempt>,
+}
+
+impl PendingDelivery {
+    /// Marks the record as finished. Has no effect on commits once its partition has been released.
+    pub fn ack(mut self) {
+        if let Some(attempt) = self.attempt.take() {
+            attempt.succeed();
+        }
+    }
+
+    /// Fails the attempt, like a handler that returns `error`.
+    pub fn fail(mut self, error: impl Into<BoxError>) {
+        if let Some(attempt) = self.attempt.take() {
+            attempt.fail(Failure::Error(error.into()));
+        }
+    }
+
+    /// The attempt's `process` span, to instrument the work with.
+    pub const fn span(&self) -> &Span {
+        &self.span
+    }
+}
+
+impl Deref for PendingDelivery {
+    type Target = Delivery;
+
+    fn deref(&self) -> &Delivery {
+        &self.record
+    }
+}
+
+impl Drop for PendingDelivery {
+    fn drop(&mut self) {
+        if let Some(attempt) = self.attempt.take()
+            && !attempt.shared.stopping.initialized()
+        {
+            attempt.fail(Failure::Dropped);
+        }
+    }
+}
+
+impl std::fmt::Debug for PendingDelivery {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("PendingDelivery")
+            .field(&self.record)
+            .finish()
+    }
+}
