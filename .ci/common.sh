@@ -7,12 +7,22 @@ step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 
 # need PROGRAM DEBIAN_PACKAGE
 need() {
-    command -v "$1" >/dev/null && return
-    step "$1 is missing: installing $2"
+    command -v "$1" >/dev/null || install_package "$2"
+}
+
+install_package() {
+    step "installing $1"
     local sudo=
     ((EUID == 0)) || sudo=sudo
     $sudo apt-get update -qq
-    $sudo apt-get install -qq -y "$2"
+    $sudo env DEBIAN_FRONTEND=noninteractive apt-get install -qq -y "$1"
+}
+
+# For the feature `kerberos`, whose bindings are generated at build time.
+need_gssapi() {
+    need pkg-config pkg-config
+    need krb5-config libkrb5-dev
+    [[ -n ${LIBCLANG_PATH:-} ]] || compgen -G '/usr/lib/llvm-*/lib/libclang.so' >/dev/null || install_package libclang-dev
 }
 
 # The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.

@@ -1,1 +1,4 @@
 //! Authentication providers for Kafka clients: OIDC, AWS MSK IAM, Google and Kerberos.
+
+#[cfg(feature = "kerberos")]
+pub mod kerberos;
