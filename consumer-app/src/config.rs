@@ -1,4 +1,4 @@
-//! The configuration: every key of the Java consumer, by its own name.
+//! The configuration: the keys of the Java client and of librdkafka.
 //!
 //! Each key is declared once, in the module of its subject (`client`, `fetch`, `group`, `tls`, `sasl`, `tokens`), and keys that
 //! can have no effect are in `compat`. From these come the getters of [`ConsumerConfig`], the checks, and
@@ -8,26 +8,30 @@ mod bootstrap;
 mod choice;
 mod client;
 mod compat;
+mod dialect;
 mod document;
 mod environment;
 mod error;
 mod feature;
 mod fetch;
+mod file;
 mod group;
 mod key;
 mod kind;
 mod offset_reset;
 mod properties;
+mod providers;
 mod rules;
 mod sasl;
 mod secret;
 mod section;
+mod source;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod tokens;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 pub use bootstrap::{BootstrapServers, HostPort, IgnoredServer};
@@ -36,12 +40,13 @@ pub use choice::{
     SecurityProtocol, StoreType, TlsVersion,
 };
 pub use error::{ConfigError, ConfigErrors, ConfigWarning};
+pub use file::{MAX_FILE_BYTES, read_text};
 pub use kafka_wire::fetch::IsolationLevel;
 pub use key::{ConfigKey, KeyStatus};
 pub use offset_reset::OffsetReset;
 pub use secret::Secret;
 
-use key::{Field, Slot};
+use key::Slot;
 
 /// The configuration of a consumer, typed.
 ///
@@ -51,7 +56,10 @@ use key::{Field, Slot};
 /// what concerns several keys is checked by [`validate`](Self::validate), so the order of the keys does not matter.
 /// Sources are layered with [`overridden_by`](Self::overridden_by).
 ///
-/// `Debug` and serde show the keys that were given and only those, and no password or key material at all: a
+/// A key that only librdkafka has selects librdkafka's defaults `isolation.level=read_committed` and
+/// `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env).
+///
+/// `Debug` and serde show only those defaults and the keys that were given, and no password or key material at all: a
 /// configuration written and read back lacks its secrets.
 ///
 /// ```
@@ -74,78 +82,44 @@ pub struct ConsumerConfig {
     /// The keys that were given, whatever their values: some must not be given at all beside others.
     given: BTreeSet<&'static str>,
     skipped: BTreeSet<String>,
+    findings: BTreeMap<&'static str, source::Finding>,
+    source: source::Source,
 }
 
 impl ConsumerConfig {
-    /// Sets a key, replacing any earlier value. The value is trimmed, as in Java.
+    /// Sets a key by its Java or librdkafka name, replacing any earlier value. The value is trimmed, as in Java.
+    ///
+    /// Errors in a value with a `${provider:…}` placeholder are left to [`validate`](Self::validate), because
+    /// `config.providers` may be set later.
     ///
     /// # Errors
-    /// The key is unknown or unsupported, or the value is invalid. The configuration is then unchanged.
+    /// The key is unknown or unsupported, the value is invalid, or an earlier call gave an alias of the key a different value. The
+    /// configuration is then unchanged.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
-        let found = key::find(key)?;
-        let text = value.trim_matches(|character| character <= ' ');
-        match &found.slot {
-            Slot::Field(Field { set, .. }) => {
-                set(self, text).map_err(|detail| ConfigError::invalid(found, text, detail))?;
-                self.given.insert(found.name);
-                Ok(())
-            }
-            Slot::Alias(target) => self.set(target, value),
-            Slot::Nowhere { accepted, .. }
-                if accepted
-                    .iter()
-                    .any(|value| value.eq_ignore_ascii_case(text)) =>
-            {
-                Ok(())
-            }
-            Slot::Nowhere {
-                accepted, status, ..
-            } => Err(match *status {
-                KeyStatus::NotYet(what) => ConfigError::NotYetSupported {
-                    key: found.name,
-                    what,
-                    accepted,
-                },
-                KeyStatus::Refused(reason) => ConfigError::NotSupported {
-                    key: found.name.to_owned(),
-                    reason,
-                    accepted,
-                },
-                KeyStatus::Skipped(_) => {
-                    self.skipped.insert(key.to_owned());
-                    return Ok(());
-                }
-                KeyStatus::Supported | KeyStatus::Alias(_) => return Ok(()),
-            }),
-        }
+        self.insert(key, value)?;
+        self.source.is_librdkafka |= dialect::is_librdkafka_only(key);
+        self.resolve();
+        Ok(())
     }
 
     /// Builds a configuration from key-value pairs.
     ///
     /// # Errors
-    /// One error for each invalid pair.
+    /// One error for each invalid pair, up to 1000.
     pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
         pairs: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigErrors> {
+        let pairs = Vec::from_iter(pairs);
         let mut config = Self::default();
+        config.source.is_librdkafka = pairs
+            .iter()
+            .any(|(key, _)| dialect::is_librdkafka_only(key.as_ref()));
         let mut errors = ConfigErrors::new();
-        for (key, value) in pairs {
-            errors.extend(config.set(key.as_ref(), value.as_ref()).err());
-        }
-        errors.into_result(config)
-    }
-
-    /// Overrides this configuration with the keys set in `later`.
-    #[must_use]
-    pub fn overridden_by(mut self, later: &Self) -> Self {
-        for key in key::all().filter(|key| later.given.contains(key.name)) {
-            if let Slot::Field(Field { copy, .. }) = &key.slot {
-                copy(later, &mut self);
-                self.given.insert(key.name);
-            }
-        }
-        self.skipped.extend(later.skipped.iter().cloned());
-        self
+        let rejected = pairs
+            .iter()
+            .filter_map(|(key, value)| config.insert(key.as_ref(), value.as_ref()).err());
+        errors.extend(rejected.take(error::MOST_COLLECTED));
+        config.finish(errors)
     }
 
     /// Checks for missing keys, conflicts between keys and unavailable features, and returns the warnings.
@@ -153,12 +127,12 @@ impl ConsumerConfig {
     /// # Errors
     /// All errors found.
     pub fn validate(&self) -> Result<Vec<ConfigWarning>, ConfigErrors> {
+        // The rules would report a value whose placeholder failed as missing.
+        let mut errors = ConfigErrors::new();
+        errors.extend(self.source_errors());
+        errors.into_result(())?;
         let mut warnings = rules::check(self)?;
-        if !self.skipped.is_empty() {
-            warnings.push(ConfigWarning::Skipped {
-                keys: self.skipped.iter().cloned().collect(),
-            });
-        }
+        warnings.extend(self.source_warnings());
         Ok(warnings)
     }
 
@@ -174,10 +148,10 @@ impl ConsumerConfig {
     /// What was given, as texts that read back as the same; secrets hidden.
     fn given_values(&self) -> impl Iterator<Item = (&'static ConfigKey, String)> {
         key::all()
-            .filter(|key| self.is_given(key.name))
+            .filter(|key| self.is_given(key.name) || self.has_librdkafka_default(key.name))
             .filter_map(|key| match &key.slot {
                 Slot::Field(field) => (field.write)(self).map(|value| (key, value)),
-                Slot::Alias(_) | Slot::Nowhere { .. } => None,
+                _ => None,
             })
     }
 }

@@ -105,6 +105,7 @@ pub use buffer_actor::Policy;
 /// The examples of the README and the guide, as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
+#[doc = include_str!("../../docs/guide/configuration-files.md")]
 #[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
 #[doc = include_str!("../../docs/guide/getting-started.md")]

@@ -6,7 +6,7 @@ mod tests;
 
 use std::path::PathBuf;
 
-use consumer_app::{Consumer, ConsumerBuilder, Error};
+use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, Error};
 
 use super::log;
 use super::usage::WrongUsage;
@@ -14,16 +14,19 @@ use super::usage::WrongUsage;
 /// Which cluster, with which settings.
 #[derive(Debug, clap::Args)]
 pub(super) struct Connection {
-    /// Bootstrap servers, as comma-separated host:port. Overrides bootstrap.servers from --config or --property; required if
-    /// neither sets it.
+    /// Bootstrap servers, as comma-separated host:port. Overrides bootstrap.servers from --config, --env or --property; required if
+    /// none sets it.
     #[arg(short, long, value_name = "HOST:PORT")]
     bootstrap_server: Option<String>,
-    /// Set a configuration key (Java client names); may be repeated. Overrides --config.
-    #[arg(short = 'X', long, value_name = "KEY=VALUE")]
+    /// Set a configuration key (Java or librdkafka names); may be repeated. Overrides --config and --env.
+    #[arg(short = 'X', long, value_name = "KEY=VALUE", visible_aliases = ["consumer-property", "command-property"])]
     property: Vec<String>,
-    /// Settings from a file: .properties, .toml or .json.
-    #[arg(short = 'F', long, value_name = "FILE")]
+    /// Settings from a file or pipe of at most 1 MiB: Java or librdkafka properties, or .toml or .json.
+    #[arg(short = 'F', long, value_name = "FILE", visible_aliases = ["consumer.config", "command-config"])]
     config: Option<PathBuf>,
+    /// Read settings from environment variables, such as KAFKA_BOOTSTRAP_SERVERS; PREFIX replaces KAFKA_. Overrides --config.
+    #[arg(long, value_name = "PREFIX", num_args = 0..=1, default_missing_value = "KAFKA_")]
+    env: Option<String>,
 }
 
 /// Not a parser of clap's, which shows what it does not take: there may be a password in it.
@@ -32,7 +35,8 @@ fn pair(text: &str) -> Result<(&str, &str), WrongUsage> {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim(), value)),
         _ => {
             let is_end = |letter: char| letter.is_whitespace() || matches!(letter, ':' | '=');
-            let name = text.split(is_end).next().unwrap_or_default();
+            let is_key = |word: &&str| ConsumerConfig::keys().any(|key| key.name() == *word);
+            let name = text.split(is_end).next().filter(is_key).unwrap_or_default();
             Err(WrongUsage(format!(
                 "--property {name}…: expected KEY=VALUE"
             )))
@@ -59,23 +63,32 @@ impl Connection {
     }
 
     /// From the weakest to the strongest.
-    fn builder(&self, own: &Own<'_>) -> Result<ConsumerBuilder, WrongUsage> {
+    pub(super) fn builder(&self, own: &Own<'_>) -> Result<ConsumerBuilder, WrongUsage> {
         // a mistyped name must not become a topic
         let mut builder = Consumer::builder().set("allow.auto.create.topics", "false");
         for (key, value) in &own.weak {
             builder = builder.set(key, value);
         }
-        let mut names_group = false;
-        if let Some(path) = &self.config {
-            let config = file::read(path)?;
-            names_group = config.group_id().is_some();
-            builder = builder.config(&config);
+        let mut config = self
+            .config
+            .as_deref()
+            .map(file::read)
+            .transpose()?
+            .unwrap_or_default();
+        if let Some(prefix) = &self.env {
+            let variables = ConsumerConfig::from_env(prefix, std::env::vars_os())
+                .map_err(|errors| WrongUsage(format!("--env: {errors}")))?;
+            config = config.overridden_by(&variables);
         }
+        let mut names_group = config.group_id().is_some();
+        builder = builder.config(&config);
         for property in &self.property {
             let (key, value) = pair(property)?;
             names_group |= key == "group.id";
             builder = builder.set(key, value);
         }
+        // Ends the source, so that the options below override a property under any alias.
+        builder = builder.config(&ConsumerConfig::default());
         if let Some(servers) = &self.bootstrap_server {
             builder = builder.bootstrap_servers(servers);
         }

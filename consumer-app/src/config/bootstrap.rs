@@ -1,10 +1,11 @@
 //! `bootstrap.servers`: the brokers to begin with.
 
+use std::collections::HashSet;
 use std::fmt;
 use std::net::Ipv6Addr;
 
 use super::choice::{Choice, SecurityProtocol};
-use super::error::excerpt;
+use super::error::{MOST_SHOWN, excerpt, without_joined_entry};
 
 /// A broker's name or address, and its port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -24,10 +25,6 @@ impl HostPort {
     #[must_use]
     pub const fn port(&self) -> u16 {
         self.port
-    }
-
-    fn is_same_as(&self, other: &Self) -> bool {
-        self.port == other.port && self.host.eq_ignore_ascii_case(&other.host)
     }
 }
 
@@ -87,13 +84,14 @@ impl BootstrapServers {
     /// What is wrong with each entry, when not one can be used.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut list = Self::default();
+        let mut seen = HashSet::new();
         for entry in text
             .split(',')
             .map(str::trim)
             .filter(|entry| !entry.is_empty())
         {
             match list.parse_entry(entry) {
-                Ok(server) if list.servers.iter().any(|known| known.is_same_as(&server)) => {}
+                Ok(server) if !seen.insert((server.host.to_ascii_lowercase(), server.port)) => {}
                 Ok(server) => list.servers.push(server),
                 Err(reason) => list.ignored.push(IgnoredServer {
                     entry: shown(entry),
@@ -110,6 +108,7 @@ impl BootstrapServers {
         Err(list
             .ignored
             .iter()
+            .take(MOST_SHOWN)
             .map(ToString::to_string)
             .collect::<Vec<_>>()
             .join("; "))
@@ -246,5 +245,6 @@ fn parse_port(text: &str) -> Result<u16, String> {
 
 /// The entry for a message, without a user and password that were put into it.
 fn shown(entry: &str) -> String {
+    let entry = without_joined_entry(entry);
     excerpt(entry.rsplit_once('@').map_or(entry, |(_hidden, host)| host))
 }

@@ -8,7 +8,8 @@ use super::bootstrap::BootstrapServers;
 use super::choice::{MetadataRecoveryStrategy, SecurityProtocol};
 use super::key::{ConfigKey, Field, Nature, Slot};
 use super::kind::{
-    Flag, Kind, Number, OneOf, OrMinusOne, Protocol, Servers, Shown, Span, Text, shown_by_copy,
+    Kind, LibrdkafkaFlag, Number, OneOf, OrMinusOne, Protocol, Servers, Shown, Span, Text,
+    shown_by_copy,
 };
 use super::section::{returned, section};
 
@@ -85,8 +86,8 @@ section! {
     "metadata.recovery.rebootstrap.trigger.ms" => pub metadata_recovery_rebootstrap_trigger: Duration
         = Span::long_ms(0), Duration::from_secs(300);
 
-    /// Whether a metadata request may create a missing topic, if the broker allows it.
-    "allow.auto.create.topics" => pub allow_auto_create_topics: bool = Flag, true;
+    /// Whether a metadata request may create a missing topic, if the broker allows it. Off by default for a librdkafka configuration.
+    "allow.auto.create.topics" => pub allow_auto_create_topics: bool = LibrdkafkaFlag, true;
 }
 
 impl ConsumerConfig {

@@ -5,12 +5,15 @@
 pub(super) mod java;
 pub(super) mod kerberos;
 pub(super) mod librdkafka;
+pub(super) mod producer;
+pub(super) mod registry;
 pub(super) mod sasl;
 pub(super) mod tls;
 
 use super::key::{ConfigKey, KeyStatus, Slot};
 
 const JVM_CLASS: KeyStatus = KeyStatus::Refused("JVM classes cannot be loaded");
+const PRODUCER: &str = "applies only to producers";
 /// Only the empty value.
 const NONE: &[&str] = &[""];
 
@@ -21,6 +24,8 @@ pub(super) fn keys() -> impl Iterator<Item = &'static ConfigKey> {
         tls::KEYS,
         sasl::KEYS,
         kerberos::KEYS,
+        producer::KEYS,
+        registry::KEYS,
     ]
     .into_iter()
     .flatten()
@@ -54,7 +59,7 @@ const fn alias(name: &'static str, target: &'static str) -> ConfigKey {
     }
 }
 
-/// A key that takes any value and is named in the summary warning.
+/// A key that takes any value and is named in the summary warning. A name that ends in `*` is a prefix.
 const fn skipped(name: &'static str, reason: &'static str) -> ConfigKey {
     row(name, "string", &[], KeyStatus::Skipped(reason), "")
 }

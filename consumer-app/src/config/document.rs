@@ -39,6 +39,9 @@ impl<'de> Deserialize<'de> for ConsumerConfig {
 /// No key has more parts; deeper tables are refused before they fill the stack.
 const DEEPEST: usize = 16;
 
+/// Every entry of a table copies the table's path, so a long one would multiply the size of the document.
+const LONGEST_PATH: usize = 256;
+
 /// A table or value at a path of the document; what it holds is added to the pairs.
 struct Level<'a> {
     path: &'a str,
@@ -95,6 +98,9 @@ impl<'de> Visitor<'de> for Level<'_> {
             } else {
                 format!("{}.{name}", self.path)
             };
+            if path.len() > LONGEST_PATH {
+                return Err(A::Error::custom(format!("{}: unknown key", excerpt(&path))));
+            }
             table.next_value_seed(Level {
                 path: &path,
                 depth: self.depth + 1,

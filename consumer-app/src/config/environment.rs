@@ -2,15 +2,17 @@
 
 use std::ffi::OsStr;
 
-use super::error::{ConfigError, ConfigErrors, excerpt};
-use super::{ConsumerConfig, key};
+use super::error::{ConfigError, ConfigErrors, ConfigWarning, excerpt};
+use super::key::{self, ConfigKey, KeyStatus};
+use super::source::Finding;
+use super::{ConsumerConfig, compat, dialect, providers};
 
 impl ConsumerConfig {
     /// A configuration of those variables whose names begin with the prefix, `KAFKA_` as a rule: what follows it is
     /// the key, in capitals and with `_` for `.`. Meant for [`std::env::vars_os`].
     ///
     /// Others use the prefix too (`KAFKA_HOME`, `KAFKA_OPTS`), so a variable that is no key is left alone, unless it
-    /// looks like a misspelt one.
+    /// looks like a misspelt one. For the same reason, librdkafka's keys do not select librdkafka's defaults here.
     ///
     /// ```
     /// use consumer_app::config::ConsumerConfig;
@@ -29,34 +31,81 @@ impl ConsumerConfig {
         let mut config = Self::default();
         let mut errors = ConfigErrors::new();
         for (name, value) in variables {
-            let Some(suffix) = name
-                .as_ref()
-                .to_str()
-                .and_then(|name| name.strip_prefix(prefix))
-            else {
+            let Some(name) = name.as_ref().to_str() else {
                 continue;
             };
-            let key = suffix.to_ascii_lowercase().replace('_', ".");
-            let result = match value.as_ref().to_str() {
-                Some(value) => config.set(&key, value),
-                None => key::find(&key).and_then(|found| {
-                    let detail = "the value is not UTF-8".to_owned();
-                    Err(ConfigError::invalid(found, "…", Some(detail)))
-                }),
-            };
-            match result {
-                Err(ConfigError::UnknownKey {
-                    did_you_mean: None, ..
-                }) => {}
-                Err(ConfigError::UnknownKey { did_you_mean, .. }) => {
-                    errors.push(ConfigError::UnknownKey {
-                        key: excerpt(&format!("{prefix}{suffix}")),
-                        did_you_mean,
-                    });
-                }
-                result => errors.extend(result.err()),
+            if let Some(suffix) = name.strip_prefix(prefix) {
+                let key = suffix.to_ascii_lowercase().replace('_', ".");
+                errors.extend(config.insert_variable(name, &key, value.as_ref()).err());
             }
         }
-        errors.into_result(config)
+        config.finish(errors)
     }
+
+    fn insert_variable(
+        &mut self,
+        variable: &str,
+        name: &str,
+        value: &OsStr,
+    ) -> Result<(), ConfigError> {
+        // Prefixes such as `topic.` and `go.` would capture the application's own variables.
+        let found =
+            key::named(name).or_else(|| key::lookup(name).filter(|key| key.name == providers::KEY));
+        let Some(key) = found else {
+            return self.check_spelling(variable, name);
+        };
+        if !is_consumer_key(key) && is_unrelated(key, value) {
+            return Ok(());
+        }
+        let not_text = || ConfigError::invalid(key, "…", Some("the value is not UTF-8".to_owned()));
+        self.insert(name, value.to_str().ok_or_else(not_text)?)?;
+        if dialect::is_librdkafka_only(name) && has_effect(key) {
+            self.findings.insert(
+                "isolation.level",
+                Finding::Warning(ConfigWarning::DefaultIsolationLevel),
+            );
+        }
+        Ok(())
+    }
+
+    /// A near miss of a librdkafka key is only a warning: `KAFKA_SSL_PASSWORD` is one letter from `sasl.password`.
+    fn check_spelling(&mut self, variable: &str, name: &str) -> Result<(), ConfigError> {
+        let did_you_mean = key::nearest(name, key::all().filter(|key| is_consumer_key(key)));
+        if did_you_mean.is_some() {
+            return Err(ConfigError::UnknownKey {
+                key: excerpt(variable),
+                did_you_mean,
+            });
+        }
+        if let Some(did_you_mean) = key::nearest(name, key::all().filter(|key| has_effect(key))) {
+            let warning = ConfigWarning::IgnoredVariable {
+                name: excerpt(variable),
+                did_you_mean,
+            };
+            self.findings
+                .insert(did_you_mean, Finding::Warning(warning));
+        }
+        Ok(())
+    }
+}
+
+/// Whether the key is the Java consumer's or this crate's own.
+pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
+    let mut others = compat::producer::KEYS.iter().chain(compat::registry::KEYS);
+    !dialect::is_librdkafka_only(key.name) && others.all(|other| other.name != key.name)
+}
+
+fn has_effect(key: &ConfigKey) -> bool {
+    matches!(key.status(), KeyStatus::Supported | KeyStatus::Alias(_))
+}
+
+/// Whether a variable only coincides with another client's key: a blank in a deployment template, a Kubernetes service link
+/// (`KAFKA_PROXY_PORT=tcp://…`), or a common word that librdkafka reserves for its C API (`KAFKA_INTERCEPTORS`).
+fn is_unrelated(key: &ConfigKey, value: &OsStr) -> bool {
+    value.is_empty()
+        || match key.status() {
+            KeyStatus::Skipped(_) => value.to_str().is_none_or(|text| text.starts_with("tcp://")),
+            KeyStatus::Refused(_) => !key.name.contains('.'),
+            _ => false,
+        }
 }

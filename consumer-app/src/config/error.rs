@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use super::key::ConfigKey;
+use super::key::{ConfigKey, named};
 use super::kind::Refusal;
 use super::secret::HIDDEN;
 
@@ -10,7 +10,7 @@ use super::secret::HIDDEN;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// Neither the Java consumer nor this one has the key.
+    /// No known client has the key.
     #[error("{key}: unknown key{}", suggestion(*.did_you_mean))]
     UnknownKey {
         /// The key as given, shortened when it is long.
@@ -78,6 +78,15 @@ pub enum ConfigError {
         /// Why, and what to do.
         reason: String,
     },
+    /// A configuration file cannot be read.
+    #[error("{}: {reason}", .path.display())]
+    #[non_exhaustive]
+    File {
+        /// The file.
+        path: std::path::PathBuf,
+        /// Why.
+        reason: String,
+    },
     /// A syntax error in `.properties` text.
     #[error("line {line}: {problem}")]
     Syntax {
@@ -98,7 +107,7 @@ impl ConfigError {
             value: if is_hidden {
                 HIDDEN.to_owned()
             } else {
-                excerpt(value)
+                excerpt(without_joined_entry(value))
             },
             detail: detail.unwrap_or_default(),
             allowed: [key.type_name(), &key.allowed()].join(": "),
@@ -141,7 +150,12 @@ fn accepted_note(accepted: &[&str]) -> String {
     }
 }
 
-/// All errors of a configuration, displayed one per line. Never empty when returned as an error.
+/// Limits the output for a file that is not a configuration at all.
+pub(super) const MOST_SHOWN: usize = 20;
+/// Limits the work for such a file.
+pub(super) const MOST_COLLECTED: usize = 1000;
+
+/// All errors of a configuration; the first 20 are displayed, one per line. Never empty when returned as an error.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ConfigErrors(Vec<ConfigError>);
 
@@ -173,7 +187,7 @@ impl ConfigErrors {
     /// Whether the value that a key was given is one of them.
     pub(crate) fn refuses(&self, key: &str) -> bool {
         self.0.iter().any(
-            |error| matches!(error, ConfigError::InvalidValue { key: refused, .. } if *refused == key),
+            |error| matches!(error, ConfigError::InvalidValue { key: refused, .. } if named(refused).is_some_and(|refused| refused.canonical().name == key)),
         )
     }
 
@@ -185,10 +199,14 @@ impl ConfigErrors {
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("the configuration is not valid:")?;
-        for error in &self.0 {
+        for error in self.0.iter().take(MOST_SHOWN) {
             write!(f, "\n  {error}")?;
         }
-        Ok(())
+        match self.0.len() {
+            ..=MOST_SHOWN => Ok(()),
+            count @ MOST_COLLECTED.. => write!(f, "\n  and at least {} more", count - MOST_SHOWN),
+            count => write!(f, "\n  and {} more", count - MOST_SHOWN),
+        }
     }
 }
 
@@ -223,6 +241,43 @@ pub enum ConfigWarning {
         /// Their names, sorted.
         keys: Vec<String>,
     },
+    /// A deserializer class is named, but cannot run.
+    #[error("{key} is not applied: keys and values are delivered as bytes")]
+    #[non_exhaustive]
+    NotDeserialized {
+        /// The key.
+        key: &'static str,
+    },
+    /// A value contains `${provider:…}`, and that provider is not enabled.
+    #[error(
+        "{key}: a ${{…}} placeholder is used literally, since config.providers does not list its provider"
+    )]
+    #[non_exhaustive]
+    PlaceholderNotExpanded {
+        /// The key.
+        key: &'static str,
+    },
+    /// Java's properties syntax removed a backslash that escapes nothing.
+    #[error("{key}: a backslash was dropped, as in Java; write it twice to keep it")]
+    #[non_exhaustive]
+    BackslashDropped {
+        /// The key.
+        key: &'static str,
+    },
+    /// An environment variable resembles a librdkafka key, but may be the application's own.
+    #[error("{name} is ignored; did you mean {did_you_mean}?")]
+    #[non_exhaustive]
+    IgnoredVariable {
+        /// The variable.
+        name: String,
+        /// The most similar key.
+        did_you_mean: &'static str,
+    },
+    /// The environment has librdkafka's keys, and nothing sets `isolation.level`.
+    #[error(
+        "isolation.level is not set, so aborted records are delivered; librdkafka's default is read_committed"
+    )]
+    DefaultIsolationLevel,
     /// An initial backoff or timeout exceeds its maximum, so the maximum applies.
     #[error("{key} exceeds {maximum}, which is used instead")]
     AboveMaximum {
@@ -244,6 +299,11 @@ pub enum ConfigWarning {
         "SASL PLAIN over SASL_PLAINTEXT sends the password unencrypted; use SASL_SSL or a SCRAM mechanism"
     )]
     PasswordInTheOpen,
+}
+
+/// Cuts a value after its first `=`: a lost line break may have appended another entry, with a secret.
+pub(super) fn without_joined_entry(value: &str) -> &str {
+    value.split_inclusive('=').next().unwrap_or_default()
 }
 
 /// A text from outside for a message: what is not printable escaped, and no longer than a line.

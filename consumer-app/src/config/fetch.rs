@@ -7,7 +7,7 @@ use kafka_wire::fetch::IsolationLevel;
 
 use super::ConsumerConfig;
 use super::key::{ConfigKey, Field, Nature, Slot};
-use super::kind::{Flag, Kind, LibrdkafkaFlag, Number, OneOf, Reset, Shown, Span, shown_by_copy};
+use super::kind::{Kind, LibrdkafkaFlag, Number, OneOf, Reset, Shown, Span, shown_by_copy};
 use super::offset_reset::OffsetReset;
 use super::section::{returned, section};
 
@@ -39,16 +39,16 @@ section! {
     /// Where to start in a partition without a valid position.
     "auto.offset.reset" => pub auto_offset_reset: OffsetReset = Reset, OffsetReset::Latest;
 
-    /// `read_committed` hides records of open and aborted transactions.
+    /// `read_committed` hides records of open and aborted transactions. It is the default for a librdkafka configuration.
     "isolation.level" => pub isolation_level: IsolationLevel
-        = OneOf::<IsolationLevel>::exactly(), IsolationLevel::ReadUncommitted;
+        = OneOf::<IsolationLevel>::in_any_case(), IsolationLevel::ReadUncommitted;
 
     /// Whether a poll reports, in `partition_eofs`, each partition whose position has reached the high watermark (the last
     /// stable offset under `read_committed`). The key is librdkafka's; here the signal is not an error.
     "enable.partition.eof" => pub enable_partition_eof: bool = LibrdkafkaFlag, false;
 
     /// Whether each batch's CRC is verified before its records are delivered.
-    "check.crcs" => pub check_crcs: bool = Flag, true;
+    "check.crcs" => pub check_crcs: bool = LibrdkafkaFlag, true;
 
     /// Memory budget in bytes for in-flight and buffered fetches (KIP-81). Records that the application holds count against it,
     /// but are not bounded by it.

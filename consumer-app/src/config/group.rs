@@ -45,7 +45,7 @@ section! {
     "max.poll.interval.ms" => pub max_poll_interval: Duration = Span::int_ms(1), Duration::from_secs(300);
 
     /// Whether offsets are committed periodically. Off without `group.id`.
-    "enable.auto.commit" => pub(super) auto_commit_asked: bool = Flag, true;
+    "enable.auto.commit" => pub(super) auto_commit_asked: bool = LibrdkafkaFlag, true;
 
     /// Whether delivered records count as processed without a call of `store_offset`. If `false`, automatic commits, `commit` and
     /// `close` commit only stored offsets, as in librdkafka.
@@ -69,7 +69,7 @@ impl ConsumerConfig {
     pub(crate) fn clear_group(&mut self) {
         self.group = Group::default();
         for key in KEYS {
-            self.given.remove(key.name);
+            self.forget(key.name);
         }
     }
 

@@ -1,5 +1,8 @@
 //! The description of a key, and the search for one by its name.
 
+use std::collections::HashMap;
+use std::sync::LazyLock;
+
 use super::error::{ConfigError, excerpt};
 use super::feature::Feature;
 use super::kind::{Kind, Refusal};
@@ -18,6 +21,11 @@ pub(super) enum Slot {
     Field(Field),
     /// Into the field of the key with this name.
     Alias(&'static str),
+    /// Likewise, after converting the number.
+    Translated {
+        target: &'static str,
+        convert: fn(i64) -> i64,
+    },
     /// Nowhere: the key is known, and can have no effect.
     Nowhere {
         type_name: &'static str,
@@ -67,7 +75,7 @@ pub enum KeyStatus {
 }
 
 impl ConfigKey {
-    /// Its name, as in the Java client.
+    /// Its name. One that ends in `*` stands for all keys with that prefix.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         self.name
@@ -84,7 +92,9 @@ impl ConfigKey {
     pub fn type_name(&self) -> &'static str {
         match &self.slot {
             Slot::Field(field) => (field.nature)().type_name,
-            Slot::Alias(target) => named(target).map_or("string", Self::type_name),
+            Slot::Alias(target) | Slot::Translated { target, .. } => {
+                named(target).map_or("string", Self::type_name)
+            }
             Slot::Nowhere { type_name, .. } => type_name,
         }
     }
@@ -94,7 +104,7 @@ impl ConfigKey {
     pub fn default_value(&self) -> Option<String> {
         match &self.slot {
             Slot::Field(field) => (field.write)(&ConsumerConfig::default()),
-            Slot::Alias(_) => None,
+            Slot::Alias(_) | Slot::Translated { .. } => None,
             Slot::Nowhere { accepted, .. } => accepted.first().map(|first| (*first).to_owned()),
         }
     }
@@ -105,6 +115,7 @@ impl ConfigKey {
         match &self.slot {
             Slot::Field(field) => (field.nature)().allowed,
             Slot::Alias(target) => named(target).map(Self::allowed).unwrap_or_default(),
+            Slot::Translated { .. } => "a positive number".to_owned(),
             Slot::Nowhere { accepted, .. } => {
                 let values = accepted
                     .iter()
@@ -123,8 +134,16 @@ impl ConfigKey {
                 ..
             }) if !feature.is_built() => KeyStatus::NotYet(feature.describe()),
             Slot::Field(_) => KeyStatus::Supported,
-            Slot::Alias(target) => KeyStatus::Alias(target),
+            Slot::Alias(target) | Slot::Translated { target, .. } => KeyStatus::Alias(target),
             Slot::Nowhere { status, .. } => *status,
+        }
+    }
+
+    /// The key that this one is an alias of, or itself.
+    pub(super) fn canonical(&self) -> &Self {
+        match self.status() {
+            KeyStatus::Alias(target) => named(target).unwrap_or(self),
+            _ => self,
         }
     }
 
@@ -134,15 +153,6 @@ impl ConfigKey {
         self.type_name() == "password"
     }
 }
-
-/// Beginnings of keys that plug-ins and tests of the JVM client define at will, and why those cannot have an effect.
-const FAMILIES: [(&str, &str); 2] = [
-    (
-        "config.providers.",
-        "configuration providers are JVM classes",
-    ),
-    ("internal.", "internal to the Java client"),
-];
 
 /// The keys that have a field, under their headings in the documentation.
 pub(super) static SECTIONS: &[(&str, &[ConfigKey])] = &[
@@ -164,46 +174,68 @@ pub(super) fn all() -> impl Iterator<Item = &'static ConfigKey> {
 
 /// The key with exactly this name.
 pub(super) fn named(name: &str) -> Option<&'static ConfigKey> {
-    all().find(|key| key.name == name)
+    static BY_NAME: LazyLock<HashMap<&str, &ConfigKey>> =
+        LazyLock::new(|| all().map(|key| (key.name, key)).collect());
+    BY_NAME.get(name).copied()
 }
 
-/// Finds a key.
-///
-/// # Errors
-/// That there is none of this name, with the one that looks most like it.
+/// The key that covers `name`, exactly or through a prefix.
+pub(super) fn lookup(name: &str) -> Option<&'static ConfigKey> {
+    static FAMILIES: LazyLock<Vec<(&str, &ConfigKey)>> = LazyLock::new(|| {
+        all()
+            .filter_map(|key| Some((key.name.strip_suffix('*')?, key)))
+            .collect()
+    });
+    let under = |prefix| name.strip_prefix(prefix).and_then(named);
+    let registry = &compat::registry::NAMESPACE;
+    named(name)
+        .or_else(|| under(registry.name).map(|_| registry))
+        .or_else(|| {
+            name.starts_with("config.providers.")
+                .then(|| named("config.providers"))?
+        })
+        // librdkafka's optional prefix for topic properties; those with a field are declared as aliases.
+        .or_else(|| under("topic.").filter(|key| matches!(key.slot, Slot::Nowhere { .. })))
+        .or_else(|| {
+            FAMILIES
+                .iter()
+                .find_map(|(prefix, key)| name.starts_with(prefix).then_some(*key))
+        })
+}
+
+/// Like [`lookup`], with an error that suggests a similar key.
 pub(super) fn find(name: &str) -> Result<&'static ConfigKey, ConfigError> {
-    if let Some(key) = named(name) {
-        return Ok(key);
-    }
-    let shown = excerpt(name);
-    match FAMILIES
-        .iter()
-        .find(|(beginning, _)| name.starts_with(beginning))
-    {
-        Some((_, reason)) => Err(ConfigError::NotSupported {
-            key: shown,
-            reason,
-            accepted: &[],
-        }),
-        None => Err(ConfigError::UnknownKey {
-            key: shown,
-            did_you_mean: nearest(name),
-        }),
-    }
+    lookup(name).ok_or_else(|| ConfigError::UnknownKey {
+        key: excerpt(name),
+        did_you_mean: nearest(name, all()).or_else(|| without_prefix(name)),
+    })
 }
 
-/// The known key that someone who wrote `name` may have meant: the same but for case or separators, or a few letters
-/// away.
-pub(super) fn nearest(name: &str) -> Option<&'static str> {
-    const LONGEST: usize = 80;
-    if name.len() > LONGEST {
-        return None;
-    }
-    let normal = name.trim().to_ascii_lowercase().replace(['_', '-'], ".");
+/// The candidate that equals `name` but for case, separators or a few letters.
+pub(super) fn nearest(
+    name: &str,
+    candidates: impl Iterator<Item = &'static ConfigKey>,
+) -> Option<&'static str> {
+    let normal = normalized(name)?;
     let few = (normal.len() / 5).clamp(1, 3);
-    all()
+    let length = normal.chars().count();
+    candidates
+        .filter(|key| key.name.len().abs_diff(length) <= few)
         .map(|key| (strsim::osa_distance(&normal, key.name), key.name))
         .filter(|(distance, _)| *distance <= few)
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, name)| name)
+}
+
+/// The client key within a framework's, such as `spring.kafka.consumer.group-id`.
+fn without_prefix(name: &str) -> Option<&'static str> {
+    let normal = normalized(name)?;
+    let mut suffixes =
+        std::iter::successors(Some(normal.as_str()), |rest| Some(rest.split_once('.')?.1));
+    suffixes.find_map(named).map(ConfigKey::name)
+}
+
+fn normalized(name: &str) -> Option<String> {
+    const LONGEST: usize = 80;
+    (name.len() <= LONGEST).then(|| name.trim().to_ascii_lowercase().replace(['_', '-'], "."))
 }

@@ -22,10 +22,11 @@ const BY_DURATION: &str = "by_duration:";
 impl OffsetReset {
     /// Reads the value of the key; `None` when it is none.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        match text {
-            "latest" => Some(Self::Latest),
-            "earliest" => Some(Self::Earliest),
-            "none" => Some(Self::None),
+        // All but the first name of each, and the indifference to case, are librdkafka's.
+        match text.to_ascii_lowercase().as_str() {
+            "latest" | "largest" | "end" => Some(Self::Latest),
+            "earliest" | "smallest" | "beginning" => Some(Self::Earliest),
+            "none" | "error" => Some(Self::None),
             _ => text
                 .strip_prefix(BY_DURATION)
                 .and_then(parse_duration)

@@ -1,10 +1,12 @@
 //! Tests of the configuration. What Java makes of the same input is in `tests/java`, written by the program there.
 
 mod bootstrap;
+mod dialects;
 mod document;
 mod documentation;
 mod java;
 mod keys;
+mod providers;
 mod rules;
 mod sasl;
 mod secrets;
@@ -17,6 +19,27 @@ use super::{ConfigError, ConfigErrors, ConsumerConfig};
 fn with(key: &str, value: &str) -> Result<ConsumerConfig, ConfigError> {
     let mut config = ConsumerConfig::default();
     config.set(key, value).map(|()| config)
+}
+
+fn parse(properties: &str) -> ConsumerConfig {
+    ConsumerConfig::from_properties(properties).unwrap()
+}
+
+fn rejection(properties: &str) -> String {
+    ConsumerConfig::from_properties(properties)
+        .unwrap_err()
+        .to_string()
+}
+
+/// The warnings of a configuration that may lack its brokers.
+fn warnings(config: &ConsumerConfig) -> Vec<String> {
+    let config = parse("bootstrap.servers=a:1").overridden_by(config);
+    config
+        .validate()
+        .unwrap()
+        .iter()
+        .map(ToString::to_string)
+        .collect()
 }
 
 /// The value of a key as text; `None` when it is not given.

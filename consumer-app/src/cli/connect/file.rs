@@ -4,23 +4,20 @@ use std::fmt::Display;
 use std::path::Path;
 
 use consumer_app::ConsumerConfig;
+use consumer_app::config::read_text;
 
 use crate::cli::usage::WrongUsage;
 
-/// Reads a file of settings; what it is, its name tells.
+/// Reads a file or pipe: TOML or JSON by its extension, JSON also by its opening brace, and anything else as properties.
 pub(super) fn read(path: &Path) -> Result<ConsumerConfig, WrongUsage> {
-    let parse = match path.extension().and_then(|extension| extension.to_str()) {
-        Some("properties") => properties,
+    let text = read_text(path).map_err(|error| wrong(path, error))?;
+    let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
+    let parse = match extension.to_str() {
         Some("toml") => toml,
         Some("json") => json,
-        _ => {
-            return Err(wrong(
-                path,
-                "the file name must end in .properties, .toml or .json",
-            ));
-        }
+        _ if text.trim_start().starts_with('{') => json,
+        _ => properties,
     };
-    let text = std::fs::read_to_string(path).map_err(|error| wrong(path, error))?;
     parse(&text).map_err(|what| wrong(path, what))
 }
 

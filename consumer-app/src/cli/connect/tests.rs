@@ -17,7 +17,7 @@ fn connection(words: &[&str]) -> Connection {
 }
 
 /// A file of settings by this name; the folder goes with the value.
-fn file(name: &str, text: &str) -> (tempfile::TempDir, String) {
+fn file(name: &str, text: impl AsRef<[u8]>) -> (tempfile::TempDir, String) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);
     std::fs::write(&path, text).unwrap();
@@ -181,12 +181,7 @@ fn an_error_in_a_file_names_the_file() {
         ),
         ("a.json", "{\n\"client.id\": ", "line 2"),
         ("a.json", "[]", "a table of configuration keys"),
-        (
-            "a.yaml",
-            "fetch.min.bytes: 1",
-            ".properties, .toml or .json",
-        ),
-        ("properties", "", ".properties, .toml or .json"),
+        ("a.p12", "0\0\0", "not a text file"),
     ] {
         let (_folder, path) = file(name, text);
         let error = refused(&["-b", "a:1", "--config", &path]);
@@ -266,9 +261,66 @@ fn no_secret_is_shown() {
         "ssl.key.password hunter2",
         "ssl.key.password: hunter2",
         "=hunter2",
+        "hunter2",
     ] {
         let error = refused(&["-b", "a:1", "-X", word]);
         assert!(error.contains("expected KEY=VALUE"), "{error}");
         assert!(!error.contains(SECRET), "{error}");
     }
+}
+
+#[test]
+fn any_file_name_and_common_encoding_is_read() {
+    for (name, text) in [
+        ("kcat.conf", "client.id=für\r\n"),
+        ("client", "client.id=für"),
+        ("a.TOML", "client.id = 'für'"),
+        ("a.Json", r#"{"client.id": "für"}"#),
+        ("63", r#" {"client.id": "für"}"#),
+    ] {
+        let marked = format!("\u{feff}{text}");
+        for bytes in [
+            text.as_bytes().to_vec(),
+            marked.as_bytes().to_vec(),
+            text.chars()
+                .map(|latin1| u8::try_from(latin1).unwrap())
+                .collect(),
+            marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        ] {
+            let (_folder, path) = file(name, &bytes);
+            assert_eq!(
+                file::read(path.as_ref()).unwrap().client_id(),
+                "für",
+                "{bytes:?}"
+            );
+        }
+    }
+    let (_folder, path) = file("mixed", b"# f\xfcr\nclient.id=f\xc3\xbcr");
+    assert_eq!(file::read(path.as_ref()).unwrap().client_id(), "für");
+}
+
+#[test]
+fn a_file_over_one_mebibyte_is_rejected() {
+    let (_folder, path) = file("a.toml", "#".repeat(1 << 20));
+    file::read(path.as_ref()).unwrap();
+    let (_folder, path) = file("a.toml", "#".repeat((1 << 20) + 1));
+    assert!(refused(&["-F", &path]).contains("1 MiB"));
+}
+
+#[test]
+fn an_option_overrides_a_property_under_its_alias() {
+    let consumer = opened(
+        &[
+            "-X",
+            "metadata.broker.list=127.0.0.1:1",
+            "-b",
+            "127.0.0.1:2",
+        ],
+        &Own::default(),
+    );
+    assert_eq!(
+        consumer.config().bootstrap_servers().to_string(),
+        "127.0.0.1:2"
+    );
 }

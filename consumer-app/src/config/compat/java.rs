@@ -1,37 +1,47 @@
 //! Keys of the Java consumer that have no field of their own.
 
-use super::{JVM_CLASS, NONE, row};
+use super::{NONE, row};
 use crate::config::key::{ConfigKey, KeyStatus};
 
-const BYTES_ONLY: KeyStatus =
-    KeyStatus::Refused("keys and values are delivered as bytes; the application decodes them");
-const SHARE_GROUPS: KeyStatus = KeyStatus::Refused("applies only to share consumers");
-const RESOLVED_WHEN_NEEDED: KeyStatus = KeyStatus::Refused(
-    "host names are resolved on every connection attempt, within default.api.timeout.ms",
+pub(in crate::config) const BYTES_ONLY: KeyStatus = KeyStatus::Skipped(
+    "keys and values are delivered as bytes; a class other than Kafka's for bytes or strings causes a warning",
 );
-const NO_REVERSE_LOOKUP: KeyStatus =
-    KeyStatus::Refused("reverse DNS lookups are needed only for Kerberos");
-const INSIDE: KeyStatus = KeyStatus::Refused("internal to the Java client");
-const METRICS_PUSH: KeyStatus = KeyStatus::NotYet("client telemetry (KIP-714)");
-const SAMPLED_METRICS: KeyStatus = KeyStatus::NotYet("sampling other than two 30 s windows");
-const METRICS_LEVEL: KeyStatus = KeyStatus::NotYet("other recording levels");
+const INTERCEPTORS: KeyStatus =
+    KeyStatus::Refused("JVM classes cannot be loaded; do the interceptor's work after `poll`");
+const SECURITY_PROVIDERS: KeyStatus =
+    KeyStatus::Refused("JVM classes cannot be loaded; restrict algorithms with ssl.cipher.suites");
+const SHARE_GROUPS: KeyStatus =
+    KeyStatus::Refused("applies only to share consumers; remove it to read in a consumer group");
+const RESOLVED_WHEN_NEEDED: KeyStatus =
+    KeyStatus::Skipped("every connection attempt resolves the host and tries all its addresses");
+const NO_REVERSE_LOOKUP: KeyStatus = KeyStatus::Refused(
+    "reverse DNS is not used; list the brokers' canonical names in bootstrap.servers",
+);
+const INSIDE: KeyStatus = KeyStatus::Refused("internal to the Java client; remove it");
+const METRICS: KeyStatus = KeyStatus::Skipped("read `Consumer::metrics` instead");
 const CLUSTER_CHECK: KeyStatus =
     KeyStatus::NotYet("sending the expected cluster and node id to brokers");
 const IO_THREADS: KeyStatus = KeyStatus::NotYet("multiple I/O threads");
-const BYTE_ARRAYS: &[&str] = &["org.apache.kafka.common.serialization.ByteArrayDeserializer"];
+
+const BYTES_OR_TEXT: &[&str] = &[
+    "org.apache.kafka.common.serialization.ByteArrayDeserializer",
+    "org.apache.kafka.common.serialization.ByteBufferDeserializer",
+    "org.apache.kafka.common.serialization.BytesDeserializer",
+    "org.apache.kafka.common.serialization.StringDeserializer",
+];
 
 pub(in crate::config) static KEYS: &[ConfigKey] = &[
     row(
         "key.deserializer",
         "class",
-        BYTE_ARRAYS,
+        BYTES_OR_TEXT,
         BYTES_ONLY,
         "Key deserializer class.",
     ),
     row(
         "value.deserializer",
         "class",
-        BYTE_ARRAYS,
+        BYTES_OR_TEXT,
         BYTES_ONLY,
         "Value deserializer class.",
     ),
@@ -39,28 +49,28 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
         "interceptor.classes",
         "list",
         NONE,
-        JVM_CLASS,
+        INTERCEPTORS,
         "Consumer interceptor classes.",
     ),
     row(
         "metric.reporters",
         "list",
         &["", "org.apache.kafka.common.metrics.JmxReporter"],
-        JVM_CLASS,
+        METRICS,
         "Metrics reporter classes.",
     ),
     row(
         "config.providers",
         "list",
         NONE,
-        JVM_CLASS,
-        "Configuration provider classes.",
+        KeyStatus::Supported,
+        "Providers that expand `${env:…}`, `${file:…}` and `${directory:…}`.",
     ),
     row(
         "security.providers",
         "string",
         NONE,
-        JVM_CLASS,
+        SECURITY_PROVIDERS,
         "Security provider classes.",
     ),
     row(
@@ -73,7 +83,7 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
     row(
         "client.dns.lookup",
         "string",
-        &["use_all_dns_ips"],
+        &["use_all_dns_ips", "default"],
         NO_REVERSE_LOOKUP,
         "DNS lookup mode; all addresses are tried in turn.",
     ),
@@ -88,28 +98,28 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
         "enable.metrics.push",
         "boolean",
         &["false"],
-        METRICS_PUSH,
+        METRICS,
         "Whether brokers may collect this client's metrics.",
     ),
     row(
         "metrics.sample.window.ms",
         "long",
         &["30000"],
-        SAMPLED_METRICS,
+        METRICS,
         "Length of a sample window.",
     ),
     row(
         "metrics.num.samples",
         "int",
         &["2"],
-        SAMPLED_METRICS,
+        METRICS,
         "Number of sample windows.",
     ),
     row(
         "metrics.recording.level",
         "string",
         &["INFO"],
-        METRICS_LEVEL,
+        METRICS,
         "Metrics recording level.",
     ),
     row(

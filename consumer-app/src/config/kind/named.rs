@@ -76,7 +76,7 @@ impl Kind for Reset {
     }
 
     fn allowed(&self) -> String {
-        "latest, earliest, none, by_duration:PnDTnHnMn.nS".to_owned()
+        "latest, earliest, none, by_duration:PnDTnHnMn.nS; librdkafka's largest, end, smallest, beginning, error".to_owned()
     }
 
     fn parse(&self, text: &str) -> Result<OffsetReset, Refusal> {

@@ -33,7 +33,7 @@ impl Kind for Flag {
     }
 }
 
-/// A boolean of a key that only librdkafka has, which also takes `t`, `f`, `1` and `0`.
+/// A boolean of a key that librdkafka has: it also takes `t`, `f`, `1` and `0`.
 pub(in crate::config) struct LibrdkafkaFlag;
 
 impl Kind for LibrdkafkaFlag {

@@ -116,12 +116,12 @@ fn the_error_tells_all_that_is_wrong() {
             .to_string()
     };
     let message = error(
-        r#"{"fetch": {"min": {"bytes": -1}}, "max.poll.records": 1.5, "acks": 1, "check.crcs": []}"#,
+        r#"{"fetch": {"min": {"bytes": -1}}, "max.poll.records": 1.5, "no.such.key": 1, "check.crcs": []}"#,
     );
     for part in [
         "fetch.min.bytes=\"-1\"",
         "max.poll.records=\"1.5\"",
-        "acks: unknown key",
+        "no.such.key: unknown key",
         "check.crcs=\"\"",
     ] {
         assert!(message.contains(part), "{part}: {message}");

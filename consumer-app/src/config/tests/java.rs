@@ -135,6 +135,14 @@ fn values_are_taken_or_refused_as_java_does() {
         ("receive.buffer.bytes", "0 fails in Java when it connects"),
     ]);
     stricter.extend(tls::STRICTER.iter().chain(sasl::STRICTER).copied());
+    let laxer = [
+        "allow.auto.create.topics",
+        "auto.offset.reset",
+        "check.crcs",
+        "enable.auto.commit",
+        "isolation.level",
+    ]
+    .map(|key| (key, "librdkafka's spellings"));
     let mut compared = 0;
     let mut seen_stricter = BTreeSet::new();
     let values = java_values();
@@ -146,7 +154,7 @@ fn values_are_taken_or_refused_as_java_does() {
                 continue;
             }
             if takes {
-                let mut laxer = tls::LAXER.iter().chain(sasl::LAXER);
+                let mut laxer = laxer.iter().chain(tls::LAXER).chain(sasl::LAXER);
                 assert!(
                     laxer.any(|(key, _)| *key == java.name),
                     "{}={value} is taken, not so by Java",

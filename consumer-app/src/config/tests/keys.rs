@@ -27,14 +27,14 @@ receive.buffer.bytes | -1 | -1 ~ 1 ~ 65536 | 0 ~ -2 ~ 2147483648
 metadata.max.age.ms | 300000 | 0 ~ 9223372036854775807 | -1 ~ x
 metadata.recovery.strategy | rebootstrap | none ~ NONE -> none ~ Rebootstrap -> rebootstrap | ∅ ~ retry
 metadata.recovery.rebootstrap.trigger.ms | 300000 | 0 ~ 9223372036854775807 | -1
-allow.auto.create.topics | true | true ~ False -> false | 1 ~ yes ~ ∅
+allow.auto.create.topics | true | true ~ False -> false ~ 1 -> true | 2 ~ yes ~ ∅
 fetch.min.bytes | 1 | 0 ~ +5 -> 5 ~ 2147483647 | -1 ~ 2147483648 ~ 0x10 ~ 1e3 ~ 5 0
 fetch.max.wait.ms | 500 | 0 ~ 2147483647 | -1 ~ 2147483648
 fetch.max.bytes | 52428800 | 0 ~ 2147483647 | -1 ~ 50MB
 max.partition.fetch.bytes | 1048576 | 0 ~ 2147483647 | -1
 max.poll.records | 500 | 1 ~ 2147483647 | 0 ~ -1
-auto.offset.reset | latest | latest ~ earliest ~ none ~ by_duration:PT1H -> by_duration:PT3600S ~ by_duration:pt0.5s -> by_duration:PT0.500000000S | EARLIEST ~ smallest ~ by_duration: ~ by_duration:1h ~ by_duration:-PT1H ~ BY_DURATION:PT1H
-isolation.level | read_uncommitted | read_committed ~ read_uncommitted | READ_COMMITTED ~ ∅
+auto.offset.reset | latest | latest ~ earliest ~ none ~ by_duration:PT1H -> by_duration:PT3600S ~ by_duration:pt0.5s -> by_duration:PT0.500000000S ~ EARLIEST -> earliest ~ beginning -> earliest ~ largest -> latest | oldest ~ by_duration: ~ by_duration:1h ~ by_duration:-PT1H ~ BY_DURATION:PT1H
+isolation.level | read_uncommitted | read_committed ~ read_uncommitted ~ READ_COMMITTED -> read_committed | committed ~ ∅
 enable.partition.eof | false | true ~ false ~ 1 -> true ~ F -> false | 2 ~ yes
 check.crcs | true | false ~ TRUE -> true | no
 buffer.memory | 67108864 | 1048576 ~ 9223372036854775807 | 1048575 ~ 0 ~ -1 ~ 64MiB
@@ -55,25 +55,25 @@ exclude.internal.topics | true | false | 0
 
 /// key | values that ask for nothing, hence are taken | others.
 const WITHOUT_EFFECT: &str = "
-key.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer | org.apache.kafka.common.serialization.StringDeserializer ~ ∅
-value.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer | org.apache.kafka.common.serialization.StringDeserializer
+key.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer |
+value.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer |
 interceptor.classes | ∅ | com.example.Audit
-metric.reporters | ∅ ~ org.apache.kafka.common.metrics.JmxReporter | com.example.Reporter
-config.providers | ∅ | file
-config.providers.file.class | | org.apache.kafka.common.config.provider.FileConfigProvider ~ ∅
+metric.reporters | ∅ ~ org.apache.kafka.common.metrics.JmxReporter |
+config.providers | ∅ |
+config.providers.file.class | | com.example.Vault ~ ∅
 security.providers | ∅ | com.example.Provider
-bootstrap.resolve.timeout.ms | 0 | 1000
+bootstrap.resolve.timeout.ms | 0 |
 client.dns.lookup | use_all_dns_ips | resolve_canonical_bootstrap_servers_only
 metadata.cluster.check.enable | false | true
-enable.metrics.push | false ~ FALSE | true
-metrics.sample.window.ms | 30000 | 1000
-metrics.num.samples | 2 | 3
-metrics.recording.level | INFO | DEBUG
+enable.metrics.push | false ~ FALSE |
+metrics.sample.window.ms | 30000 |
+metrics.num.samples | 2 |
+metrics.recording.level | INFO |
 io.threads | 1 | 2 ~ 0 ~ x
 share.acknowledgement.mode | | implicit ~ explicit
 share.acquire.mode | | batch_optimized ~ record_limit
 internal.throw.on.fetch.stable.offset.unsupported | false | true
-internal.leave.group.on.close | | true ~ false
+internal.leave.group.on.close | true | false
 ";
 
 const ALL_SUPPORTED: &[&str] = &[SUPPORTED, tls::SUPPORTED, sasl::SUPPORTED];
@@ -262,8 +262,7 @@ fn an_unknown_key_is_named_with_the_nearest_known_one_and_without_its_value() {
         ("buffer.memroy", Some("buffer.memory")),
         ("max.poll.interval", Some("max.poll.interval.ms")),
         ("group", None),
-        ("acks", None),
-        ("linger.ms", None),
+        ("ack", Some("acks")),
         ("", None),
         ("password", None),
     ];
@@ -332,11 +331,11 @@ fn the_message_names_key_value_what_is_allowed_and_the_default() {
     );
     assert_eq!(
         message("interceptor.classes", "com.example.Audit"),
-        "interceptor.classes: not supported: JVM classes cannot be loaded; only an empty value is accepted"
+        "interceptor.classes: not supported: JVM classes cannot be loaded; do the interceptor's work after `poll`; only an empty value is accepted"
     );
     assert_eq!(
-        message("enable.metrics.push", "true"),
-        "enable.metrics.push: not supported yet: client telemetry (KIP-714); only false is accepted"
+        message("io.threads", "2"),
+        "io.threads: not supported yet: multiple I/O threads; only 1 is accepted"
     );
 }
 

@@ -106,3 +106,29 @@ fn a_value_of_an_unknown_key_or_a_line_that_cannot_be_read_is_not_shown() {
     let error = serde_json::from_str::<ConsumerConfig>(&document).unwrap_err();
     assert!(!format!("{error} {error:?}").contains(MARK), "{error}");
 }
+
+#[test]
+fn a_secret_on_the_wrong_line_is_not_shown() {
+    for text in [
+        "ssl.key.password=\nhunter",
+        "ssl.key.password=abc\n\nhunter.two=x\nhunter=y",
+        "ssl.key.pasword=abc\nhunter=x",
+        "basic.auth.user.info=\nhunter:two",
+        "sasl.jaas.config=Module required password=\"a\n  hunter b\";",
+        "#ssl.key.password=abc\nhunter==",
+        "client.id=a\nAb+hunter/=x",
+        "security.protocol=SSL ssl.key.password=hunter",
+        "bootstrap.servers=a:1\\\nssl.key.password=hunter",
+    ] {
+        let errors = ConsumerConfig::from_properties(text).unwrap_err();
+        assert!(
+            !format!("{errors} {errors:?}").contains("hunter"),
+            "{errors}"
+        );
+    }
+    let error = super::rejection("ssl.key.password=\nhunter\nfetch.min.byte=1");
+    assert!(
+        error.contains("line 2:") && error.contains("fetch.min.byte:"),
+        "{error}"
+    );
+}

@@ -1,0 +1,286 @@
+//! The rules that all sources share: aliases, skipped keys, placeholders and layering.
+//!
+//! A source is a file, the environment, a list of pairs, or a run of `set` calls. Within one, the order of different keys does not matter
+//! and aliases must agree. A later source overrides an earlier one under any name.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::compat::java::BYTES_ONLY;
+use super::error::{ConfigError, ConfigErrors, ConfigWarning};
+use super::key::{self, ConfigKey, KeyStatus, Slot};
+use super::{ConsumerConfig, Secret, dialect, providers};
+
+/// librdkafka has both keys of each pair, so their values may differ. The first has the meaning that the second has here.
+const PRECEDENCE: [(&str, &str); 2] = [
+    ("socket.timeout.ms", "request.timeout.ms"),
+    ("topic.metadata.refresh.interval.ms", "metadata.max.age.ms"),
+];
+
+/// The state of the source that is being read.
+#[derive(Clone, Default)]
+pub(super) struct Source {
+    /// Whether this or an earlier source set a key that only librdkafka has.
+    pub(super) is_librdkafka: bool,
+    providers: providers::Providers,
+    /// For each field, the names under which it was set.
+    names: BTreeMap<&'static str, BTreeSet<&'static str>>,
+    /// Values with placeholders, kept because their providers may follow.
+    templates: BTreeMap<&'static str, (&'static ConfigKey, Secret)>,
+}
+
+impl Source {
+    /// The dialect and the providers carry over to the next source.
+    fn end(&mut self) {
+        self.names.clear();
+        self.templates.clear();
+    }
+}
+
+/// How a value was spelled is no part of a configuration's identity.
+impl PartialEq for Source {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+/// A problem with a key's current value, which `validate` reports unless the value is replaced.
+#[derive(Clone, PartialEq)]
+pub(super) enum Finding {
+    Warning(ConfigWarning),
+    Error(ConfigError),
+}
+
+/// Java's `String.trim`.
+fn trim(value: &str) -> &str {
+    value.trim_matches(|character| character <= ' ')
+}
+
+impl ConsumerConfig {
+    /// Adds an entry to the current source. Placeholders wait for [`Self::resolve`].
+    pub(super) fn insert(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        let (key, text) = (key::find(name)?, trim(value));
+        match key.slot {
+            _ if key.name == providers::KEY => self.source.providers.set(name, text)?,
+            Slot::Nowhere {
+                accepted, status, ..
+            } => {
+                if accepted
+                    .iter()
+                    .any(|value| value.eq_ignore_ascii_case(text))
+                {
+                    self.findings.remove(key.name);
+                } else {
+                    self.skip_or_reject(key, name, status, accepted)?;
+                }
+            }
+            _ if providers::has_placeholder(text) => {
+                self.source
+                    .templates
+                    .insert(key.name, (key, Secret::new(text)));
+            }
+            _ => {
+                self.assign(key, text)?;
+                self.source.templates.remove(key.name);
+            }
+        }
+        Ok(())
+    }
+
+    fn skip_or_reject(
+        &mut self,
+        key: &ConfigKey,
+        name: &str,
+        status: KeyStatus,
+        accepted: &'static [&'static str],
+    ) -> Result<(), ConfigError> {
+        match status {
+            KeyStatus::NotYet(what) => {
+                return Err(ConfigError::NotYetSupported {
+                    key: key.name,
+                    what,
+                    accepted,
+                });
+            }
+            KeyStatus::Refused(reason) => {
+                return Err(ConfigError::NotSupported {
+                    key: key.name.to_owned(),
+                    reason,
+                    accepted,
+                });
+            }
+            BYTES_ONLY => self.warn(key, ConfigWarning::NotDeserialized { key: key.name }),
+            KeyStatus::Skipped(_) => {
+                // What follows a prefix is arbitrary text, which stays out of the log.
+                let shown = if key.name.ends_with('*') {
+                    key.name
+                } else {
+                    name
+                };
+                self.skipped.insert(shown.to_owned());
+            }
+            KeyStatus::Supported | KeyStatus::Alias(_) => {}
+        }
+        Ok(())
+    }
+
+    pub(super) fn warn(&mut self, key: &ConfigKey, warning: ConfigWarning) {
+        self.findings
+            .insert(key.canonical().name, Finding::Warning(warning));
+    }
+
+    /// Parses `text` into the field of `key`.
+    fn assign(&mut self, key: &'static ConfigKey, text: &str) -> Result<(), ConfigError> {
+        let ConfigKey {
+            name: target,
+            slot: Slot::Field(field),
+            ..
+        } = key.canonical()
+        else {
+            return Ok(());
+        };
+        let invalid = |detail| ConfigError::invalid(key, text, detail);
+        let value = match key.slot {
+            Slot::Translated { convert, .. } => {
+                convert(text.parse().map_err(|_| invalid(None))?).to_string()
+            }
+            _ if *target == "bootstrap.servers"
+                && (self.source.is_librdkafka || dialect::is_librdkafka_only(key.name)) =>
+            {
+                dialect::with_default_ports(text)
+            }
+            _ => text.to_owned(),
+        };
+        let mut parsed = Self::default();
+        (field.set)(&mut parsed, &value).map_err(invalid)?;
+
+        let mut names = self.source.names.get(target).into_iter().flatten();
+        if let Some(&other) = names.find(|name| **name != key.name) {
+            if PRECEDENCE.contains(&(other, key.name)) {
+                return Ok(());
+            }
+            let mut current = Self::default();
+            (field.copy)(self, &mut current);
+            if current != parsed && !PRECEDENCE.contains(&(key.name, other)) {
+                let rule =
+                    "they name the same setting but have different values; remove one".to_owned();
+                return Err(ConfigError::Conflict {
+                    key: key.name,
+                    other,
+                    rule,
+                });
+            }
+        }
+        (field.copy)(&parsed, self);
+        self.given.insert(target);
+        self.findings.remove(target);
+        self.source
+            .names
+            .entry(target)
+            .or_default()
+            .insert(key.name);
+        Ok(())
+    }
+
+    /// Updates the values that depend on other keys: placeholders and dialect defaults.
+    pub(super) fn resolve(&mut self) {
+        let templates = std::mem::take(&mut self.source.templates);
+        let mut errors = Vec::new();
+        for (key, template) in templates.values() {
+            if let Err(error) = self.expand(key, template.expose()) {
+                errors.push((key.canonical().name, Finding::Error(error)));
+            }
+        }
+        self.findings.extend(errors);
+        self.source.templates = templates;
+        self.apply_dialect();
+    }
+
+    fn expand(&mut self, key: &'static ConfigKey, template: &str) -> Result<(), ConfigError> {
+        let value =
+            self.source
+                .providers
+                .expand(template)
+                .map_err(|reason| ConfigError::Unusable {
+                    key: key.name,
+                    reason,
+                })?;
+        let is_literal = self.source.providers.leaves_placeholder(template);
+        self.assign(key, trim(&value))
+            .map_err(|error| match error {
+                // Whatever the key, a provider's value may be a secret.
+                ConfigError::InvalidValue { .. } => {
+                    let detail = if is_literal {
+                        "config.providers does not enable this placeholder"
+                    } else {
+                        "after expansion"
+                    };
+                    ConfigError::invalid(key, template, Some(detail.to_owned()))
+                }
+                other => other,
+            })?;
+        if is_literal {
+            self.warn(key, ConfigWarning::PlaceholderNotExpanded { key: key.name });
+        }
+        Ok(())
+    }
+
+    /// Ends the current source, whose entries caused `errors`.
+    pub(super) fn finish(mut self, mut errors: ConfigErrors) -> Result<Self, ConfigErrors> {
+        self.resolve();
+        self.source.end();
+        errors.extend(self.source_errors());
+        errors.into_result(self)
+    }
+
+    /// Discards what the sources recorded about a field.
+    pub(super) fn forget(&mut self, field: &str) {
+        self.given.remove(field);
+        self.findings.remove(field);
+        self.source.names.remove(field);
+        self.source
+            .templates
+            .retain(|_, (key, _)| key.canonical().name != field);
+    }
+
+    /// Overrides this configuration with the keys set in `later`, under whichever alias.
+    #[must_use]
+    pub fn overridden_by(mut self, later: &Self) -> Self {
+        self.source.end();
+        for key in key::all().filter(|key| later.is_given(key.name)) {
+            if let Slot::Field(field) = &key.slot {
+                (field.copy)(later, &mut self);
+                self.given.insert(key.name);
+                self.findings.remove(key.name);
+            }
+        }
+        self.findings.extend(later.findings.clone());
+        self.skipped.extend(later.skipped.iter().cloned());
+        self.source.providers.override_with(&later.source.providers);
+        self.source.is_librdkafka |= later.source.is_librdkafka;
+        self.apply_dialect();
+        self
+    }
+
+    pub(super) fn source_errors(&self) -> impl Iterator<Item = ConfigError> {
+        self.findings.values().filter_map(|finding| match finding {
+            Finding::Error(error) => Some(error.clone()),
+            Finding::Warning(_) => None,
+        })
+    }
+
+    pub(super) fn source_warnings(&self) -> impl Iterator<Item = ConfigWarning> {
+        let is_isolation_chosen = self.source.is_librdkafka || self.is_given("isolation.level");
+        let findings = self
+            .findings
+            .values()
+            .filter_map(move |finding| match finding {
+                Finding::Warning(ConfigWarning::DefaultIsolationLevel) if is_isolation_chosen => {
+                    None
+                }
+                Finding::Warning(warning) => Some(warning.clone()),
+                Finding::Error(_) => None,
+            });
+        let keys = Vec::from_iter(self.skipped.iter().cloned());
+        findings.chain((!keys.is_empty()).then_some(ConfigWarning::Skipped { keys }))
+    }
+}
