@@ -1,5 +1,8 @@
 //! From a configuration to a running consumer.
 
+#[cfg(feature = "tls")]
+mod tls;
+
 use std::sync::Arc;
 
 use actix::System;

@@ -1,5 +1,8 @@
 //! Keys of encrypted connections, in effect when `security.protocol` is `SSL` or `SASL_SSL`.
 
+mod kinds;
+
+use self::kinds::{CONTEXT, IDENTIFICATION, UnlessEmpty, VersionList, Versions};
 use super::ConsumerConfig;
 use super::choice::{EndpointIdentification, StoreType, TlsVersion};
 use super::feature::Feature;
@@ -15,19 +18,19 @@ section! {
     Tls in tls, Some(Feature::Tls);
 
     /// Accepted for Java compatibility; the highest common version of `ssl.enabled.protocols` is negotiated.
-    "ssl.protocol" => pub ssl_protocol: TlsVersion = OneOf::<TlsVersion>::exactly(), TlsVersion::Tls13;
+    "ssl.protocol" => pub ssl_protocol: TlsVersion = CONTEXT, TlsVersion::Tls13;
 
-    /// Enabled TLS versions.
-    "ssl.enabled.protocols" => pub ssl_enabled_protocols: Vec<TlsVersion> as &[TlsVersion]
-        = ListOf(OneOf::<TlsVersion>::exactly()), vec![TlsVersion::Tls12, TlsVersion::Tls13];
+    /// Enabled TLS versions; older ones in the list are skipped with a warning.
+    "ssl.enabled.protocols" => pub ssl_enabled_protocols: Versions as &[TlsVersion]
+        = VersionList, Versions::of(&[TlsVersion::Tls12, TlsVersion::Tls13]);
 
-    /// Enabled cipher suites, by IANA name; empty enables all supported ones.
+    /// Enabled cipher suites, as IANA names or an OpenSSL cipher list; unsupported ones are skipped. Empty enables all.
     "ssl.cipher.suites" => pub ssl_cipher_suites: Vec<String> as &[String]
         = ListOf(Text::NOT_EMPTY), Vec::new();
 
-    /// Hostname verification of the broker's certificate; an empty value disables it.
+    /// Hostname verification of the broker's certificate; `none` or an empty value disables it.
     "ssl.endpoint.identification.algorithm" => pub ssl_endpoint_identification_algorithm: EndpointIdentification
-        = OneOf::<EndpointIdentification>::in_any_case(), EndpointIdentification::Https;
+        = IDENTIFICATION, EndpointIdentification::Https;
 
     /// Optional: the format (PEM, PKCS12 or JKS) is detected.
     "ssl.keystore.type" => pub ssl_keystore_type: StoreType
@@ -54,7 +57,7 @@ section! {
     "ssl.truststore.type" => pub ssl_truststore_type: StoreType
         = OneOf::<StoreType>::in_any_case(), StoreType::Jks;
 
-    /// File with the trusted CA certificates; defaults to the system trust store.
+    /// File or directory with the trusted CA or broker certificates; defaults to the system trust store.
     "ssl.truststore.location" => pub ssl_truststore_location: Option<String> as Option<&str>
         = Optional(Text::ANY), None;
 
@@ -65,4 +68,73 @@ section! {
     /// Trusted CA certificates, as PEM text (KIP-651).
     "ssl.truststore.certificates" => pub ssl_truststore_certificates: Option<Secret> as Option<&Secret>
         = Password, None;
+
+    /// librdkafka's form of `ssl.truststore.location`; `probe` selects the system trust store.
+    "ssl.ca.location" => pub ssl_ca_location: Option<String> as Option<&str>
+        = UnlessEmpty(Optional(Text::ANY)), None;
+
+    /// librdkafka's form of `ssl.truststore.certificates`.
+    "ssl.ca.pem" => pub ssl_ca_pem: Option<Secret> as Option<&Secret>
+        = UnlessEmpty(Password), None;
+
+    /// PEM file with the client's certificate chain (librdkafka).
+    "ssl.certificate.location" => pub ssl_certificate_location: Option<String> as Option<&str>
+        = UnlessEmpty(Optional(Text::ANY)), None;
+
+    /// librdkafka's form of `ssl.keystore.certificate.chain`.
+    "ssl.certificate.pem" => pub ssl_certificate_pem: Option<Secret> as Option<&Secret>
+        = UnlessEmpty(Password), None;
+
+    /// PEM file with the client's private key (librdkafka).
+    "ssl.key.location" => pub ssl_key_location: Option<String> as Option<&str>
+        = UnlessEmpty(Optional(Text::ANY)), None;
+
+    /// librdkafka's form of `ssl.keystore.key`.
+    "ssl.key.pem" => pub ssl_key_pem: Option<Secret> as Option<&Secret>
+        = UnlessEmpty(Password), None;
+
+    /// File with certificate revocation lists; a broker's certificate then needs a current CRL from its issuer (librdkafka).
+    "ssl.crl.location" => pub ssl_crl_location: Option<String> as Option<&str>
+        = UnlessEmpty(Optional(Text::ANY)), None;
+
+    /// Enabled key exchange groups, such as `X25519:P-256` (librdkafka).
+    "ssl.curves.list" => pub ssl_curves_list: Option<String> as Option<&str>
+        = UnlessEmpty(Optional(Text::ANY)), None;
+}
+
+/// The passwords of the typed builder methods bypass `set`, which trims its value.
+#[cfg(feature = "tls")]
+impl ConsumerConfig {
+    /// Unsets every source of trusted certificates.
+    pub(crate) fn reset_trust_store(&mut self, password: Option<&str>) {
+        self.tls.ssl_truststore_location = None;
+        self.tls.ssl_truststore_certificates = None;
+        self.tls.ssl_ca_location = None;
+        self.tls.ssl_ca_pem = None;
+        self.tls.ssl_truststore_password = password.map(Secret::new);
+        self.given.insert("ssl.truststore.password");
+    }
+
+    /// Unsets every source of client keys and certificates.
+    pub(crate) fn reset_key_store(&mut self, password: Option<&str>) {
+        self.tls.ssl_keystore_location = None;
+        self.tls.ssl_keystore_key = None;
+        self.tls.ssl_keystore_certificate_chain = None;
+        self.tls.ssl_key_location = None;
+        self.tls.ssl_key_pem = None;
+        self.tls.ssl_certificate_location = None;
+        self.tls.ssl_certificate_pem = None;
+        self.tls.ssl_keystore_password = password.map(Secret::new);
+        self.given.insert("ssl.keystore.password");
+    }
+
+    pub(crate) fn set_key_password(&mut self, password: &str) {
+        self.tls.ssl_key_password = Some(Secret::new(password));
+        self.given.insert("ssl.key.password");
+    }
+
+    /// The entries of `ssl.enabled.protocols` that are skipped.
+    pub(crate) fn obsolete_tls_versions(&self) -> &[&'static str] {
+        &self.tls.ssl_enabled_protocols.obsolete
+    }
 }

@@ -1,18 +1,24 @@
-//! Keys and certificates in the files and texts in which users have them. What a store is, it says itself, so nobody needs to.
+//! Parses key stores, trust stores and CRLs. The format is detected from the content.
 
+mod encrypted;
+mod files;
 mod jks;
 #[cfg(test)]
 mod tests;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use kafka_wire::connect::tls::pem::{self, PemObject};
-use kafka_wire::connect::tls::{CertificateDer, Identity, PrivateKeyDer};
-use p12_keystore::{KeyStore, Pkcs12Archive, Pkcs12ImportPolicy};
-use pkcs8::EncryptedPrivateKeyInfoRef;
-use pkcs8::pkcs5::EncryptionScheme;
-use pkcs8::pkcs5::pbes2::Kdf;
+use kafka_wire::connect::tls::{
+    CertificateDer, CertificateRevocationListDer, Identity, PrivateKeyDer,
+};
+use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 
+pub(super) use self::files::{read, system_roots};
 use self::jks::Jks;
+
+const BEGIN: &str = "-----BEGIN ";
+/// The first byte of a PKCS12 store or a DER-encoded CRL.
+const DER_SEQUENCE: u8 = 0x30;
+const NO_KEY: &str = "no key with a certificate found";
 
 /// Passwords of a store and of the key in it.
 #[derive(Clone, Copy, Default)]
@@ -28,7 +34,6 @@ enum Form {
 }
 
 fn form(store: &[u8]) -> Result<Form, String> {
-    const BEGIN: &[u8] = b"-----BEGIN ";
     if store.starts_with(&jks::MAGIC) {
         return Ok(Form::Jks);
     }
@@ -39,15 +44,33 @@ fn form(store: &[u8]) -> Result<Form, String> {
                 .to_owned(),
         );
     }
-    if store.windows(BEGIN.len()).any(|window| window == BEGIN) {
-        let text = str::from_utf8(store).map_err(|_| "the PEM text is not UTF-8")?;
-        return Ok(Form::Pem(in_lines(text)));
+    if is_pem(store) {
+        return pem_text(store).map(Form::Pem);
     }
-    // the tag of a sequence, with which a PKCS12 store begins
     match store.first() {
-        Some(0x30) => Ok(Form::Pkcs12),
+        Some(&DER_SEQUENCE) => Ok(Form::Pkcs12),
         _ => Err("the store is neither PEM nor PKCS12 nor JKS".to_owned()),
     }
+}
+
+fn is_pem(store: &[u8]) -> bool {
+    store
+        .windows(BEGIN.len())
+        .any(|window| window == BEGIN.as_bytes())
+}
+
+/// Normalizes PEM for the parser. Comments may be in any encoding.
+pub(super) fn pem_text(store: &[u8]) -> Result<String, String> {
+    let text = String::from_utf8_lossy(store);
+    // The parser would take the start of a truncated section for a comment.
+    if text
+        .rsplit('\n')
+        .next()
+        .is_some_and(|last| !last.is_empty() && BEGIN.starts_with(last))
+    {
+        return Err("invalid PEM: the text ends inside a BEGIN line".to_owned());
+    }
+    Ok(in_lines(&text.replace('\u{feff}', "")))
 }
 
 /// A PEM text that was put into one line, as happens to those in environment variables, in lines again: Java reads it either way.
@@ -85,55 +108,51 @@ pub(super) fn trusted(
         }
         Form::Jks => Jks::read(store, passwords.store)?.trusted,
     };
-    if certificates.is_empty() {
-        return Err("no certificate found".to_owned());
-    }
-    Ok(certificates)
+    at_least_one(certificates, "no certificate found")
 }
 
-/// The key of a store, and its certificates.
-pub(super) fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, String> {
+/// The keys of a store with their certificate chains; at least one.
+pub(super) fn identities(store: &[u8], passwords: Passwords<'_>) -> Result<Vec<Identity>, String> {
+    let key_password = passwords.key.or(passwords.store);
     match form(store)? {
-        Form::Pem(text) => {
-            let key = private_key(&text, passwords.key)?;
-            let chain = certificates(&text)?;
-            if chain.is_empty() {
-                return Err("no certificate found".to_owned());
-            }
-            Ok(Identity { chain, key })
-        }
+        Form::Pem(text) => Ok(vec![Identity {
+            key: private_key(&text, key_password)?,
+            chain: certificates(&text)?,
+        }]),
         Form::Pkcs12 => {
             let password = pkcs12_password(passwords);
             let store = KeyStore::from_pkcs12(store, password, Pkcs12ImportPolicy::Strict);
             let store = store.map_err(no_pkcs12)?;
-            let (_, chain) = store
-                .private_key_chain()
-                .ok_or("no key with a certificate found")?;
-            let key = chain.key().as_der().to_vec();
-            Ok(Identity {
-                chain: chain.certs().iter().map(der).collect(),
-                key: PrivateKeyDer::Pkcs8(key.into()),
-            })
+            let found = store.entries().filter_map(|(_, entry)| match entry {
+                KeyStoreEntry::PrivateKeyChain(entry) => Some(Identity {
+                    chain: entry.certs().iter().map(der).collect(),
+                    key: PrivateKeyDer::Pkcs8(entry.key().as_der().to_vec().into()),
+                }),
+                _ => None,
+            });
+            at_least_one(found.collect(), NO_KEY)
         }
         Form::Jks => {
-            let store = Jks::read(store, passwords.store)?;
-            store.identity(passwords.key.or(passwords.store).unwrap_or_default())
+            Jks::read(store, passwords.store)?.identities(key_password.unwrap_or_default())
         }
     }
 }
 
-/// A key and its certificates from two PEM texts.
-pub(super) fn identity_of(
-    key: &str,
-    chain: &str,
-    password: Option<&str>,
-) -> Result<Identity, String> {
-    let both = format!("{key}\n{chain}");
-    let passwords = Passwords {
-        store: None,
-        key: password,
-    };
-    identity(both.as_bytes(), passwords)
+/// The CRLs of a PEM or DER file; at least one.
+pub(super) fn revocation_lists(
+    file: &[u8],
+) -> Result<Vec<CertificateRevocationListDer<'static>>, String> {
+    if file.first() == Some(&DER_SEQUENCE) && !is_pem(file) {
+        return Ok(vec![file.to_vec().into()]);
+    }
+    at_least_one(sections(&pem_text(file)?)?, "no CRL found")
+}
+
+fn at_least_one<T>(found: Vec<T>, otherwise: &str) -> Result<Vec<T>, String> {
+    if found.is_empty() {
+        return Err(otherwise.to_owned());
+    }
+    Ok(found)
 }
 
 fn der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
@@ -149,8 +168,18 @@ fn no_pkcs12(error: p12_keystore::error::Error) -> String {
     format!("the store cannot be read as PKCS12 with the configured password ({error})")
 }
 
-fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
-    let all = CertificateDer::pem_slice_iter(text.as_bytes());
+/// The certificates of a PEM text; at least one.
+pub(super) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, String> {
+    // The parser rejects the headers of a traditionally encrypted key, even when it looks for certificates.
+    let lines: Vec<_> = text
+        .lines()
+        .filter(|line| !line.starts_with("Proc-Type:") && !line.starts_with("DEK-Info:"))
+        .collect();
+    at_least_one(sections(&lines.join("\n"))?, "no certificate found")
+}
+
+fn sections<T: PemObject>(text: &str) -> Result<Vec<T>, String> {
+    let all = T::pem_slice_iter(text.as_bytes());
     all.collect::<Result<_, _>>().map_err(unreadable)
 }
 
@@ -165,52 +194,16 @@ fn unreadable(error: pem::Error) -> String {
     format!("invalid PEM: {what}")
 }
 
-fn private_key(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
-    if text.contains("Proc-Type: 4,ENCRYPTED") {
-        return Err("the key uses legacy OpenSSL encryption; convert it: openssl pkcs8 -topk8 -in OLD -out NEW".to_owned());
+/// The private key of a PEM text, decrypted if necessary.
+pub(super) fn private_key(
+    text: &str,
+    password: Option<&str>,
+) -> Result<PrivateKeyDer<'static>, String> {
+    if let Some(key) = encrypted::decrypt(text, password).map_err(|error| error.to_string())? {
+        return Ok(key);
     }
-    let Some(encrypted) = section(text, "ENCRYPTED PRIVATE KEY") else {
-        return match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
-            Err(pem::Error::NoItemsFound) => Err("no private key found".to_owned()),
-            key => key.map_err(unreadable),
-        };
-    };
-    let Some(password) = password else {
-        return Err("the key is encrypted; set ssl.key.password".to_owned());
-    };
-    let encrypted: String = encrypted.split_ascii_whitespace().collect();
-    let encrypted = BASE64_STANDARD.decode(encrypted);
-    let encrypted = encrypted.map_err(|_| "the key is not in Base64")?;
-    let info = EncryptedPrivateKeyInfoRef::try_from(&*encrypted);
-    let info = info.map_err(|error| format!("the encrypted key cannot be read: {error}"))?;
-    if !is_bearable(&info.encryption_algorithm) {
-        return Err("the key derivation cost exceeds the limit".to_owned());
+    match PrivateKeyDer::from_pem_slice(text.as_bytes()) {
+        Err(pem::Error::NoItemsFound) => Err("no private key found".to_owned()),
+        key => key.map_err(unreadable),
     }
-    let key = info.decrypt(password).map_err(|error| {
-        format!("the key cannot be decrypted with ssl.key.password ({error}); if the password is right, encrypt the key with AES: openssl pkcs8 -topk8 -v2 aes256")
-    })?;
-    Ok(PrivateKeyDer::Pkcs8(key.as_bytes().to_vec().into()))
-}
-
-/// Whether what the file asks for, to make a key of the password, takes seconds at most and not much memory.
-fn is_bearable(encryption: &EncryptionScheme) -> bool {
-    const ITERATIONS: u32 = 10_000_000;
-    const BYTES: u64 = 256 << 20;
-    match encryption.pbes2().map(|parameters| &parameters.kdf) {
-        Some(Kdf::Pbkdf2(kdf)) => kdf.iteration_count <= ITERATIONS,
-        Some(Kdf::Scrypt(kdf)) => {
-            let blocks = kdf
-                .cost_parameter
-                .saturating_mul(u64::from(kdf.parallelization));
-            blocks.saturating_mul(128 * u64::from(kdf.block_size)) <= BYTES
-        }
-        _ => true,
-    }
-}
-
-/// What stands in the first section of a kind.
-fn section<'a>(text: &'a str, kind: &str) -> Option<&'a str> {
-    let (_, rest) = text.split_once(&format!("-----BEGIN {kind}-----"))?;
-    let (section, _) = rest.split_once("-----END ")?;
-    Some(section)
 }

@@ -71,6 +71,7 @@ impl Builder {
 
     /// Has a node tell clients another address (`host:port`) for a listener than its own: that of a proxy in front of it, which connects to
     /// [`Cluster::listener_address`]. With `PLAINTEXT`, the listener that every node has, the harness and the other brokers go there, too.
+    /// A host without a port keeps the listener's own port.
     pub fn advertised(mut self, node: i32, listener: &str, address: &str) -> Self {
         self.advertised
             .push((node, listener.into(), address.into()));

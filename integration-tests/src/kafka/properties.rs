@@ -59,6 +59,7 @@ impl NodeProperties<'_> {
         let told = |name| self.advertised.iter().rev().find(|(of, _)| *of == name);
         let advertised: Vec<String> = ports()
             .map(|(name, port)| match told(name) {
+                Some((_, host)) if !host.contains(':') => format!("{name}://{host}:{port}"),
                 Some((_, address)) => format!("{name}://{address}"),
                 None => format!("{name}://127.0.0.1:{port}"),
             })

@@ -1,27 +1,38 @@
 //! TLS over any connector (`security.protocol=SSL` or `SASL_SSL`).
 
+mod certificate;
+mod client_keys;
 mod explain;
+mod rejection;
 mod stream;
+mod suites;
 #[cfg(test)]
 mod tests;
+mod trust;
 mod verifier;
 
 use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::{ClientConfig, RootCertStore, SupportedCipherSuite, SupportedProtocolVersion};
+use rustls::SupportedProtocolVersion;
 use tokio::io::BufReader;
 use tokio_rustls::TlsConnector;
 
-pub use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem};
+pub use rustls::ClientConfig;
+pub use rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, pem,
+};
 
+use self::client_keys::{ClientKeys, Withheld};
 use self::stream::TlsStream;
+use self::trust::Trust;
 use self::verifier::BrokerVerifier;
 use super::{Connect, ConnectFuture, SetupHistory, Stream};
 use crate::frame::READ_AHEAD;
-use crate::sasl::Credentials;
+use crate::sasl::{Credentials, Provider};
+
+const LOG_TARGET: &str = "session_actor::wire::connect::tls";
 
 /// A version of TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +71,8 @@ pub struct TlsOptions {
     pub identity: Option<Identity>,
     /// `ssl.enabled.protocols`.
     pub versions: Vec<TlsVersion>,
-    /// `ssl.cipher.suites`, by IANA name as in Java; empty for all supported suites.
+    /// `ssl.cipher.suites`, as IANA names or an OpenSSL cipher list; empty for all supported suites. Unsupported suites are
+    /// skipped if a supported one remains.
     pub cipher_suites: Vec<String>,
     /// `ssl.endpoint.identification.algorithm`: whether to verify the broker's host name or IP address.
     pub checks_names: bool,
@@ -74,7 +86,10 @@ pub enum TlsOptionsError {
     #[error("the trust store has no usable certificate")]
     NothingTrusted,
     /// An unknown or unsupported cipher suite.
-    #[error("{name} is not one of the supported cipher suites: {}", offered())]
+    #[error(
+        "{name} is not one of the supported cipher suites: {}",
+        suites::supported()
+    )]
     CipherSuite {
         /// The name as given.
         name: String,
@@ -85,6 +100,14 @@ pub enum TlsOptionsError {
     /// The key does not match the certificate, or its type is unsupported.
     #[error("the key and the certificate cannot be used together: {0}")]
     Identity(rustls::Error),
+    /// A certificate revocation list is malformed or unsupported.
+    #[error(
+        "the CRL cannot be used ({0}); it must be a complete version 2 CRL (set `crlnumber` for `openssl ca`)"
+    )]
+    RevocationList(String),
+    /// An unknown or unsupported key exchange group.
+    #[error("{0} is not a supported key exchange group; use X25519, P-256 or P-384")]
+    KeyExchangeGroup(String),
 }
 
 /// Adds TLS to another connector.
@@ -102,20 +125,26 @@ impl TlsConnect {
     /// # Errors
     /// The options are invalid.
     pub fn new(below: Arc<dyn Connect>, options: TlsOptions) -> Result<Self, TlsOptionsError> {
-        let config = Arc::new(client_config(options)?);
-        Ok(Self {
-            below,
-            connector: config.into(),
-        })
+        Self::builder(options).build(below)
+    }
+
+    /// Like [`new`](Self::new), with further settings.
+    pub const fn builder(options: TlsOptions) -> TlsConnectBuilder {
+        TlsConnectBuilder {
+            options,
+            identities: Vec::new(),
+            crls: Vec::new(),
+            groups: Vec::new(),
+        }
     }
 
     async fn handshake(&self, host: &str, port: u16) -> io::Result<Stream> {
         let name = server_name(host)?;
         let below = self.below.connect(host, port).await?;
         let below = BufReader::with_capacity(READ_AHEAD, below);
-        let shaken = self.connector.connect(name, below).await;
-        let stream = shaken.map_err(explain::handshake)?;
-        Ok(Box::new(TlsStream(stream)))
+        let (shaken, withheld) = Withheld::capture(self.connector.connect(name, below)).await;
+        let inner = shaken.map_err(|error| explain::handshake(error, withheld.as_ref()))?;
+        Ok(Box::new(TlsStream { inner, withheld }))
     }
 }
 
@@ -131,71 +160,80 @@ impl Connect for TlsConnect {
     fn credentials(&self) -> Option<&Credentials> {
         self.below.credentials()
     }
-}
 
-fn client_config(options: TlsOptions) -> Result<ClientConfig, TlsOptionsError> {
-    let mut roots = RootCertStore::empty();
-    let (usable, ignored) = roots.add_parsable_certificates(options.trusted.iter().cloned());
-    if usable == 0 {
-        return Err(TlsOptionsError::NothingTrusted);
-    }
-    if ignored > 0 {
-        tracing::warn!(target: "session_actor::wire::connect::tls", usable, ignored, "some trusted certificates cannot be read");
-    }
-    let provider = provider(&options.cipher_suites)?;
-    let algorithms = provider.signature_verification_algorithms;
-    let verifier = BrokerVerifier {
-        roots,
-        trusted: options.trusted,
-        algorithms,
-        checks_names: options.checks_names,
-    };
-    let versions: Vec<_> = options.versions.iter().map(|one| one.supported()).collect();
-    let config = ClientConfig::builder_with_provider(Arc::new(provider))
-        .with_protocol_versions(&versions)
-        .map_err(|_| TlsOptionsError::NothingAllowed)?
-        // that is: with rules that are not the crate's own, see there
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(verifier));
-    match options.identity {
-        None => Ok(config.with_no_client_auth()),
-        Some(Identity { chain, key }) => config
-            .with_client_auth_cert(chain, key)
-            .map_err(TlsOptionsError::Identity),
+    fn sasl_provider(&self) -> Option<&Arc<dyn Provider>> {
+        self.below.sasl_provider()
     }
 }
 
-/// Cryptography as the process has chosen it, which may be bound to a validated one (FIPS); else that which `rustls` recommends.
-fn installed_provider() -> CryptoProvider {
-    let chosen = CryptoProvider::get_default();
-    chosen.map_or_else(aws_lc_rs::default_provider, |chosen| {
-        CryptoProvider::clone(chosen)
-    })
+/// Configures a [`TlsConnect`] beyond its [`TlsOptions`].
+#[derive(Debug)]
+#[must_use]
+pub struct TlsConnectBuilder {
+    options: TlsOptions,
+    identities: Vec<Identity>,
+    crls: Vec<CertificateRevocationListDer<'static>>,
+    groups: Vec<String>,
 }
 
-fn provider(names: &[String]) -> Result<CryptoProvider, TlsOptionsError> {
-    let mut provider = installed_provider();
-    if !names.is_empty() {
-        let by_name = |name: &String| {
-            let found = provider.cipher_suites.iter();
-            let mut found = found.filter(|suite| iana_name(suite) == *name);
-            let missing = || TlsOptionsError::CipherSuite { name: name.clone() };
-            found.next().copied().ok_or_else(missing)
+impl TlsConnectBuilder {
+    /// Adds client certificates. A broker receives the first one from a CA that it accepts, preferably an unexpired one, or none.
+    pub fn identities(mut self, identities: impl IntoIterator<Item = Identity>) -> Self {
+        self.identities.extend(identities);
+        self
+    }
+
+    /// `ssl.crl.location`. With any CRL, a broker's certificate needs a current CRL from its issuer that does not list it.
+    pub fn revocation_lists(
+        mut self,
+        crls: impl IntoIterator<Item = CertificateRevocationListDer<'static>>,
+    ) -> Self {
+        self.crls.extend(crls);
+        self
+    }
+
+    /// `ssl.curves.list`: restricts the key exchange to these groups, by OpenSSL's names.
+    pub fn key_exchange_groups(
+        mut self,
+        names: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        self.groups.extend(names.into_iter().map(Into::into));
+        self
+    }
+
+    /// Wraps `below`.
+    ///
+    /// # Errors
+    /// The settings are invalid.
+    pub fn build(self, below: Arc<dyn Connect>) -> Result<TlsConnect, TlsOptionsError> {
+        let connector = Arc::new(self.client_config()?).into();
+        Ok(TlsConnect { below, connector })
+    }
+
+    /// The same settings for another rustls client, such as that of an OAuth token endpoint.
+    ///
+    /// # Errors
+    /// The settings are invalid.
+    pub fn client_config(self) -> Result<ClientConfig, TlsOptionsError> {
+        let options = self.options;
+        let provider = suites::provider(&options.cipher_suites, &self.groups)?;
+        let algorithms = provider.signature_verification_algorithms;
+        let verifier = BrokerVerifier {
+            trust: Trust::new(options.trusted, &self.crls, algorithms.all)?,
+            algorithms,
+            checks_names: options.checks_names,
         };
-        provider.cipher_suites = names.iter().map(by_name).collect::<Result<_, _>>()?;
+        let identities = options.identity.into_iter().chain(self.identities);
+        let keys = ClientKeys::new(identities, &provider).map_err(TlsOptionsError::Identity)?;
+        let versions: Vec<_> = options.versions.iter().map(|one| one.supported()).collect();
+        let config = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_protocol_versions(&versions)
+            .map_err(|_| TlsOptionsError::NothingAllowed)?
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_client_cert_resolver(Arc::new(keys));
+        Ok(config)
     }
-    Ok(provider)
-}
-
-/// The crate puts the version into the names of TLS 1.3.
-fn iana_name(suite: &SupportedCipherSuite) -> String {
-    let name = format!("{:?}", suite.suite());
-    name.replacen("TLS13_", "TLS_", 1)
-}
-
-fn offered() -> String {
-    let suites = installed_provider().cipher_suites;
-    suites.iter().map(iana_name).collect::<Vec<_>>().join(", ")
 }
 
 /// What a certificate must be for. The dot that ends a name in the DNS, and the zone of a link-local address, are in none.

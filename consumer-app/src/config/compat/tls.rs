@@ -1,38 +1,33 @@
-//! TLS keys that have no field of their own.
+//! TLS keys that have no field of their own. Each accepts only the values that describe what this client does.
 
-use super::{JVM_CLASS, NONE, row};
-use crate::config::key::{ConfigKey, KeyStatus};
+use super::{NONE, refused};
+use crate::config::key::ConfigKey;
 
-const JVM_TLS: KeyStatus = KeyStatus::Refused("specific to the JVM's TLS");
+const PROVIDER: &str =
+    "cryptography comes from rustls; install a rustls `CryptoProvider` to change it";
 
 pub(in crate::config) static KEYS: &[ConfigKey] = &[
-    row("ssl.provider", "string", NONE, JVM_TLS, "TLS provider."),
-    row(
+    // Java
+    refused("ssl.provider", &["", "SunJSSE"], PROVIDER),
+    refused(
         "ssl.engine.factory.class",
-        "class",
-        NONE,
-        JVM_CLASS,
-        "TLS engine factory class.",
+        &["", "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"],
+        "JVM classes cannot be loaded; renewed stores are reloaded by default, and `ConsumerBuilder::connector` takes a custom transport",
+    )
+    .typed("class"),
+    refused("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"], "key managers cannot be loaded; use ssl.keystore.location"),
+    refused("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"], "trust managers cannot be loaded; use ssl.truststore.location"),
+    refused("ssl.secure.random.implementation", &["", "DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking", "SHA1PRNG"], PROVIDER),
+    // librdkafka
+    refused(
+        "enable.ssl.certificate.verification",
+        &["true", "t", "1"],
+        "certificates are always verified; put the broker's certificate or its CA in ssl.ca.location, and set \
+         ssl.endpoint.identification.algorithm=none if it names another host",
     ),
-    row(
-        "ssl.keymanager.algorithm",
-        "string",
-        &["SunX509", "PKIX"],
-        JVM_TLS,
-        "Key manager algorithm.",
-    ),
-    row(
-        "ssl.trustmanager.algorithm",
-        "string",
-        &["PKIX"],
-        JVM_TLS,
-        "Trust manager algorithm.",
-    ),
-    row(
-        "ssl.secure.random.implementation",
-        "string",
-        NONE,
-        JVM_TLS,
-        "Random number generator.",
-    ),
+    refused("ssl.ca.certificate.stores", &["", "Root"], "only the system's root store is read; export the certificates to ssl.ca.location"),
+    refused("ssl.sigalgs.list", NONE, PROVIDER),
+    refused("ssl.providers", &["", "default", "default,legacy", "legacy,default"], PROVIDER),
+    refused("ssl.engine.location", NONE, PROVIDER),
+    refused("ssl.engine.id", &["", "dynamic"], PROVIDER),
 ];

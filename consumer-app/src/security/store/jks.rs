@@ -75,10 +75,26 @@ impl Jks {
         Some(found)
     }
 
-    /// The first key, and its certificates.
-    pub(super) fn identity(self, password: &str) -> Result<Identity, String> {
-        let first = self.keys.into_iter().find(|entry| !entry.chain.is_empty());
-        let Protected { key, chain } = first.ok_or("no key with a certificate found")?;
+    /// The keys that `password` decrypts; at least one.
+    pub(super) fn identities(self, password: &str) -> Result<Vec<Identity>, String> {
+        let (mut found, mut error) = (Vec::new(), super::NO_KEY);
+        for entry in self
+            .keys
+            .into_iter()
+            .filter(|entry| !entry.chain.is_empty())
+        {
+            match entry.decrypt(password) {
+                Ok(identity) => found.push(identity),
+                Err(reason) => error = reason,
+            }
+        }
+        super::at_least_one(found, error)
+    }
+}
+
+impl Protected {
+    fn decrypt(self, password: &str) -> Result<Identity, &'static str> {
+        let Self { key, chain } = self;
         let hidden = protected(&key).ok_or("the key uses an unknown protection algorithm")?;
         let key = revealed(hidden, password).ok_or(
             "the key cannot be decrypted; set ssl.key.password if it differs from the store password",

@@ -1,5 +1,6 @@
 //! The stores were made by `fixtures/make`.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use proptest::prelude::*;
 
 use super::*;
@@ -17,6 +18,10 @@ macro_rules! fixture {
     ($name:literal) => {
         include_bytes!(concat!("fixtures/", $name)).as_slice()
     };
+}
+
+fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, String> {
+    identities(store, passwords).map(|mut all| all.remove(0))
 }
 
 fn authority() -> CertificateDer<'static> {
@@ -75,6 +80,12 @@ fn a_key_is_found_with_its_chain_whatever_made_the_store() {
     }
     let sec1 = identity(fixture!("sec1.pem"), NONE).unwrap();
     assert!(matches!(sec1.key, PrivateKeyDer::Sec1(_)));
+    let traditional = str::from_utf8(fixture!("old-encrypted.pem")).unwrap();
+    for line_end in ["\n", "\r\n", " "] {
+        let text = format!("\u{feff}{}", traditional.replace('\n', line_end));
+        let found = identity(text.as_bytes(), RIGHT).unwrap();
+        assert_eq!((&found.chain, &found.key), (&sec1.chain, &sec1.key));
+    }
 }
 
 #[test]
@@ -118,7 +129,7 @@ fn what_cannot_be_used_says_why_and_what_to_do() {
             wrong,
             "cannot be decrypted with ssl.key.password",
         ),
-        (fixture!("old-encrypted.pem"), RIGHT, "openssl pkcs8 -topk8"),
+        (fixture!("old-encrypted.pem"), wrong, "cannot be decrypted"),
         (
             fixture!("keytool.p12"),
             wrong,
@@ -175,7 +186,7 @@ fn what_cannot_be_used_says_why_and_what_to_do() {
 #[test]
 fn a_key_that_would_take_hours_to_decrypt_is_refused() {
     let text = str::from_utf8(fixture!("encrypted.pem")).unwrap();
-    let encrypted: String = section(text, "ENCRYPTED PRIVATE KEY")
+    let encrypted: String = encrypted::body_after(text, "ENCRYPTED PRIVATE KEY-----")
         .unwrap()
         .split_whitespace()
         .collect();
@@ -195,14 +206,27 @@ fn a_key_that_would_take_hours_to_decrypt_is_refused() {
         }
     }
     encrypted[2] += 2;
-    let info = EncryptedPrivateKeyInfoRef::try_from(&*encrypted).unwrap();
-    assert!(!is_bearable(&info.encryption_algorithm));
     let text = format!(
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\n{}\n-----END ENCRYPTED PRIVATE KEY-----\n",
         BASE64_STANDARD.encode(&encrypted)
     );
     let error = private_key(&text, Some("changeit")).unwrap_err();
     assert!(error.contains("derivation cost"), "{error}");
+}
+
+#[test]
+fn a_truncated_store_is_rejected_at_every_length() {
+    for store in [
+        fixture!("keytool-trust.jks"),
+        fixture!("openssl-trust.p12"),
+        fixture!("ca.pem").trim_ascii(),
+    ] {
+        for length in 0..store.len() {
+            for passwords in [NONE, RIGHT] {
+                assert!(trusted(&store[..length], passwords).is_err(), "{length}");
+            }
+        }
+    }
 }
 
 proptest! {

@@ -2,28 +2,37 @@
 
 use std::io;
 
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, OtherError};
 
+use super::client_keys::Withheld;
+use super::rejection::Rejection;
 use crate::connect::Refusal;
 
 /// What kept the handshake from its end.
-pub(super) fn handshake(error: io::Error) -> io::Error {
+pub(super) fn handshake(error: io::Error, withheld: Option<&Withheld>) -> io::Error {
     if error.kind() == io::ErrorKind::UnexpectedEof {
         // a plaintext listener takes our greeting for a frame that is too long, and hangs up
         let text = "the broker closed the connection during the TLS handshake; is it the port of a plaintext listener \
                     (security.protocol)?";
         return io::Error::new(error.kind(), text);
     }
-    later(error)
+    later(error, withheld)
 }
 
 /// What TLS found wrong after it.
-pub(super) fn later(error: io::Error) -> io::Error {
+pub(super) fn later(error: io::Error, withheld: Option<&Withheld>) -> io::Error {
     let source = error.get_ref().and_then(|source| source.downcast_ref());
     let Some(source) = source else {
         return error;
     };
-    let text = format!("TLS: {}", reason(source));
+    let text = match (source, withheld) {
+        (Error::AlertReceived(alert), Some(withheld)) if is_lasting(source) => {
+            format!(
+                "TLS: the broker requires a client certificate ({alert:?}), and none was sent: {withheld}"
+            )
+        }
+        _ => format!("TLS: {}", reason(source)),
+    };
     if is_lasting(source) {
         Refusal::error(text)
     } else {
@@ -79,7 +88,8 @@ fn certificate(error: &CertificateError) -> String {
             let names = if presented.is_empty() {
                 "for no name or address (it has no subjectAltName)".to_owned()
             } else {
-                format!("for {}", listed(presented))
+                let names: Vec<_> = presented.iter().map(|name| bare(name)).collect();
+                format!("for {}", listed(&names))
             };
             format!(
                 "hostname verification failed: the broker's certificate is {names}, and not for {expected}; connect to a \
@@ -94,14 +104,23 @@ fn certificate(error: &CertificateError) -> String {
             "the broker's certificate is not valid before {} from now; is this machine's clock right?",
             span(not_before.as_secs().saturating_sub(time.as_secs()))
         ),
+        CertificateError::InvalidPurpose => {
+            "the broker's certificate is issued for another purpose; reissue it with extendedKeyUsage=serverAuth".to_owned()
+        }
+        CertificateError::Revoked => "the broker's certificate is revoked (ssl.crl.location); replace it".to_owned(),
+        CertificateError::UnknownRevocationStatus => {
+            "ssl.crl.location has no CRL from the issuer of the broker's certificate; add one".to_owned()
+        }
+        CertificateError::Other(OtherError(error)) if error.is::<Rejection>() => error.to_string(),
+        CertificateError::Other(error) => format!("the broker's certificate is invalid: {error}"),
         error => format!("the broker's certificate is invalid: {error}"),
     }
 }
 
-/// The names of a certificate, which may have thousands.
-fn listed(presented: &[String]) -> String {
+/// Abbreviates a list of names; a broker may send thousands.
+pub(super) fn listed(presented: &[impl AsRef<str>]) -> String {
     const SHOWN: usize = 10;
-    let names = presented.iter().take(SHOWN).map(|name| bare(name));
+    let names = presented.iter().take(SHOWN).map(AsRef::as_ref);
     let mut text = names.collect::<Vec<_>>().join(", ");
     if let Some(more) = presented.len().checked_sub(SHOWN).filter(|more| *more > 0) {
         text.push_str(&format!(" and {more} more"));

@@ -1,6 +1,7 @@
 use std::sync::Mutex;
 use std::time::Duration;
 
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ServerConfig, version};
 use test_broker::TestBroker;
@@ -227,7 +228,13 @@ async fn a_broker_that_wants_a_certificate_is_given_ours() {
     assert!(error.contains("requires a client certificate"), "{error}");
     assert!(error.contains("ssl.keystore.location"), "{error}");
 
-    for name in ["another", "tests"] {
+    for (name, expected) in [
+        (
+            "another",
+            "issued by CN=another, and the broker accepts only CN=tests",
+        ),
+        ("tests", "rejected the client certificate"),
+    ] {
         let stranger = Authority::new(name).unwrap();
         let theirs = stranger.issue(&["client"], Validity::Now).unwrap();
         let opened = open_to(
@@ -236,8 +243,23 @@ async fn a_broker_that_wants_a_certificate_is_given_ours() {
             "b1.test",
         );
         let error = refused(opened.await);
-        assert!(error.contains("rejected the client certificate"), "{error}");
+        assert!(error.contains(expected), "{error}");
     }
+}
+
+#[tokio::test]
+async fn expired_and_unusable_client_keys_are_passed_over() {
+    let authority = authority();
+    let server = authority.issue(&["b1.test"], Validity::Now).unwrap();
+    let broker = TestBroker::builder().tls(server.mutual_server(&authority).unwrap());
+    let [mut mismatched, expired, valid] = [Validity::Now, Validity::Over, Validity::Now]
+        .map(|validity| identity(&authority.issue(&["client"], validity).unwrap()));
+    mismatched.key = valid.key.clone_key();
+    let connect = TlsConnect::builder(trusting(&authority.pem()))
+        .identities([mismatched, expired, valid])
+        .build(Arc::new(Pipe(broker.start_in_memory().unwrap())));
+    let opened = open(&connect.unwrap(), "b1.test").await;
+    assert!(opened.is_ok(), "{}", opened.err().unwrap());
 }
 
 #[tokio::test]
@@ -381,7 +403,8 @@ async fn plain_spoken_to_a_tls_port_is_told_so() {
 #[test]
 fn what_is_spoilt_on_the_way_is_tried_again_and_what_a_side_lacks_is_not() {
     use rustls::{AlertDescription, CertificateError, Error};
-    let found = |error: Error| explain::later(io::Error::new(io::ErrorKind::InvalidData, error));
+    let found =
+        |error: Error| explain::later(io::Error::new(io::ErrorKind::InvalidData, error), None);
     for passing in [
         Error::DecryptError,
         Error::AlertReceived(AlertDescription::BadRecordMac),
@@ -398,7 +421,7 @@ fn what_is_spoilt_on_the_way_is_tried_again_and_what_a_side_lacks_is_not() {
         let error = found(lasting);
         assert!(Refusal::is(&error), "{error}");
     }
-    let other = explain::later(io::ErrorKind::ConnectionReset.into());
+    let other = explain::later(io::ErrorKind::ConnectionReset.into(), None);
     assert_eq!(other.kind(), io::ErrorKind::ConnectionReset);
 }
 

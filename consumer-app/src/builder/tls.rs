@@ -1,0 +1,98 @@
+//! Typed TLS settings.
+
+use std::path::Path;
+
+use super::ConsumerBuilder;
+use crate::config::ConfigError;
+
+/// # TLS
+///
+/// Each method enables TLS. A trust store or client certificate replaces one that was configured earlier, under any key. Renewed
+/// files apply to the next connection.
+///
+/// ```no_run
+/// # async fn example(password: &str) -> consumer_app::Result<()> {
+/// let consumer = consumer_app::Consumer::builder()
+///     .bootstrap_servers("kafka.example.com:9093")
+///     .tls_trust_store("/etc/kafka/ca.pem", None)
+///     .tls_key_store("/etc/kafka/billing.p12", Some(password))
+///     .build()
+///     .await?;
+/// # Ok(())
+/// # }
+/// ```
+impl ConsumerBuilder {
+    /// Sets `security.protocol` to `SSL`, or to `SASL_SSL` if it uses SASL. The system trust store is the default.
+    #[must_use]
+    pub fn tls(self) -> Self {
+        let uses_sasl = self.config.security_protocol().uses_sasl();
+        self.set(
+            "security.protocol",
+            if uses_sasl { "SASL_SSL" } else { "SSL" },
+        )
+    }
+
+    /// Trusts the certificates in a PEM, PKCS12 or JKS file, or in a directory of PEM files.
+    #[must_use]
+    pub fn tls_trust_store(mut self, path: impl AsRef<Path>, password: Option<&str>) -> Self {
+        self.config.reset_trust_store(password);
+        self.tls_path("ssl.truststore.location", path.as_ref())
+    }
+
+    /// Trusts the certificates in a PEM text.
+    #[must_use]
+    pub fn tls_ca_pem(mut self, certificates: &str) -> Self {
+        self.config.reset_trust_store(None);
+        self.tls().set("ssl.truststore.certificates", certificates)
+    }
+
+    /// Authenticates with a key and certificate chain from one PEM, PKCS12 or JKS file (mTLS).
+    #[must_use]
+    pub fn tls_key_store(mut self, path: impl AsRef<Path>, password: Option<&str>) -> Self {
+        self.config.reset_key_store(password);
+        self.tls_path("ssl.keystore.location", path.as_ref())
+    }
+
+    /// Authenticates with a certificate chain and a key from two PEM files (mTLS).
+    #[must_use]
+    pub fn tls_client_certificate(
+        mut self,
+        chain: impl AsRef<Path>,
+        key: impl AsRef<Path>,
+    ) -> Self {
+        self.config.reset_key_store(None);
+        self.tls_path("ssl.certificate.location", chain.as_ref())
+            .tls_path("ssl.key.location", key.as_ref())
+    }
+
+    /// Authenticates with a certificate chain and a key given as PEM texts (mTLS).
+    #[must_use]
+    pub fn tls_client_certificate_pem(mut self, chain: &str, key: &str) -> Self {
+        self.config.reset_key_store(None);
+        self.tls()
+            .set("ssl.keystore.certificate.chain", chain)
+            .set("ssl.keystore.key", key)
+    }
+
+    /// The password of an encrypted PEM key, or of a JKS key if it differs from the store's.
+    #[must_use]
+    pub fn tls_key_password(mut self, password: &str) -> Self {
+        self.config.set_key_password(password);
+        self.tls()
+    }
+
+    /// Checks brokers' certificates against the certificate revocation lists in a PEM or DER file.
+    #[must_use]
+    pub fn tls_revocation_list(self, path: impl AsRef<Path>) -> Self {
+        self.tls_path("ssl.crl.location", path.as_ref())
+    }
+
+    fn tls_path(mut self, key: &'static str, path: &Path) -> Self {
+        if let Some(path) = path.to_str().filter(|path| !path.trim().is_empty()) {
+            return self.tls().set(key, path);
+        }
+        let reason = "the path is empty or not UTF-8".to_owned();
+        self.errors.push(ConfigError::Unusable { key, reason });
+        self
+    }
+}
