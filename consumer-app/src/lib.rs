@@ -109,6 +109,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
 #[doc = include_str!("../../docs/guide/getting-started.md")]
+#[doc = include_str!("../../docs/guide/processor.md")]
 #[doc = include_str!("../../docs/guide/security.md")]
 #[doc = include_str!("../../docs/guide/testing.md")]
 struct Examples;

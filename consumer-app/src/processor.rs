@@ -41,6 +41,8 @@ mod settings;
 mod shared;
 mod span;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod tracker;
 
 use std::future::{Pending, pending};

@@ -30,6 +30,7 @@ mod offsets;
 mod overlap;
 mod panics;
 mod polls;
+mod processor;
 mod records;
 mod resets;
 mod runtimes;

@@ -1,7 +1,10 @@
 //! What is logged.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+
+use tracing::subscriber::{DefaultGuard, NoSubscriber};
+use tracing::{Dispatch, Subscriber};
 
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<Vec<u8>>>);
@@ -23,6 +26,14 @@ impl io::Write for Lines {
     }
 }
 
+/// Sets the subscriber of this thread.
+pub(crate) fn subscribe(subscriber: impl Subscriber + Send + Sync) -> DefaultGuard {
+    // With only one dispatcher, tracing caches the interest of whichever thread reaches a call site first, and other tests have none.
+    static SECOND: OnceLock<Dispatch> = OnceLock::new();
+    SECOND.get_or_init(|| Dispatch::new(NoSubscriber::new()));
+    tracing::subscriber::set_default(subscriber)
+}
+
 /// Runs a test and gives what was logged on its thread, warnings and errors, beside what it gives.
 pub(crate) fn logged<T>(test: impl FnOnce() -> T) -> (String, T) {
     let lines = Lines::default();
@@ -32,7 +43,8 @@ pub(crate) fn logged<T>(test: impl FnOnce() -> T) -> (String, T) {
         .with_ansi(false)
         .with_max_level(tracing_subscriber::filter::LevelFilter::WARN)
         .finish();
-    let result = tracing::subscriber::with_default(subscriber, test);
+    let _subscriber = subscribe(subscriber);
+    let result = test();
     let log = String::from_utf8_lossy(&lines.lock()).into_owned();
     (log, result)
 }

@@ -1,0 +1,5 @@
+//! The pure parts, against simple models. Each failure names its seed.
+
+mod metadata;
+mod scheduler;
+mod tracker;

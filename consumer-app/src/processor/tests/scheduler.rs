@@ -1,0 +1,212 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use fastrand::Rng;
+
+use crate::TopicPartition;
+use crate::metrics::application::clock;
+use crate::processor::ProcessorMetrics;
+use crate::processor::queue::OrderKey;
+use crate::processor::scheduler::{Arrival, Limits, Outcome, Scheduler, Work};
+use crate::processor::tracker::Tracker;
+
+const RECORDS: i64 = 60;
+const LARGEST: u64 = 100;
+
+#[derive(Debug, Clone, Copy)]
+struct Item {
+    partition: usize,
+    offset: i64,
+    assignment: u32,
+}
+
+#[derive(Default)]
+struct Log {
+    next: i64,
+    assignment: u32,
+    unfinished: BTreeSet<i64>,
+    keys: BTreeMap<i64, OrderKey>,
+}
+
+struct Model {
+    seed: u64,
+    rng: Rng,
+    limits: Limits,
+    scheduler: Scheduler<Item>,
+    logs: Vec<Log>,
+    running: Vec<Work<Item>>,
+    now: Instant,
+}
+
+fn name(partition: usize) -> TopicPartition {
+    TopicPartition::new("t", partition as i32)
+}
+
+fn items(work: &Work<Item>) -> Vec<Item> {
+    [&work.first]
+        .into_iter()
+        .chain(&work.rest)
+        .map(|job| job.record)
+        .collect()
+}
+
+impl Model {
+    fn new(seed: u64) -> Self {
+        let mut rng = Rng::with_seed(seed);
+        let limits = Limits {
+            concurrency: rng.usize(1..8),
+            batch_size: rng.usize(1..5),
+            bytes: rng.u64(50..5000),
+        };
+        let keys = rng.u64(..8);
+        let logs = (0..3).map(|_| Log {
+            unfinished: (0..RECORDS).collect(),
+            keys: (0..RECORDS)
+                .filter(|_| keys > 0)
+                .map(|offset| (offset, OrderKey(rng.u64(..keys))))
+                .collect(),
+            ..Log::default()
+        });
+        let logs = logs.collect();
+        let mut scheduler = Scheduler::new(limits);
+        scheduler.assign((0..3).map(|partition| (name(partition), Tracker::default())));
+        Self {
+            seed,
+            rng,
+            limits,
+            scheduler,
+            logs,
+            running: Vec::new(),
+            now: clock(),
+        }
+    }
+
+    fn admit(&mut self, partition: usize) {
+        let log = &mut self.logs[partition];
+        if log.next < RECORDS
+            && self.scheduler.demand() > 0
+            && self.scheduler.room(&name(partition)) > 0
+        {
+            let offset = log.next;
+            let arrival = Arrival {
+                record: Item {
+                    partition,
+                    offset,
+                    assignment: log.assignment,
+                },
+                offset,
+                leader_epoch: None,
+                key: log.keys.get(&offset).copied(),
+                bytes: self.rng.u64(1..=LARGEST),
+            };
+            self.scheduler.admit(&name(partition), [arrival], self.now);
+            log.next += 1;
+        }
+    }
+
+    fn start(&mut self) {
+        let Some(work) = self.scheduler.start() else {
+            return;
+        };
+        let (seed, batch) = (self.seed, items(&work));
+        assert!(
+            batch.len() <= self.limits.batch_size && batch.is_sorted_by_key(|item| item.offset),
+            "seed {seed}"
+        );
+        for item in &batch {
+            let log = &self.logs[item.partition];
+            assert!(
+                item.assignment == log.assignment && log.unfinished.contains(&item.offset),
+                "seed {seed}: repeated"
+            );
+            let has_key =
+                |offset: &i64| !log.keys.is_empty() && log.keys[offset] == log.keys[&item.offset];
+            let mut earlier = log.unfinished.range(..item.offset).copied().filter(has_key);
+            assert!(
+                earlier.all(|offset| batch.iter().any(|other| other.offset == offset)),
+                "seed {seed}: out of order"
+            );
+            let mut others = self.running.iter().flat_map(items);
+            assert!(
+                !others.any(|other| other.partition == item.partition && has_key(&other.offset)),
+                "seed {seed}: overlap"
+            );
+        }
+        self.running.push(work);
+        assert!(self.running.len() <= self.limits.concurrency, "seed {seed}");
+    }
+
+    fn settle(&mut self) {
+        let work = self
+            .running
+            .swap_remove(self.rng.usize(..self.running.len()));
+        if self.rng.u8(..4) == 0 {
+            let due = self.now + Duration::from_millis(self.rng.u64(..50));
+            return self.scheduler.settle(work, Outcome::RetryAt(due));
+        }
+        for item in items(&work) {
+            let log = &mut self.logs[item.partition];
+            if item.assignment == log.assignment {
+                log.unfinished.remove(&item.offset);
+            }
+        }
+        self.scheduler.settle(work, Outcome::Finished);
+    }
+
+    fn reassign(&mut self, partition: usize) {
+        let Some(checkpoint) = self
+            .scheduler
+            .tracker(&name(partition))
+            .unwrap()
+            .checkpoint()
+        else {
+            return;
+        };
+        let log = &mut self.logs[partition];
+        log.next = checkpoint.position.offset;
+        log.assignment += 1;
+        assert_eq!(
+            log.next,
+            *log.unfinished.first().unwrap_or(&RECORDS),
+            "seed {}",
+            self.seed
+        );
+        self.scheduler.revoke(&[name(partition)]);
+        self.scheduler
+            .assign([(name(partition), Tracker::restore(checkpoint))]);
+    }
+}
+
+#[test]
+fn p10_order_and_limits_hold_through_retries_and_reassignments() {
+    for seed in 0..300 {
+        let mut model = Model::new(seed);
+        let mut metrics = ProcessorMetrics::default();
+        let mut steps = 0..50_000;
+        while !model.running.is_empty() || model.logs.iter().any(|log| !log.unfinished.is_empty()) {
+            assert!(steps.next().is_some(), "seed {seed}: no progress");
+            let partition = model.rng.usize(..3);
+            match model.rng.u8(..100) {
+                0 => model.reassign(partition),
+                1..20 if !model.running.is_empty() => model.settle(),
+                20..45 => model.start(),
+                _ => model.admit(partition),
+            }
+            model.now += Duration::from_millis(1);
+            model.scheduler.end_backoffs(model.now);
+            model.scheduler.measure(&mut metrics, model.now);
+            assert!(
+                metrics.held_bytes < model.limits.bytes + LARGEST,
+                "seed {seed}"
+            );
+        }
+        assert_eq!(
+            (
+                metrics.held_bytes,
+                metrics.in_flight + metrics.waiting + metrics.retrying
+            ),
+            (0, 0),
+            "seed {seed}"
+        );
+    }
+}

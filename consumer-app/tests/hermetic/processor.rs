@@ -1,0 +1,183 @@
+//! The processor against the test broker. `docs/decisions/processor.md` defines the hazards P01 to P12.
+
+mod commits;
+mod entry_points;
+mod failures;
+mod memory;
+mod observability;
+mod rebalances;
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use consumer_app::ConsumerBuilder;
+use consumer_app::processor::{BoxError, Delivery, Processor, ProcessorError, ProcessorHandle};
+use test_broker::{ProducerRecord, TestBroker};
+use tokio::sync::oneshot;
+use tokio::task::{JoinHandle, spawn_local};
+use tokio::time::{sleep, timeout};
+
+use crate::support::{broker, builder};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+type Handled = Result<(), BoxError>;
+
+/// A broker whose partitions each have `count` records, with the offset modulo `keys` as the key.
+fn keyed(partitions: i32, count: i64, keys: i64) -> TestBroker {
+    let broker = broker(partitions);
+    for partition in 0..partitions {
+        append(
+            &broker,
+            partition,
+            (0..count).map(|offset| offset % keys),
+            1,
+        );
+    }
+    broker
+}
+
+fn append(broker: &TestBroker, partition: i32, keys: impl IntoIterator<Item = i64>, size: usize) {
+    let records = keys
+        .into_iter()
+        .map(|key| ProducerRecord::new(vec![0_u8; size]).key(key.to_string()));
+    broker.produce("t", partition, records).unwrap();
+}
+
+fn member(broker: &TestBroker) -> ConsumerBuilder {
+    builder(broker).group_id("g")
+}
+
+fn processor(broker: &TestBroker) -> Processor {
+    member(broker).processor(["t"]).local()
+}
+
+fn committed(broker: &TestBroker, partition: i32) -> i64 {
+    broker
+        .committed("g", "t", partition)
+        .map_or(-1, |commit| commit.offset)
+}
+
+#[track_caller]
+fn until(mut condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
+    let caller = std::panic::Location::caller();
+    async move {
+        let wait = async {
+            while !condition() {
+                sleep(SECOND / 20).await;
+            }
+        };
+        assert!(
+            timeout(SECOND * 300, wait).await.is_ok(),
+            "the condition at {caller} never held"
+        );
+    }
+}
+
+async fn succeed(_: Delivery) -> Handled {
+    Ok(())
+}
+
+async fn hang_if(condition: bool) -> Handled {
+    if condition {
+        std::future::pending().await
+    } else {
+        Ok(())
+    }
+}
+
+/// Partition and offset of each successful call, in the order of their ends.
+#[derive(Clone, Default)]
+struct Journal(Arc<Mutex<Vec<(i32, i64)>>>);
+
+impl Journal {
+    fn add(&self, record: &Delivery) {
+        self.0
+            .lock()
+            .unwrap()
+            .push((record.partition(), record.offset()));
+    }
+
+    fn len(&self) -> usize {
+        self.0.lock().unwrap().len()
+    }
+
+    fn offsets(&self, partition: i32) -> Vec<i64> {
+        self.0
+            .lock()
+            .unwrap()
+            .iter()
+            .filter(|entry| entry.0 == partition)
+            .map(|entry| entry.1)
+            .collect()
+    }
+
+    #[track_caller]
+    fn assert_once_and_in_key_order(&self, partitions: i32, count: i64, keys: i64) {
+        for partition in 0..partitions {
+            let (mut actual, mut expected) = (self.offsets(partition), Vec::from_iter(0..count));
+            actual.sort_by_key(|offset| offset % keys);
+            expected.sort_by_key(|offset| offset % keys);
+            assert_eq!(actual.len(), expected.len(), "partition {partition}");
+            assert_eq!(actual, expected, "partition {partition}");
+        }
+    }
+}
+
+struct Service {
+    journal: Journal,
+    handle: ProcessorHandle,
+    stop: oneshot::Sender<()>,
+    task: JoinHandle<Result<(), ProcessorError>>,
+}
+
+impl Service {
+    fn start<F: Future<Output = Handled> + Send + 'static>(
+        processor: Processor,
+        handler: impl Fn(Delivery) -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self::sharing(&Journal::default(), processor, handler)
+    }
+
+    fn sharing<F: Future<Output = Handled> + Send + 'static>(
+        journal: &Journal,
+        processor: Processor,
+        handler: impl Fn(Delivery) -> F + Send + Sync + 'static,
+    ) -> Self {
+        let (stop, stopped) = oneshot::channel();
+        let (handle, entries) = (processor.handle(), journal.clone());
+        let task = spawn_local(processor.local().shutdown_on(stopped).run(move |record| {
+            let (call, entries) = (handler(record.clone()), entries.clone());
+            async move { call.await.map(|()| entries.add(&record)) }
+        }));
+        Self {
+            journal: journal.clone(),
+            handle,
+            stop,
+            task,
+        }
+    }
+
+    async fn stop(self) -> Journal {
+        drop(self.stop);
+        self.task.await.unwrap().unwrap();
+        self.journal
+    }
+
+    async fn error(self) -> ProcessorError {
+        timeout(SECOND * 300, self.task)
+            .await
+            .unwrap()
+            .unwrap()
+            .unwrap_err()
+    }
+}
+
+/// Runs a new member until partition 0 is committed up to `end`, and returns the offsets that it handled, sorted.
+async fn finish(broker: &TestBroker, end: i64) -> Vec<i64> {
+    let service = Service::start(processor(broker), succeed);
+    until(|| committed(broker, 0) == end).await;
+    let mut offsets = service.stop().await.offsets(0);
+    offsets.sort_unstable();
+    offsets
+}

@@ -1,0 +1,191 @@
+use consumer_app::{RebalanceContext, RebalanceListener, TopicPartition};
+use futures_util::StreamExt;
+use test_broker::{ApiKey, Fault, ResponseError};
+use tokio::time::Instant;
+
+use super::*;
+use crate::support::run;
+
+const PROTOCOLS: [(&str, &str); 3] = [
+    ("partition.assignment.strategy", "range"),
+    ("partition.assignment.strategy", "cooperative-sticky"),
+    ("group.protocol", "consumer"),
+];
+
+async fn work(_: Delivery) -> Handled {
+    sleep(Duration::from_millis(fastrand::u64(..2000))).await;
+    Ok(())
+}
+
+#[test]
+fn p05_graceful_changes_and_rejected_commits_repeat_nothing() {
+    for (key, value) in PROTOCOLS {
+        run(async {
+            let (broker, journal) = (keyed(4, 700, 7), Journal::default());
+            let join = || {
+                Service::sharing(
+                    &journal,
+                    member(&broker).set(key, value).processor(["t"]),
+                    work,
+                )
+            };
+            let mut oldest = join();
+            for _ in 0..6 {
+                let next = join();
+                broker.inject(
+                    Fault::error(ResponseError::CoordinatorLoadInProgress)
+                        .on(ApiKey::OffsetCommit)
+                        .times(2),
+                );
+                sleep(Duration::from_millis(fastrand::u64(..20_000))).await;
+                std::mem::replace(&mut oldest, next).stop().await;
+            }
+            assert!((1..2800).contains(&journal.len()));
+            until(|| (0..4).all(|partition| committed(&broker, partition) == 700)).await;
+            oldest.stop().await.assert_once_and_in_key_order(4, 700, 7);
+        });
+    }
+}
+
+#[test]
+fn a_drain_continues_until_the_finished_offsets_fit_into_the_metadata() {
+    run(async {
+        let (broker, journal) = (keyed(1, 4400, 2), Journal::default());
+        let service = Service::sharing(&journal, processor(&broker), async |record| {
+            if record.offset() % 2 == 0 {
+                sleep(SECOND / 200).await;
+            }
+            Ok(())
+        });
+        until(|| journal.offsets(0).contains(&4399)).await;
+        assert!(journal.len() < 2400);
+        assert!(service.stop().await.len() < 3000);
+        let service = Service::sharing(&journal, processor(&broker), succeed);
+        until(|| committed(&broker, 0) == 4400).await;
+        service
+            .stop()
+            .await
+            .assert_once_and_in_key_order(1, 4400, 2);
+    });
+}
+
+#[test]
+fn p06_p10_stuck_handlers_keep_the_membership_and_are_cancelled_at_a_revocation() {
+    for (key, value) in PROTOCOLS {
+        run(async {
+            let broker = keyed(2, 100, 100);
+            let new = || {
+                member(&broker)
+                    .set(key, value)
+                    .set("max.poll.interval.ms", "10000")
+                    .processor(["t"])
+            };
+            let running = Arc::new([(); 2].map(|()| tokio::sync::RwLock::new(())));
+            let locks = Arc::clone(&running);
+            let _stuck = Service::start(new(), move |record| {
+                let locks = Arc::clone(&locks);
+                async move {
+                    let _running = locks[record.partition() as usize].read().await;
+                    hang_if(true).await
+                }
+            });
+            sleep(SECOND * 10).await;
+            let before = broker.group("g").unwrap();
+            sleep(SECOND * 60).await;
+            assert_eq!(broker.group("g").unwrap().generation, before.generation);
+            let second = Service::start(new().max_attempts(1), move |record| {
+                assert!(running[record.partition() as usize].try_write().is_ok());
+                succeed(record)
+            });
+            until(|| second.journal.len() == 100).await;
+            let members = broker.group("g").unwrap().members;
+            assert!(
+                members
+                    .iter()
+                    .any(|member| member.member_id == before.members[0].member_id)
+            );
+        });
+    }
+}
+
+#[test]
+fn p04_a_result_from_an_earlier_assignment_changes_nothing() {
+    run(async {
+        let broker = keyed(1, 2, 1);
+        let mut stream = processor(&broker).stream().await.unwrap();
+        let stale = stream.next().await.unwrap().unwrap();
+        assert!(broker.expel_member("g", &broker.group("g").unwrap().members[0].member_id));
+        stale.cancelled().await;
+        assert!(
+            timeout(SECOND * 30, stream.next()).await.is_err(),
+            "the key is still in use"
+        );
+        stale.ack();
+        for offset in 0..2 {
+            let delivery = stream.next().await.unwrap().unwrap();
+            sleep(SECOND * 2).await;
+            assert_eq!((delivery.offset(), committed(&broker, 0)), (offset, offset));
+            delivery.ack();
+        }
+        until(|| committed(&broker, 0) == 2).await;
+    });
+}
+
+#[test]
+fn p11_shutdown_finishes_running_records_only_then_commits_and_leaves() {
+    struct Revoked(TestBroker, std::sync::mpsc::Sender<i64>);
+    impl RebalanceListener for Revoked {
+        async fn revoked(&self, _: &RebalanceContext, _: &[TopicPartition]) {
+            self.1.send(committed(&self.0, 0)).unwrap();
+        }
+    }
+    run(async {
+        let broker = keyed(1, 100, 100);
+        let (sender, seen) = std::sync::mpsc::channel();
+        let listening = member(&broker).rebalance_listener(Revoked(broker.clone(), sender));
+        let service = Service::start(listening.processor(["t"]), async |_| {
+            sleep(SECOND * 5).await;
+            Ok(())
+        });
+        until(|| service.handle.metrics().in_flight == 16).await;
+        assert_eq!(service.stop().await.len(), 16);
+        assert_eq!(Vec::from_iter(seen.try_iter()), [16]);
+        assert!(broker.group("g").unwrap().members.is_empty());
+    });
+}
+
+#[test]
+fn p11_shutdown_keeps_its_deadline_and_reports_a_failed_commit() {
+    run(async {
+        let broker = keyed(1, 2, 2);
+        let service = Service::start(processor(&broker).drain_timeout(SECOND * 3), |record| {
+            hang_if(record.offset() == 1)
+        });
+        until(|| service.journal.len() == 1).await;
+        broker.freeze_node(1).unwrap();
+        let began = Instant::now();
+        drop(service.stop);
+        let error = service.task.await.unwrap().unwrap_err().to_string();
+        assert!(error.contains("timed out"), "{error}");
+        assert!(
+            began.elapsed() < SECOND * 13 + SECOND / 10,
+            "{:?}",
+            began.elapsed()
+        );
+    });
+}
+
+#[test]
+fn a_dropped_processor_commits_what_is_finished_and_skips_nothing() {
+    run(async {
+        let broker = keyed(1, 10, 10);
+        let careless = processor(&broker)
+            .commit_interval(SECOND * 1000)
+            .max_attempts(1)
+            .skip_failed();
+        let service = Service::start(careless, |record| hang_if(record.offset() == 4));
+        until(|| service.journal.len() == 9).await;
+        service.task.abort();
+        assert_eq!(finish(&broker, 10).await, [4]);
+    });
+}
