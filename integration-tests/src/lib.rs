@@ -4,15 +4,19 @@
 //! [`Proxy`] and [`Line`] relay traffic between clients and a broker. With the `real-kafka` feature, the `kafka` module starts
 //! Apache Kafka and drives it with the Java client.
 
+mod key_order;
 mod line;
 mod proxy;
 mod reading;
+mod resident;
 mod tally;
 
 #[cfg(feature = "real-kafka")]
 pub mod kafka;
 
+pub use key_order::{Call, KeyOrder};
 pub use line::Line;
 pub use proxy::Proxy;
 pub use reading::{Reading, read_to};
+pub use resident::rss;
 pub use tally::Tally;

@@ -10,6 +10,7 @@ mod groups {
     pub(crate) mod churn;
     pub(crate) mod commit_loop;
     pub(crate) mod coordinator;
+    pub(crate) mod dead_letters;
     pub(crate) mod group;
     pub(crate) mod leave;
     pub(crate) mod member;
@@ -17,6 +18,7 @@ mod groups {
     pub(crate) mod mixed;
     pub(crate) mod pace;
     pub(crate) mod pattern;
+    pub(crate) mod processor;
     pub(crate) mod resume;
     pub(crate) mod revoked;
     pub(crate) mod rough;

@@ -1,4 +1,7 @@
-//! Codecs, transactions, classic groups and SASL on older brokers, and the errors for settings that they do not support.
+//! Codecs, transactions, classic groups, SASL and dead letters on older brokers, and the errors for settings that they do not support.
+
+#[path = "groups/dead_letters.rs"]
+mod dead_letters;
 
 use std::time::Duration;
 
@@ -39,6 +42,7 @@ async fn check(release: OlderRelease) -> Result<Cluster> {
         .property("listener.name.sasl.plain.sasl.jaas.config", LOGIN)
         .start()?;
     reads_committed_records_over_sasl(&kafka).await?;
+    dead_letters::check(&kafka).await?;
     for assignor in ["range", "cooperative-sticky"] {
         resumes(&kafka, ("partition.assignment.strategy", assignor)).await?;
     }

@@ -1,15 +1,15 @@
 //! Our consumer in a process of its own. Prints what it sees of itself: lines of `KEY=VALUE`, the first word says when.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use consumer_app::{Consumer, ConsumerHandle, Error, OffsetReset, Records, TopicPartition};
+use integration_tests::rss;
 
 use crate::case::{Application, IDLE, PARTITIONS};
 
@@ -216,16 +216,4 @@ fn partitions(topic: &str) -> impl Iterator<Item = TopicPartition> {
 #[expect(clippy::disallowed_methods, reason = "this is a program, not an actor")]
 fn now() -> Instant {
     Instant::now()
-}
-
-/// A line of `/proc/self/status`, in bytes.
-fn rss(field: &str) -> Result<u64> {
-    let status =
-        fs::read_to_string("/proc/self/status").context("resident memory is Linux's to tell")?;
-    let line = status
-        .lines()
-        .find_map(|line| line.strip_prefix(field)?.strip_prefix(':'));
-    let number = line.and_then(|line| line.trim().strip_suffix(" kB"));
-    let kilobytes: u64 = number.context(field.to_owned())?.parse()?;
-    Ok(kilobytes * 1024)
 }

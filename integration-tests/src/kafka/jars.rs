@@ -14,7 +14,7 @@ use super::error::{Context, Error, Result, last_lines};
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java");
 
 /// For programs that live for seconds: the second compiler would cost more than it gains.
-const LIGHT: [&str; 3] = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
+pub(crate) const LIGHT: [&str; 3] = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 
 /// Apache Kafka as a class path.
 #[derive(Clone, Debug)]
@@ -43,6 +43,17 @@ impl Jars {
     pub fn fetch_client_3_9() -> Result<Self> {
         let client = dependencies("client-3.9.1/pom.xml", &[])?;
         Self::of(&classes(&kafka()?)?, client)
+    }
+
+    /// parallel-consumer 0.5.3.3 with the Java client that it depends on, and the class `ProcessorLab`.
+    ///
+    /// # Errors
+    ///
+    /// As [`fetch`](Self::fetch).
+    pub fn fetch_parallel_consumer() -> Result<Self> {
+        let jars = dependencies("parallel-consumer/pom.xml", &[])?;
+        let source = Path::new(SOURCES).join("parallel-consumer/ProcessorLab.java");
+        Self::of(&compiled(&[source], &jars)?, jars)
     }
 
     pub(crate) fn fetch_broker(version: &str) -> Result<Self> {
@@ -104,14 +115,17 @@ fn kafka() -> Result<PathBuf> {
 
 /// The folder with the compiled helper.
 fn classes(kafka: &Path) -> Result<PathBuf> {
-    let sources = sources()?;
-    cache::once(&format!("classes-{}", digest(&sources)?), |classes| {
-        compile(&sources, &kafka.join("*"), classes)
+    compiled(&sources()?, kafka)
+}
+
+fn compiled(sources: &[PathBuf], jars: &Path) -> Result<PathBuf> {
+    cache::once(&format!("classes-{}", digest(sources)?), |classes| {
+        compile(sources, &jars.join("*"), classes)
     })
 }
 
 /// The folder with the jars that a `pom.xml` names.
-fn dependencies(pom: &str, options: &[&str]) -> Result<PathBuf> {
+pub(crate) fn dependencies(pom: &str, options: &[&str]) -> Result<PathBuf> {
     let pom: &Path = &Path::new(SOURCES).join(pom);
     let name = format!("jars-{}{}", digest(&[pom.to_owned()])?, options.concat());
     cache::once(&name, |folder| copy_dependencies(pom, options, folder))

@@ -1,13 +1,14 @@
 //! A group whose members come and go while records are produced, and what came of it.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
-use integration_tests::kafka::{Cluster, Error, GroupDescription, Partitioning, ProduceSpec};
+use integration_tests::kafka::{Cluster, Error, GroupDescription, Key, Partitioning, ProduceSpec};
 use tempfile::TempDir;
 
 use super::child::{Child, Client};
@@ -104,6 +105,11 @@ impl Group {
             started: 0,
             folder,
         })
+    }
+
+    /// The directory of the members' logs, which is kept after a failure.
+    pub(crate) fn folder(&self) -> &Path {
+        self.folder.path()
     }
 
     /// Starts a member.
@@ -320,6 +326,10 @@ impl Producer {
                 kafka.produce(ProduceSpec {
                     topic: topic.clone(),
                     records: Self::RECORDS as u64,
+                    keys: vec![Key::Numbered {
+                        distinct: 37,
+                        size: 2,
+                    }],
                     partitioning: Partitioning::RoundRobin,
                     ..ProduceSpec::default()
                 })?;

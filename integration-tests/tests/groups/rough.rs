@@ -28,7 +28,7 @@ const CALM: Duration = Duration::from_secs(4);
 const PAUSE_MS: std::ops::Range<u64> = 0..1_500;
 
 /// Sessions of members end soon, whichever the protocol.
-static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
+pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     Cluster::builder()
         .property("group.min.session.timeout.ms", "1000")
         .property("group.consumer.min.session.timeout.ms", "1000")
@@ -57,7 +57,7 @@ fn nothing_is_lost_in_a_rough_group_of_the_consumer_protocol() -> Result<()> {
     rough("rough-consumer", consumer())
 }
 
-fn classic_with_short_sessions(strategy: &str) -> Settings<'_> {
+pub(crate) fn classic_with_short_sessions(strategy: &str) -> Settings<'_> {
     let mut settings = classic(strategy);
     settings.push(("session.timeout.ms", SESSION_MS));
     settings

@@ -3,6 +3,7 @@
 
 mod churn;
 mod member;
+mod processor;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -41,17 +42,25 @@ enum Protocol {
     Consumer,
 }
 
+/// How members consume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Application {
+    PollLoop,
+    Processor,
+}
+
 /// What is simulated; the seed says it.
 #[derive(Clone, Copy, Debug)]
 struct Setup {
     seed: u64,
+    application: Application,
     protocol: Protocol,
     /// Members close, and commit what they give back; nobody crashes and nobody is cut off.
     in_order: bool,
 }
 
 impl Setup {
-    fn of(seed: u64) -> Self {
+    fn of(seed: u64, application: Application) -> Self {
         let protocols = [
             Protocol::Range,
             Protocol::CooperativeSticky,
@@ -60,6 +69,7 @@ impl Setup {
         let protocol = usize::try_from(seed % 3).map_or(Protocol::Range, |index| protocols[index]);
         Self {
             seed,
+            application,
             protocol,
             // every third of each protocol
             in_order: seed % 9 >= 6,
@@ -82,8 +92,8 @@ impl Group {
     }
 }
 
-fn simulate(seed: u64) -> Outcome {
-    let setup = Setup::of(seed);
+fn simulate(seed: u64, application: Application) -> Outcome {
+    let setup = Setup::of(seed, application);
     let mut world = World::new(seed, NODES);
     let net = world.net();
     let checker = GroupChecker::new(PARTITIONS as usize, setup.in_order);
@@ -113,5 +123,14 @@ fn simulate(seed: u64) -> Outcome {
 
 #[test]
 fn b144_groups_lose_nothing_whoever_comes_goes_crashes_or_is_cut_off() {
-    seeds::each("groups", 120, simulate);
+    seeds::each("b144_groups", 120, |seed| {
+        simulate(seed, Application::PollLoop)
+    });
+}
+
+#[test]
+fn processors_lose_and_reorder_nothing() {
+    seeds::each("processors", 9, |seed| {
+        simulate(seed, Application::Processor)
+    });
 }

@@ -1,7 +1,10 @@
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
+use consumer_app::processor::Delivery;
 use consumer_app::{Records, TopicPartition};
+use integration_tests::{Call, KeyOrder};
 
 use super::journal::{Journal, now};
 
@@ -14,10 +17,12 @@ const NOTICED_WITHIN: Duration = Duration::from_millis(30);
 /// - what a member gives of a partition while it has it begins where the group had committed at that time, and goes on without a
 ///   gap: so a record comes twice only if nobody had committed it;
 /// - a member gives nothing of a partition that it does not have;
-/// - what is committed never goes back;
+/// - what is committed never goes back, and never passes an unprocessed record;
+/// - the handlers of a processor run only while it has their partition, and in [`KeyOrder`];
 /// - where members only come and leave in order, every record is processed once, and nobody is assigned what another one has.
 pub(crate) struct GroupChecker {
     pub(crate) journal: Journal,
+    pub(crate) key_order: KeyOrder,
     exactly_once: bool,
     /// By partition: how often each offset was processed.
     processed: Vec<Vec<u32>>,
@@ -53,6 +58,7 @@ impl GroupChecker {
     pub(crate) fn new(partitions: usize, exactly_once: bool) -> Self {
         Self {
             journal: Journal::default(),
+            key_order: KeyOrder::default(),
             exactly_once,
             processed: vec![Vec::new(); partitions],
             different: 0,
@@ -75,6 +81,7 @@ impl GroupChecker {
         self.journal
             .note(format_args!("{member} is assigned {assigned:?}"));
         for partition in assigned {
+            self.key_order.assigned(id(member), partition);
             let others = self.held.keys().filter(|(held, _)| *held == partition);
             let others: Vec<_> = others.map(|(_, member)| member.clone()).collect();
             if self.exactly_once && !others.is_empty() {
@@ -146,19 +153,54 @@ impl GroupChecker {
     /// A member has done its work with what it was given.
     pub(crate) fn processed(&mut self, records: &Records) {
         for record in records {
-            let (partition, offset) = (record.partition(), record.offset());
-            let of_partition = self.processed.get_mut(index(partition));
-            match of_partition
-                .and_then(|processed| processed.get_mut(usize::try_from(offset).ok()?))
-            {
-                Some(times) => {
-                    *times += 1;
-                    self.different += usize::from(*times == 1);
-                }
-                None => self
-                    .journal
-                    .violation(format_args!("offset {offset} of {partition} is not there")),
+            self.processed_one(record.partition(), record.offset());
+        }
+    }
+
+    fn processed_one(&mut self, partition: i32, offset: i64) {
+        let of_partition = self.processed.get_mut(index(partition));
+        match of_partition.and_then(|processed| processed.get_mut(usize::try_from(offset).ok()?)) {
+            Some(times) => {
+                *times += 1;
+                self.different += usize::from(*times == 1);
             }
+            None => self
+                .journal
+                .violation(format_args!("offset {offset} of {partition} is not there")),
+        }
+    }
+
+    pub(crate) fn call_started(&mut self, member: &str, record: &Delivery, key: i64) -> Call {
+        let call = Call {
+            member: id(member),
+            partition: record.partition(),
+            offset: record.offset(),
+            key,
+        };
+        let ordered = self.key_order.started(call);
+        self.check_call(member, "starts", call, ordered);
+        call
+    }
+
+    pub(crate) fn call_finished(&mut self, member: &str, call: Call) {
+        let ordered = self.key_order.finished(call);
+        self.check_call(member, "finishes", call, ordered);
+        self.processed_one(call.partition, call.offset);
+    }
+
+    fn check_call(&mut self, member: &str, event: &str, call: Call, ordered: anyhow::Result<()>) {
+        let line = format!(
+            "{member} {event} offset {} of {}",
+            call.offset, call.partition
+        );
+        match ordered {
+            Err(error) => self.journal.violation(format_args!("{line}: {error}")),
+            Ok(()) if self.held.contains_key(&(call.partition, member.to_owned())) => {
+                self.journal.note(line)
+            }
+            Ok(()) => self
+                .journal
+                .violation(format_args!("{line}, which it does not have")),
         }
     }
 
@@ -174,6 +216,13 @@ impl GroupChecker {
         history.push((now(), offset));
         self.journal
             .note(format_args!("committed of {partition}: {offset}"));
+        let processed = self.processed[index(partition)].iter();
+        let unprocessed = processed.take_while(|times| **times > 0).count() as i64;
+        if offset > unprocessed {
+            self.journal.violation(format_args!(
+                "commit {offset} of {partition} passes the unprocessed offset {unprocessed}"
+            ));
+        }
         if offset < before {
             self.journal.violation(format_args!(
                 "committed of {partition} went back from {before} to {offset}"
@@ -246,6 +295,10 @@ impl GroupChecker {
             }
         }
     }
+}
+
+fn id(member: &str) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(member)
 }
 
 fn numbers(partitions: &[TopicPartition]) -> Vec<i32> {

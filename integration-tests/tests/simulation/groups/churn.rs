@@ -6,7 +6,9 @@ use test_broker::{Clock, TestBroker};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::member::{State, host_of};
-use super::{CHURN, GROUP, Group, LIMIT, NODES, PARTITIONS, SESSION_TIMEOUT, TOPIC};
+use super::{
+    Application, CHURN, GROUP, Group, LIMIT, NODES, PARTITIONS, SESSION_TIMEOUT, TOPIC, processor,
+};
 use crate::world::{Net, TICK};
 
 /// Runs the broker and makes things happen; ends when everything was read or too late for it.
@@ -24,7 +26,14 @@ pub(super) async fn direct(group: Group, net: Net) -> turmoil::Result {
     }
     tokio::task::spawn_local(watch_commits(group.clone(), broker.clone()));
     let producer = tokio::task::spawn_local(produce(group.clone(), broker.clone()));
+    let is_processor = group.setup.application == Application::Processor;
+    let faults = is_processor.then(|| {
+        tokio::task::spawn_local(processor::broker::disturb(group.clone(), broker.clone()))
+    });
     churn(&group, &net).await;
+    if let Some(faults) = faults {
+        faults.await??;
+    }
     producer.await?;
     let all_read = async {
         while !group.checker().is_complete() {
@@ -32,6 +41,9 @@ pub(super) async fn direct(group: Group, net: Net) -> turmoil::Result {
         }
     };
     let in_time = timeout(LIMIT, all_read).await;
+    if is_processor && in_time.is_ok() {
+        processor::broker::verify(&group, &broker).await?;
+    }
     let mut checker = group.checker();
     if in_time.is_err() {
         let missing = checker.missing();
@@ -47,10 +59,18 @@ pub(super) async fn direct(group: Group, net: Net) -> turmoil::Result {
 /// Some records, now here, now there.
 async fn produce(group: Group, broker: TestBroker) {
     let mut random = fastrand::Rng::with_seed(group.setup.seed ^ 0x70);
+    let has_large_records = group.setup.application == Application::Processor && random.bool();
     let end = Instant::now() + CHURN;
     while Instant::now() < end {
         let (partition, count) = (random.i32(0..PARTITIONS), random.usize(1..8));
-        let values = (0..count).map(|value| format!("value {value}"));
+        let values = (0..count).map(|index| {
+            let size = if has_large_records && index >= 5 {
+                40_000
+            } else {
+                7
+            };
+            ((index * count % 5).to_string(), "v".repeat(size))
+        });
         // before it can be read
         group.checker().produced(partition, count);
         if let Err(error) = broker.produce(TOPIC, partition, values) {

@@ -8,7 +8,9 @@ use consumer_app::{
 };
 use tokio::time::sleep;
 
-use super::{GROUP, Group, MEMBERS, NODES, Protocol, SESSION_TIMEOUT, TOPIC};
+use super::{
+    Application, GROUP, Group, MEMBERS, NODES, Protocol, SESSION_TIMEOUT, TOPIC, processor,
+};
 use crate::network::{Dial, PORT, host_of as node_of};
 
 /// The host of a slot's members.
@@ -110,6 +112,11 @@ pub(super) async fn run(group: Group, slot: usize) -> turmoil::Result {
         members.counts[slot]
     };
     let name = format!("{slot}.{number}");
+    if group.setup.application == Application::Processor {
+        processor::run(&group, slot, &name).await;
+        group.members.borrow_mut().states[slot] = State::Free;
+        return Ok(());
+    }
     let seed = group.setup.seed << 16 | (slot as u64) << 8 | number;
     let habits = Habits::drawn(&mut fastrand::Rng::with_seed(seed), group.setup.in_order);
     group
@@ -167,6 +174,23 @@ fn failed(group: &Group, name: &str, what: &str, error: &Error) {
 }
 
 fn builder(group: &Group, slot: usize, name: &str, habits: Habits) -> ConsumerBuilder {
+    let builder = connected(group, slot, name, habits.on_revoke)
+        .set("max.poll.records", &habits.max_poll_records.to_string());
+    match habits.commits {
+        Commits::Automatically(every) => {
+            builder.set("auto.commit.interval.ms", &every.as_millis().to_string())
+        }
+        _ => builder.set("enable.auto.commit", "false"),
+    }
+}
+
+/// The settings that poll loops and processors share.
+pub(super) fn connected(
+    group: &Group,
+    slot: usize,
+    name: &str,
+    commit_on_revoke: bool,
+) -> ConsumerBuilder {
     let servers: Vec<_> = (1..=NODES)
         .map(|node| format!("{}:{PORT}", node_of(node)))
         .collect();
@@ -179,7 +203,6 @@ fn builder(group: &Group, slot: usize, name: &str, habits: Habits) -> ConsumerBu
         .set("default.api.timeout.ms", "8000")
         .set("socket.connection.setup.timeout.ms", "2000")
         .set("max.poll.interval.ms", "30000")
-        .set("max.poll.records", &habits.max_poll_records.to_string())
         .connector(Arc::new(Dial {
             client: host_of(slot),
             cuts: group.cuts.clone(),
@@ -187,14 +210,8 @@ fn builder(group: &Group, slot: usize, name: &str, habits: Habits) -> ConsumerBu
         .rebalance_listener(Listener {
             checker: Arc::clone(&group.checker),
             name: name.to_owned(),
-            commits: habits.on_revoke,
+            commits: commit_on_revoke,
         });
-    let builder = match habits.commits {
-        Commits::Automatically(every) => {
-            builder.set("auto.commit.interval.ms", &every.as_millis().to_string())
-        }
-        _ => builder.set("enable.auto.commit", "false"),
-    };
     let classic = |strategy: &str| {
         [
             ("group.protocol", "classic".to_owned()),

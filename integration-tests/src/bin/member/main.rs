@@ -6,6 +6,10 @@
 //! does not happen where all changes are in order. What a poll gave is out before the next one begins, so nothing is committed that is not
 //! out. With `enable.auto.commit=false` it commits when partitions are revoked, and otherwise every [`COMMIT`]. SIGTERM has it leave in
 //! order. Logs to stderr as RUST_LOG says.
+//!
+//! With `processor.events=FILE` it runs a processor instead, prints each finished record, and appends its handler calls to that file.
+
+mod processor;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -38,9 +42,16 @@ async fn main() -> Result<()> {
         .bootstrap_servers(servers)
         .group_id(group)
         .auto_offset_reset(OffsetReset::Earliest);
+    let mut events = None;
     for property in properties {
         let (key, value) = property.split_once('=').context("KEY=VALUE")?;
-        builder = builder.set(key, value);
+        match key {
+            "processor.events" => events = Some(value),
+            _ => builder = builder.set(key, value),
+        }
+    }
+    if let Some(events) = events {
+        return processor::run(builder, topic, events, end.recv()).await;
     }
     let commits = properties
         .iter()

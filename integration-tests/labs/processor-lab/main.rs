@@ -1,0 +1,174 @@
+//! Benchmarks the processor on one partition of Apache Kafka, in key order. Each measurement has its own process and group.
+//! Prints Markdown tables, and fails if a target is missed.
+
+mod stuck;
+mod throughput;
+mod timed;
+
+use std::process::{Command, ExitCode, Stdio};
+
+use anyhow::{Result, bail, ensure};
+use clap::{Parser, ValueEnum};
+use consumer_app::processor::ProcessorError;
+use consumer_app::{Consumer, ConsumerBuilder, OffsetReset};
+use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// Measures the processor's throughput, CPU time and memory, beside parallel-consumer 0.5.3.3.
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// The parts to run.
+    #[arg(value_enum, default_values_t = Part::value_variants().to_vec())]
+    parts: Vec<Part>,
+    /// The 100-byte records in each topic with uniform keys.
+    #[arg(long, default_value_t = 3_000_000)]
+    records: u64,
+    /// The unmeasured start of a run; at most a fifth of the records.
+    #[arg(long, default_value_t = 8_000)]
+    warmup_ms: u64,
+    /// The measured part of a run, unless the records end earlier.
+    #[arg(long, default_value_t = 4_000)]
+    window_ms: u64,
+    /// parallel-consumer's messageBufferSize; 0 is its adaptive default.
+    #[arg(long, default_value_t = 10_000)]
+    peer_buffer: u32,
+    /// The backlog behind the stuck key, which is written to disk uncompressed.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..1_000_000))]
+    backlog_mb: u64,
+    /// buffer.memory with the stuck key.
+    #[arg(long, default_value_t = 64)]
+    budget_mib: u32,
+    /// A child process's measurement, as JSON.
+    #[arg(long, hide = true)]
+    child: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Part {
+    /// 10 ms handlers and 10,000 keys.
+    Waiting,
+    /// An empty handler.
+    Empty,
+    /// 10 ms handlers and Zipf-distributed keys.
+    Skewed,
+    /// CPU time per record from 1,000 to 1,000,000 keys.
+    Keys,
+    /// Resident memory with one stuck key.
+    Stuck,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Child {
+    Timed(timed::Task),
+    Stuck(stuck::Task),
+}
+
+impl Child {
+    #[tokio::main]
+    async fn run(self) -> Result<String> {
+        Ok(match self {
+            Self::Timed(task) => serde_json::to_string(&task.run().await?)?,
+            Self::Stuck(task) => serde_json::to_string(&task.run().await?)?,
+        })
+    }
+
+    fn measure<T: DeserializeOwned>(&self) -> Result<T> {
+        output(
+            Command::new(std::env::current_exe()?).args(["--child", &serde_json::to_string(self)?]),
+        )
+    }
+}
+
+fn output<T: DeserializeOwned>(command: &mut Command) -> Result<T> {
+    let output = command.stderr(Stdio::inherit()).output()?;
+    ensure!(output.status.success(), "{command:?}: {}", output.status);
+    Ok(serde_json::from_slice(&output.stdout)?)
+}
+
+fn builder(servers: &str) -> ConsumerBuilder {
+    Consumer::builder()
+        .bootstrap_servers(servers)
+        .group_id(&format!("lab-{}", fastrand::u64(..)))
+        .auto_offset_reset(OffsetReset::Earliest)
+}
+
+/// Runs a processor until the measurement is complete.
+async fn observe<T>(
+    processor: impl Future<Output = Result<(), ProcessorError>>,
+    measurement: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    tokio::select! {
+        result = processor => bail!("the processor stopped: {result:?}"),
+        result = measurement => result,
+    }
+}
+
+struct Lab {
+    arguments: Arguments,
+    kafka: Cluster,
+    topics: Vec<String>,
+    missed: u8,
+}
+
+impl Lab {
+    /// Creates and fills a topic, unless an earlier part has.
+    fn fill(
+        &mut self,
+        topic: &str,
+        records: u64,
+        keys: Vec<Key>,
+        value_bytes: usize,
+    ) -> Result<()> {
+        if !self.topics.iter().any(|known| known == topic) {
+            self.topics.push(topic.to_owned());
+            self.kafka.create_topic(topic, 1, 1, &[])?;
+            self.kafka.produce(ProduceSpec {
+                keys,
+                values: vec![Value::Bytes(vec![b'v'; value_bytes])],
+                batch_size: 256 * 1024,
+                linger_ms: 20,
+                ..ProduceSpec::new(topic, records)
+            })?;
+        }
+        Ok(())
+    }
+
+    fn verdict(&mut self, target: &str, is_met: bool) -> String {
+        self.missed += u8::from(!is_met);
+        format!("{target}: {}", if is_met { "met" } else { "**missed**" })
+    }
+}
+
+fn print_heading(title: &str, columns: &str) {
+    let rule = "---|".repeat(columns.split('|').count());
+    println!("\n### {title}\n\n| {columns} |\n|{rule}");
+}
+
+fn main() -> Result<ExitCode> {
+    let arguments = Arguments::parse();
+    if let Some(child) = &arguments.child {
+        println!("{}", serde_json::from_str::<Child>(child)?.run()?);
+        return Ok(ExitCode::SUCCESS);
+    }
+    let kafka = Cluster::builder()
+        .jvm_option("-XX:TieredStopAtLevel=4")
+        .jvm_option("-Xmx1g")
+        .start()?;
+    let mut lab = Lab {
+        arguments,
+        kafka,
+        topics: Vec::new(),
+        missed: 0,
+    };
+    for part in lab.arguments.parts.clone() {
+        match part {
+            Part::Waiting => throughput::waiting(&mut lab)?,
+            Part::Empty => throughput::empty(&mut lab)?,
+            Part::Skewed => throughput::skewed(&mut lab)?,
+            Part::Keys => throughput::keys(&mut lab)?,
+            Part::Stuck => stuck::report(&mut lab)?,
+        }
+    }
+    Ok(lab.missed.min(1).into())
+}

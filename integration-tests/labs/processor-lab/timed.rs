@@ -1,0 +1,146 @@
+//! One timed run of either client. `java/parallel-consumer/ProcessorLab.java` measures in the same way.
+
+use std::convert::Infallible;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use consumer_app::processor::{Delivery, Order};
+use integration_tests::kafka::Jars;
+use nix::sys::resource::{UsageWho, getrusage};
+use nix::sys::time::TimeValLike;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use tokio::time::{Instant, sleep};
+
+use crate::{Child, builder, observe, output};
+
+static HANDLED: AtomicU64 = AtomicU64::new(0);
+static HANDLER_NANOS: AtomicU64 = AtomicU64::new(0);
+static OVERSLEPT_NANOS: AtomicU64 = AtomicU64::new(0);
+
+/// The measurement starts and ends at a record count or after a time, whichever comes first.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Task {
+    pub(crate) servers: String,
+    pub(crate) topic: String,
+    pub(crate) concurrency: u16,
+    pub(crate) handler_ms: u64,
+    pub(crate) start_record: u64,
+    pub(crate) warmup_ms: u64,
+    pub(crate) end_record: u64,
+    pub(crate) window_ms: u64,
+}
+
+/// Running totals; times are in seconds.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Sample {
+    records: u64,
+    handler: f64,
+    wall: f64,
+    cpu: f64,
+}
+
+pub(crate) struct Measured {
+    /// Records per second.
+    pub(crate) rate: f64,
+    /// The mean seconds in a handler.
+    pub(crate) handler: f64,
+    /// The process's CPU seconds per record.
+    pub(crate) cpu: f64,
+}
+
+impl Measured {
+    fn between([start, end]: [Sample; 2]) -> Result<Self> {
+        ensure!(
+            start.records > 0 && end.records > start.records,
+            "the client handled no records in the measured window"
+        );
+        let records = (end.records - start.records) as f64;
+        Ok(Self {
+            rate: records / (end.wall - start.wall),
+            handler: (end.handler - start.handler) / records,
+            cpu: (end.cpu - start.cpu) / records,
+        })
+    }
+}
+
+impl Task {
+    pub(crate) fn ours(&self) -> Result<Measured> {
+        Measured::between(Child::Timed(self.clone()).measure()?)
+    }
+
+    pub(crate) fn peer(&self, buffer: u32) -> Result<Measured> {
+        let mut java = Jars::fetch_parallel_consumer()?.java();
+        java.args([
+            "-XX:TieredStopAtLevel=4",
+            "-Xms2g",
+            "-Xmx2g",
+            "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+        ]);
+        for (name, value) in Map::deserialize(json!(self))? {
+            java.arg(match value {
+                Value::String(text) => format!("-D{name}={text}"),
+                number => format!("-D{name}={number}"),
+            });
+        }
+        Measured::between(output(
+            java.args([&format!("-Dbuffer={buffer}"), "ProcessorLab"]),
+        )?)
+    }
+
+    pub(crate) async fn run(self) -> Result<[Sample; 2]> {
+        let origin = Instant::now();
+        let processor = builder(&self.servers)
+            .processor([&self.topic])
+            .order(Order::Key)
+            .concurrency(self.concurrency.into());
+        let handler = move |_: Delivery| async move {
+            if self.handler_ms > 0 {
+                wait(self.handler_ms).await;
+            }
+            HANDLED.fetch_add(1, Relaxed);
+            Ok::<_, Infallible>(())
+        };
+        let measurement = async {
+            sample_at(origin, 1, 60_000).await?;
+            let start = sample_at(origin, self.start_record, self.warmup_ms).await?;
+            Ok([
+                start,
+                sample_at(origin, self.end_record, self.window_ms).await?,
+            ])
+        };
+        observe(processor.run(handler), measurement).await
+    }
+}
+
+/// Waits `millis` on average. Tokio's timer oversleeps by about 1 ms and Java's by 0.1 ms, which would decide the comparison, so
+/// the handlers of both clients deduct up to 2 ms of recent oversleeping.
+async fn wait(millis: u64) {
+    const MS: u64 = 1_000_000;
+    let deduction = |overslept: u64| (overslept / MS).min(2) * MS;
+    let start = Instant::now();
+    let overslept = OVERSLEPT_NANOS.update(Relaxed, Relaxed, |nanos| nanos - deduction(nanos));
+    let requested = millis * MS - deduction(overslept);
+    sleep(Duration::from_nanos(requested)).await;
+    let elapsed = start.elapsed().as_nanos() as u64;
+    OVERSLEPT_NANOS.update(Relaxed, Relaxed, |nanos| {
+        (nanos + elapsed - requested).min(32 * MS)
+    });
+    HANDLER_NANOS.fetch_add(elapsed, Relaxed);
+}
+
+async fn sample_at(origin: Instant, records: u64, limit_ms: u64) -> Result<Sample> {
+    let start = Instant::now();
+    while HANDLED.load(Relaxed) < records && start.elapsed() < Duration::from_millis(limit_ms) {
+        sleep(Duration::from_millis(5)).await;
+    }
+    let usage = getrusage(UsageWho::RUSAGE_SELF)?;
+    Ok(Sample {
+        records: HANDLED.load(Relaxed),
+        handler: HANDLER_NANOS.load(Relaxed) as f64 / 1e9,
+        wall: origin.elapsed().as_secs_f64(),
+        cpu: (usage.user_time() + usage.system_time()).num_microseconds() as f64 / 1e6,
+    })
+}

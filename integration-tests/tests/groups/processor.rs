@@ -1,0 +1,198 @@
+//! Processors that are killed, stopped and replaced, by each other and by a Java consumer.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use consumer_app::processor::{Delivery, Order};
+use integration_tests::kafka::{Cluster, ProduceSpec};
+use integration_tests::{Call, KeyOrder};
+use tokio::time::{sleep, timeout};
+
+use super::child::{Child, Client};
+use super::group::{Group, Outcome};
+use super::member::{LIMIT, PROTOCOLS, builder};
+use super::rough::{self, classic_with_short_sessions};
+use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, rng};
+
+const MEMBERS: usize = 3;
+const REPLACEMENTS: usize = 30;
+
+#[test]
+fn kills_lose_and_reorder_nothing_with_the_classic_protocol() -> Result<()> {
+    killed(
+        "processor-kill-classic",
+        classic_with_short_sessions(COOPERATIVE),
+    )
+}
+
+#[test]
+fn kills_lose_and_reorder_nothing_with_the_consumer_protocol() -> Result<()> {
+    killed("processor-kill-consumer", consumer())
+}
+
+#[test]
+fn graceful_changes_repeat_nothing_with_eager_rebalances() -> Result<()> {
+    graceful("processor-range", classic(RANGE))
+}
+
+#[test]
+fn graceful_changes_repeat_nothing_with_cooperative_rebalances() -> Result<()> {
+    graceful("processor-cooperative", classic(COOPERATIVE))
+}
+
+#[test]
+fn graceful_changes_repeat_nothing_with_the_consumer_protocol() -> Result<()> {
+    graceful("processor-consumer", consumer())
+}
+
+fn killed(name: &str, settings: Settings) -> Result<()> {
+    let outcome = replace_members(&rough::KAFKA, name, settings, Group::kill)?;
+    ensure!(outcome.twice > 0, "no kill interrupted uncommitted work");
+    outcome.ensure_none_failed()
+}
+
+fn graceful(name: &str, settings: Settings) -> Result<()> {
+    replace_members(&KAFKA, name, settings, Group::leave)?.ensure_each_once()
+}
+
+fn replace_members(
+    kafka: &'static Cluster,
+    name: &str,
+    settings: Settings,
+    remove: fn(&mut Group, usize) -> Result<()>,
+) -> Result<Outcome> {
+    let mut random = rng(name)?;
+    let mut group = Group::start(kafka, name, 6)?;
+    let events = group.folder().join("events");
+    let mut settings = settings;
+    settings.push(("processor.events", events.to_str().context("path")?));
+    for _ in 0..MEMBERS {
+        group.join(Client::Ours, &settings)?;
+    }
+    for replacement in 0..REPLACEMENTS {
+        // Every other change may fall into the rebalance of the previous one.
+        if replacement % 2 == 0 {
+            group.await_settled("stable", |_| true)?;
+        }
+        thread::sleep(Duration::from_millis(random.u64(..800)));
+        remove(&mut group, random.usize(..MEMBERS))?;
+        group.join(Client::Ours, &settings)?;
+    }
+    group.await_settled("stable", |_| true)?;
+    let outcome = group.end()?;
+    ensure!(
+        check_key_order(&events)? == outcome.produced,
+        "events are missing"
+    );
+    println!(
+        "{name}: {} records, none lost or out of order, {} repeated",
+        outcome.produced, outcome.twice
+    );
+    Ok(outcome)
+}
+
+/// Returns the number of distinct finished records.
+fn check_key_order(events: &Path) -> Result<usize> {
+    let (mut order, mut finished) = (KeyOrder::default(), BTreeSet::new());
+    for line in std::fs::read_to_string(events)?.lines() {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["assigned", member, partition] => order.assigned(member.parse()?, partition.parse()?),
+            [event, member, partition, offset, key] => {
+                let call = Call {
+                    member: member.parse()?,
+                    partition: partition.parse()?,
+                    offset: offset.parse()?,
+                    key: key.parse()?,
+                };
+                match event {
+                    "started" => order.started(call)?,
+                    "finished" => {
+                        order.finished(call)?;
+                        finished.insert((call.partition, call.offset));
+                    }
+                    _ => order.aborted(call),
+                }
+            }
+            _ => bail!("invalid event: {line}"),
+        }
+    }
+    Ok(finished.len())
+}
+
+#[tokio::test]
+async fn java_takes_over_at_the_first_unfinished_record_and_hands_back() -> Result<()> {
+    for protocol in PROTOCOLS {
+        let (name, settings) = (
+            format!("takeover-{protocol}"),
+            [("group.protocol", protocol)],
+        );
+        KAFKA.create_topic(&name, 1, 1, &[])?;
+        KAFKA.produce(ProduceSpec::new(&name, 1_000))?;
+        assert_eq!(
+            process(&name, &settings, &[10, 700], 998).await?.len(),
+            1_000
+        );
+        assert_eq!(process(&name, &settings, &[10], 1).await?, [10, 700]);
+
+        let folder = tempfile::tempdir()?;
+        let mut java = Child::start(
+            &KAFKA,
+            &name,
+            Client::Java,
+            &settings,
+            folder.path(),
+            "java".into(),
+        )?;
+        let (mut offsets, start) = (Vec::new(), Instant::now());
+        while offsets.last() != Some(&999) && start.elapsed() < LIMIT {
+            sleep(Duration::from_millis(100)).await;
+            offsets.extend(java.records()?.into_iter().map(|(_, offset)| offset));
+        }
+        assert_eq!(offsets, Vec::from_iter(10..1_000));
+        java.leave()?;
+        java.left()?;
+
+        KAFKA.produce(ProduceSpec::new(&name, 2))?;
+        assert_eq!(process(&name, &settings, &[], 2).await?, [1_000, 1_001]);
+    }
+    Ok(())
+}
+
+/// Runs a processor that never finishes the `stuck` offsets, until `count` others have succeeded. Returns the delivered offsets.
+async fn process(
+    name: &str,
+    settings: &[(&str, &str)],
+    stuck: &'static [i64],
+    count: u64,
+) -> Result<Vec<i64>> {
+    let processor = builder(&KAFKA, name, settings)
+        .processor([name])
+        .order(Order::Unordered)
+        .drain_timeout(Duration::ZERO);
+    let (handle, (sender, delivered)) = (processor.handle(), std::sync::mpsc::channel());
+    let done = async {
+        while handle.metrics().succeeded < count {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let handler = move |record: Delivery| {
+        sender.send(record.offset()).unwrap();
+        async move {
+            if stuck.contains(&record.offset()) {
+                std::future::pending::<()>().await;
+            }
+            Ok::<_, Infallible>(())
+        }
+    };
+    timeout(LIMIT, processor.shutdown_on(done).run(handler)).await??;
+    Ok(delivered.try_iter().collect())
+}
+
+#[tokio::test]
+async fn java_reads_dead_letters_unchanged() -> Result<()> {
+    super::dead_letters::check(&KAFKA).await
+}
