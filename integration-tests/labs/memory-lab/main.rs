@@ -57,6 +57,7 @@ fn main() -> Result<ExitCode> {
     let mut cases = extent.cases();
     if let Some(only) = &arguments.only {
         cases.retain(|case| case.load.topic == only || case.client.to_string().contains(only));
+        anyhow::ensure!(!cases.is_empty(), "no case matches --only {only}");
     }
     let mut loads = extent.loads();
     loads.retain(|load| cases.iter().any(|case| case.load == *load));

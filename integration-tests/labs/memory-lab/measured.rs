@@ -73,6 +73,7 @@ pub(crate) fn measure(case: &Case, extent: Extent, servers: &str) -> Result<Meas
         }
         Client::Java => {
             let mut command = Jars::fetch()?.java();
+            command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=warn");
             command.args(["MemoryLab", servers, case.load.topic]);
             command.args([&PARTITIONS.to_string(), &records, &stop]);
             command
