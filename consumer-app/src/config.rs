@@ -16,6 +16,7 @@ mod feature;
 mod fetch;
 mod file;
 mod group;
+mod kerberos;
 mod key;
 mod kind;
 mod offset_reset;
@@ -78,6 +79,7 @@ pub struct ConsumerConfig {
     group: group::Group,
     tls: tls::Tls,
     sasl: sasl::Sasl,
+    kerberos: kerberos::Kerberos,
     tokens: tokens::Tokens,
     /// The keys that were given, whatever their values: some must not be given at all beside others.
     given: BTreeSet<&'static str>,

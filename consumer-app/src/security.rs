@@ -1,6 +1,8 @@
 //! What connections go through before a broker is asked anything, as the configuration has it (`security.protocol`).
 
 mod jaas;
+#[cfg(feature = "kerberos")]
+mod kerberos;
 mod sasl;
 #[cfg(feature = "tls")]
 mod store;
@@ -30,8 +32,8 @@ pub(crate) fn secured(
         }
     }
     if protocol.uses_sasl() {
-        match sasl::credentials(config, tokens) {
-            Ok(credentials) => connector = Arc::new(Authenticated::new(connector, credentials)),
+        match authenticated(Arc::clone(&connector), config, tokens) {
+            Ok(authenticated) => connector = Arc::new(authenticated),
             Err(error) => errors.push(error),
         }
     }
@@ -42,6 +44,22 @@ pub(crate) fn secured(
     );
     connector = Arc::new(adaptive.with_request_timeout(config.request_timeout()));
     errors.into_result(connector)
+}
+
+fn authenticated(
+    below: Arc<dyn Connect>,
+    config: &ConsumerConfig,
+    tokens: Option<Arc<dyn TokenSource>>,
+) -> Result<Authenticated, ConfigError> {
+    #[cfg(feature = "kerberos")]
+    if config.sasl_mechanism() == crate::config::SaslMechanism::Gssapi {
+        let provider = Arc::new(kerberos::provider(config)?);
+        return Ok(Authenticated::with_provider(below, provider));
+    }
+    Ok(Authenticated::new(
+        below,
+        sasl::credentials(config, tokens)?,
+    ))
 }
 
 fn unusable(key: &'static str, reason: impl Into<String>) -> ConfigError {

@@ -97,7 +97,10 @@ fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     for (key, feature) in given_for_security(config) {
         missing(key, feature, &[]);
     }
-    if protocol.uses_sasl() && config.sasl_mechanism() == SaslMechanism::Gssapi {
+    if protocol.uses_sasl()
+        && config.sasl_mechanism() == SaslMechanism::Gssapi
+        && !cfg!(feature = "kerberos")
+    {
         errors.push(ConfigError::NotSupported {
             key: "sasl.mechanism".to_owned(),
             reason: NO_KERBEROS,

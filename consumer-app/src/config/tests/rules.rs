@@ -104,6 +104,7 @@ fn refused(pairs: Pairs) -> Vec<(String, String)> {
 
 #[test]
 fn what_is_not_there_is_refused_by_name() {
+    #[cfg(not(feature = "kerberos"))]
     for protocol in ["SASL_PLAINTEXT", "SASL_SSL"] {
         let kerberos = refused(&[("security.protocol", protocol)]);
         assert_eq!(kerberos.len(), 1);

@@ -4,6 +4,10 @@ pub(super) const SUPPORTED: &str = "
 sasl.mechanism | GSSAPI | PLAIN ~ SCRAM-SHA-256 ~ SCRAM-SHA-512 ~ OAUTHBEARER | plain ~ ∅
 sasl.jaas.config | | x -> [hidden] |
 sasl.login.refresh.window.factor | 0.8 | 0.5 ~ 1.0 -> 1 ~ 0.75 | 0.49 ~ 1.01 ~ NaN ~ inf ~ x
+sasl.kerberos.service.name | | kafka |
+sasl.kerberos.principal | | app@EXAMPLE.COM |
+sasl.kerberos.keytab | | app.keytab |
+sasl.kerberos.kinit.cmd | /usr/bin/kinit | /bin/kinit ~ login --password x -> [hidden command] |
 sasl.login.refresh.window.jitter | 0.05 | 0 ~ 0.25 | 0.26 ~ -0.1 ~ NaN
 sasl.login.refresh.min.period.seconds | 60 | 0 ~ 900 | 901 ~ -1
 sasl.login.refresh.buffer.seconds | 300 | 0 ~ 3600 | 3601 ~ -1
@@ -24,11 +28,6 @@ pub(super) const WITHOUT_EFFECT: &str = "
 sasl.client.callback.handler.class | ∅ | com.example.Handler
 sasl.login.callback.handler.class | ∅ | com.example.Handler
 sasl.login.class | ∅ | com.example.Login
-sasl.kerberos.service.name | ∅ | kafka
-sasl.kerberos.kinit.cmd | /usr/bin/kinit | /bin/kinit
-sasl.kerberos.ticket.renew.window.factor | 0.8 | 0.5
-sasl.kerberos.ticket.renew.jitter | 0.05 | 0.1
-sasl.kerberos.min.time.before.relogin | 60000 | 1
 sasl.oauthbearer.jwt.retriever.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever | x
 sasl.oauthbearer.jwt.validator.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator | x
 sasl.oauthbearer.assertion.algorithm | RS256 ~ rs256 | ES256
