@@ -193,7 +193,15 @@ impl ConsumerBuilder {
         self
     }
 
-    pub(crate) fn check(mut self) -> Result<Plan> {
+    pub(crate) fn check(self) -> Result<Plan> {
+        self.plan(|custom, options| custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options))))
+    }
+
+    /// `transport` receives the custom connector, if any, and returns the connector below TLS and SASL.
+    pub(crate) fn plan(
+        mut self,
+        transport: impl FnOnce(Option<Arc<dyn Connect>>, TcpOptions) -> Arc<dyn Connect>,
+    ) -> Result<Plan> {
         let warnings = match self.config.validate() {
             Ok(warnings) => warnings,
             Err(errors) => {
@@ -210,14 +218,13 @@ impl ConsumerBuilder {
         for warning in warnings {
             warn!("{warning}");
         }
-        let connector = self.connector.unwrap_or_else(|| {
-            Arc::new(TcpConnect::new(TcpOptions {
-                send_buffer_bytes: config.send_buffer_bytes(),
-                receive_buffer_bytes: config.receive_buffer_bytes(),
-                setup_timeout: config.socket_connection_setup_timeout(),
-                setup_timeout_max: config.socket_connection_setup_timeout_max(),
-            }))
-        });
+        let options = TcpOptions {
+            send_buffer_bytes: config.send_buffer_bytes(),
+            receive_buffer_bytes: config.receive_buffer_bytes(),
+            setup_timeout: config.socket_connection_setup_timeout(),
+            setup_timeout_max: config.socket_connection_setup_timeout_max(),
+        };
+        let connector = transport(self.connector, options);
         let connector = secured(connector, &config, self.tokens)?;
         Ok(Plan {
             config,

@@ -1,6 +1,7 @@
 //! The command line: what can be said on it and its exit codes: 0 done, 1 failed, 2 wrong usage.
 
 mod broker;
+mod check;
 mod connect;
 mod consume;
 mod interrupt;
@@ -46,6 +47,8 @@ enum Command {
     Quickstart(quickstart::Arguments),
     /// Run the embedded broker alone, for any Kafka client.
     Broker(broker::Arguments),
+    /// Diagnose the connection to a cluster and its ACLs, without changing anything.
+    Check(check::Arguments),
     /// Print the records of topics.
     Consume(consume::Arguments),
     /// Measure consumer throughput on a topic.
@@ -82,6 +85,7 @@ async fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Quickstart(arguments) => quickstart::run(arguments).await,
         Command::Broker(arguments) => broker::run(arguments).await,
+        Command::Check(arguments) => check::run(arguments).await,
         Command::Consume(arguments) => consume::run(arguments).await,
         Command::Perf(arguments) => perf::run(arguments).await,
         Command::Lag(arguments) => lag::run(arguments).await,

@@ -51,6 +51,7 @@
 //! | `metrics` | `MetricsExporter`, for the `metrics` crate |
 //! | `cli` | the command-line tool, which depends on clap and the test broker |
 
+pub mod check;
 pub mod config;
 pub mod processor;
 #[cfg(feature = "test-util")]

@@ -51,6 +51,8 @@ pub(super) struct Own<'a> {
     pub(super) weak: Vec<(&'static str, &'a str)>,
     /// Whatever else is said.
     pub(super) strong: Vec<(&'static str, &'a str)>,
+    /// Whether a `group.id` from the settings applies, for commands that commit nothing.
+    pub(super) keeps_group: bool,
 }
 
 impl Connection {
@@ -93,7 +95,7 @@ impl Connection {
             builder = builder.bootstrap_servers(servers);
         }
         // The settings may be those of a service, whose offsets only --group may use or move.
-        if !own.strong.iter().any(|(key, _)| *key == "group.id") {
+        if !own.keeps_group && !own.strong.iter().any(|(key, _)| *key == "group.id") {
             if names_group {
                 log::note(
                     "group.id is ignored without --group: no committed offset is used or changed",

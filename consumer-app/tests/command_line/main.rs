@@ -7,6 +7,7 @@
 mod at_end;
 mod broker;
 mod broker_command;
+mod check;
 mod config;
 mod group;
 mod output;

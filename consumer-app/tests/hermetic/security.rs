@@ -1,6 +1,7 @@
 //! Encrypted connections and authentication, as a user sets them up and as they fail. What TLS itself does with certificates is tested
 //! where it is, in `session-actor`.
 
+mod check;
 mod damage;
 mod renewal;
 mod setup;

@@ -99,7 +99,11 @@ fn a_property_is_stronger_than_the_file_and_the_servers_of_the_command_line_than
 #[test]
 fn settings_of_the_command_are_below_or_above_those_that_are_given() {
     let key = "auto.offset.reset";
-    let own = |weak, strong| Own { weak, strong };
+    let own = |weak, strong| Own {
+        weak,
+        strong,
+        ..Own::default()
+    };
     let reset = |words: &[&str], own: &Own| opened(words, own).config().auto_offset_reset();
     let given = ["-b", "a:1", "-X", "auto.offset.reset=latest"];
     let weak = own(vec![(key, "earliest")], vec![]);

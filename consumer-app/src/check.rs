@@ -1,0 +1,148 @@
+//! A step-by-step diagnosis of a consumer's connections and ACLs, as `consumer-app check` prints it.
+//!
+//! A check changes nothing on the cluster: it creates no topic, joins no group, reads no record and commits no offset.
+//!
+//! ```no_run
+//! use consumer_app::{Consumer, check::Check};
+//!
+//! # async fn example() -> consumer_app::Result<()> {
+//! let builder = Consumer::builder().bootstrap_servers("localhost:9092").group_id("billing");
+//! let report = Check::new(builder).topics(["orders"]).run().await?;
+//! if let Some(failure) = report.first_failure() {
+//!     eprintln!("{failure}");
+//! }
+//! # Ok(())
+//! # }
+//! ```
+
+mod cluster;
+mod group;
+mod probe;
+mod report;
+mod topic;
+mod trace;
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_wire::connect::{Resolve, TcpConnect};
+use tokio::sync::oneshot;
+use tokio::task::LocalSet;
+
+pub use self::report::{Finding, Report, Status, Step, Subject};
+use self::{
+    probe::Prober,
+    trace::{TracedResolver, TracedTransport},
+};
+use crate::{ConsumerBuilder, Error, Result};
+
+/// Checks every bootstrap server and advertised broker, the given topics, and the group if `group.id` is set.
+pub struct Check {
+    builder: ConsumerBuilder,
+    topics: BTreeSet<String>,
+    timeout: Duration,
+    resolver: Option<Box<dyn Resolve>>,
+}
+
+impl Check {
+    /// A check that connects as the consumer of `builder` would.
+    pub fn new(builder: ConsumerBuilder) -> Self {
+        Self {
+            builder,
+            topics: BTreeSet::new(),
+            timeout: Duration::from_secs(4),
+            resolver: None,
+        }
+    }
+
+    /// Adds topics that must exist, have leaders and be readable.
+    #[must_use]
+    pub fn topics(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.topics.extend(topics.into_iter().map(Into::into));
+        self
+    }
+
+    /// The timeout for connecting to a broker, and for each later request; 4 s by default. Brokers are checked concurrently.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Replaces the system resolver. A custom [`connector`](ConsumerBuilder::connector) resolves names itself, so its report has no
+    /// DNS step.
+    #[must_use]
+    pub fn resolver(mut self, resolver: impl Resolve + 'static) -> Self {
+        self.resolver = Some(Box::new(resolver));
+        self
+    }
+
+    /// Runs the check on a dedicated thread. Works on any async runtime.
+    ///
+    /// # Errors
+    /// [`Error::Start`] if the thread cannot start. A failed step is part of the report, even for an invalid configuration.
+    pub async fn run(self) -> Result<Report> {
+        let (sender, receiver) = oneshot::channel();
+        let run = move || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build();
+            let _ = sender.send(runtime.map(|runtime| {
+                let report = runtime.block_on(self.run_local());
+                // A DNS lookup or a KDC request that timed out may still be blocking.
+                runtime.shutdown_background();
+                report
+            }));
+        };
+        let not_started = |error: std::io::Error| Error::Start(error.to_string());
+        let thread = std::thread::Builder::new().name("kafka-check".to_owned());
+        thread.spawn(run).map_err(not_started)?;
+        receiver
+            .await
+            .map_err(|_| Error::Failed)?
+            .map_err(not_started)
+    }
+
+    /// Like [`run`](Self::run), but in the current tokio task, for paused-clock tests.
+    pub async fn run_local(self) -> Report {
+        let mut resolves = false;
+        let plan = self.builder.plan(|custom, options| {
+            resolves = custom.is_none();
+            let resolver = Box::new(TracedResolver(self.resolver));
+            let transport =
+                custom.unwrap_or_else(|| Arc::new(TcpConnect::with_resolver(options, resolver)));
+            Arc::new(TracedTransport(transport))
+        });
+        let plan = match plan {
+            Ok(plan) => plan,
+            Err(Error::Config(errors)) => return Report::invalid_config(errors),
+            Err(error) => return Report::invalid_config(error),
+        };
+        let protocol = format!("security.protocol={}", plan.config.security_protocol());
+        let mut findings = vec![Subject::Client.passed(Step::Config, protocol)];
+        let prober = Prober {
+            config: plan.config,
+            connector: plan.connector,
+            timeout: self.timeout,
+            resolves,
+        };
+        findings.extend(
+            LocalSet::new()
+                .run_until(cluster::check(&prober, &self.topics))
+                .await,
+        );
+        Report { findings }
+    }
+}
+
+impl fmt::Debug for Check {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Check")
+            .field("builder", &self.builder)
+            .field("topics", &self.topics)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
+}
