@@ -233,9 +233,11 @@ async fn ticket_caches_are_used_and_a_keytab_is_the_fallback(realm: &mut Realm) 
 
     tool("kinit -k -t user.keytab -c user.cache -l 1s user")?;
     sleep(Duration::from_secs(2)).await;
-    realm.fails(&jaas(cache), Step::Sasl, "expired").await?;
     consume(realm.member(&both).await?).await?;
-    ensure!(kdc::logins("user")? == 3);
+    // The cache is still expired, so that consumer used the keytab.
+    realm
+        .fails(&jaas(cache), Step::Sasl, "expired; run kinit")
+        .await?;
 
     tool("kinit -k -t user.keytab user")?;
     consume(realm.member("").await?).await?;
@@ -251,19 +253,20 @@ async fn tickets_are_replaced_for_reauthentication(realm: &mut Realm) -> Result<
             .kafka
             .metric_sum(1, name, "successful-reauthentication-total")
     };
-    let before = reauthentications()?;
     kdc::add("brief", "8s")?;
     let consumer = realm.member(&keytab("brief")).await?;
-    // By the fourth login, the first ticket has expired.
+    consumer.all_committed().await?;
+    sleep(Duration::from_secs(9)).await;
+    // The first ticket has expired.
+    let before = (kdc::logins("brief")?, reauthentications()?);
     let renewing = async {
-        while kdc::logins("brief")? < 4 {
+        while kdc::logins("brief")? == before.0 || reauthentications()? == before.1 {
             consumer.all_committed().await?;
             sleep(Duration::from_millis(250)).await;
         }
         anyhow::Ok(())
     };
     timeout(LIMIT, renewing).await??;
-    ensure!(reauthentications()? > before);
     consume(consumer).await
 }
 

@@ -13,9 +13,11 @@ const KRB5_REALM_CANT_RESOLVE: i32 = -1_765_328_164;
 
 /// Must run on the thread of the failed call, where the library keeps the detailed message.
 pub(super) fn explain(operation: &str, error: Error, default_remedy: &str) -> AuthenticationError {
+    // The library prints the absence of a minor status as "Success".
+    let cause = error.to_string().replace(" (Success)", "");
     let text = |remedy| {
         // The KDC and the broker supply parts of the message.
-        format!("cannot {operation}: {error}; {remedy}").replace(char::is_control, " ")
+        format!("cannot {operation}: {cause}; {remedy}").replace(char::is_control, " ")
     };
     let expired = error.major.bits() == MajorFlags::GSS_S_CREDENTIALS_EXPIRED.bits();
     match error.minor.cast_signed() {
