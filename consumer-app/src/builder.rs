@@ -1,5 +1,6 @@
 //! From a configuration to a running consumer.
 
+mod sasl;
 #[cfg(feature = "tls")]
 mod tls;
 

@@ -23,7 +23,7 @@ mod offset_reset;
 mod properties;
 mod providers;
 mod rules;
-mod sasl;
+pub(crate) mod sasl;
 mod secret;
 mod section;
 mod source;

@@ -42,11 +42,13 @@
 //!
 //! # Features
 //!
-//! All are on by default. A service should set `default-features = false` and omit `cli`.
+//! Features are on by default unless marked opt-in. A service should set `default-features = false` and omit `cli`.
 //!
 //! | feature | adds |
 //! |---|---|
 //! | `tls` | `security.protocol=SSL` and `SASL_SSL` |
+//! | `oidc` | OAUTHBEARER tokens from an OIDC provider |
+//! | `aws-msk-iam`, `google` (opt-in) | authentication to Amazon MSK and Google Cloud |
 //! | `json` | `Record::key_json` and `Record::value_json` |
 //! | `metrics` | `MetricsExporter`, for the `metrics` crate |
 //! | `cli` | the command-line tool, which depends on clap and the test broker |
@@ -106,6 +108,7 @@ pub use buffer_actor::Policy;
 /// The examples of the README and the guide, as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../README.md")]
+#[doc = include_str!("../../docs/guide/authentication.md")]
 #[doc = include_str!("../../docs/guide/configuration-files.md")]
 #[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]

@@ -144,6 +144,8 @@ choice! {
         ScramSha512 = "SCRAM-SHA-512",
         /// A bearer token (KIP-255, KIP-768).
         OauthBearer = "OAUTHBEARER",
+        /// Amazon MSK IAM. The client presents the signed request over OAUTHBEARER.
+        AwsMskIam = "AWS_MSK_IAM",
     }
 }
 

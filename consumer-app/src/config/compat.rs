@@ -12,7 +12,6 @@ pub(super) mod tls;
 
 use super::key::{ConfigKey, KeyStatus, Slot};
 
-const JVM_CLASS: KeyStatus = KeyStatus::Refused("JVM classes cannot be loaded");
 const PRODUCER: &str = "applies only to producers";
 /// Only the empty value.
 const NONE: &[&str] = &[""];

@@ -14,7 +14,11 @@ impl Feature {
         match self {
             Self::Tls => cfg!(feature = "tls"),
             Self::Sasl => true,
-            Self::Tokens => false,
+            Self::Tokens => cfg!(any(
+                feature = "aws-msk-iam",
+                feature = "google",
+                feature = "oidc"
+            )),
         }
     }
 
@@ -23,7 +27,9 @@ impl Feature {
         match self {
             Self::Tls => "TLS, which requires the Cargo feature `tls`",
             Self::Sasl => "authentication (SASL)",
-            Self::Tokens => "OIDC token retrieval; use `ConsumerBuilder::token_source`",
+            Self::Tokens => {
+                "OIDC token retrieval, which requires the Cargo feature `oidc`; or use `ConsumerBuilder::token_source`"
+            }
         }
     }
 }

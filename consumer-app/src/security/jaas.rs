@@ -56,8 +56,10 @@ impl LoginModule {
             .map_or(&self.name, |(_, class)| class)
     }
 
-    pub(super) const fn has_options(&self) -> bool {
-        !self.options.is_empty()
+    pub(super) fn options(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.options
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
     /// The value of an option; the last if it is given twice.

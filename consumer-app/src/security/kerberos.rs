@@ -68,15 +68,12 @@ pub(super) fn provider(config: &ConsumerConfig) -> Result<Kerberos, ConfigError>
 }
 
 fn login_module(config: &ConsumerConfig) -> Result<Option<LoginModule>, ConfigError> {
-    let module = config
-        .sasl_jaas_config()
-        .map(|text| LoginModule::parse(text.expose()));
-    let module = module
-        .transpose()
-        .map_err(|reason| unusable(JAAS, reason))?;
-    if module
-        .as_ref()
-        .is_some_and(|module| module.class() != "Krb5LoginModule")
+    let module = super::sasl::module(config)?;
+    let lacks_mechanism = config.sasl_username().is_some() && !config.has_sasl_mechanism();
+    if lacks_mechanism
+        || module
+            .as_ref()
+            .is_some_and(|module| module.class() != "Krb5LoginModule")
     {
         let reason = "the credentials are not for GSSAPI (Kerberos), the default; set the mechanism that they belong to";
         return Err(unusable("sasl.mechanism", reason));

@@ -1,12 +1,26 @@
-//! Who this client is, from `sasl.mechanism` and `sasl.jaas.config`.
+//! SASL credentials from the configuration, in Java's or librdkafka's dialect.
+
+#[cfg(feature = "oidc")]
+mod assertion;
+#[cfg(any(feature = "aws-msk-iam", feature = "google"))]
+mod cloud;
+#[cfg(feature = "oidc")]
+mod oidc;
+#[cfg(any(feature = "aws-msk-iam", feature = "google", feature = "oidc"))]
+mod options;
+#[cfg(feature = "oidc")]
+mod strimzi;
+mod tokens;
 
 use std::sync::Arc;
 
 use kafka_wire::sasl::{Credentials, Login, TokenSource};
+use tracing::warn;
 
 use super::jaas::LoginModule;
 use super::unusable;
-use crate::config::{ConfigError, ConsumerConfig, SaslMechanism};
+use crate::config::sasl::kinds::Handler;
+use crate::config::{ConfigError, ConsumerConfig, SaslMechanism, Secret};
 
 const MECHANISM: &str = "sasl.mechanism";
 const JAAS: &str = "sasl.jaas.config";
@@ -19,77 +33,105 @@ pub(super) fn credentials(
         SaslMechanism::Plain => Credentials::Plain(login(config)?),
         SaslMechanism::ScramSha256 => Credentials::ScramSha256(login(config)?),
         SaslMechanism::ScramSha512 => Credentials::ScramSha512(login(config)?),
-        SaslMechanism::OauthBearer => {
-            check_token_module(config)?;
-            let source = tokens.ok_or_else(|| {
-                let reason =
-                    "OAUTHBEARER needs tokens; supply them with ConsumerBuilder::token_source";
-                unusable(MECHANISM, reason)
-            })?;
-            Credentials::OAuthBearer(source)
+        // MSK's IAM listeners offer both mechanisms.
+        SaslMechanism::OauthBearer | SaslMechanism::AwsMskIam => {
+            Credentials::OAuthBearer(tokens::source(config, tokens)?)
         }
-        // the rules of the configuration have refused it
-        SaslMechanism::Gssapi => return Err(unusable(MECHANISM, "GSSAPI is not supported")),
+        SaslMechanism::Gssapi => {
+            return Err(unusable(MECHANISM, "GSSAPI uses Kerberos credentials"));
+        }
     })
 }
 
 fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
-    let Some(module) = module(config)? else {
-        return Err(ConfigError::Missing {
-            key: JAAS,
-            advice: "set the username and password: org.apache.kafka.common.security.scram.ScramLoginModule required username=\"...\" password=\"...\";",
-        });
-    };
-    // it is the mechanism that decides; both hold the same
-    if !matches!(module.class(), "PlainLoginModule" | "ScramLoginModule") {
-        return Err(unusable(
-            JAAS,
-            format!(
-                "{} is not the login module of {}; use org.apache.kafka.common.security.plain.PlainLoginModule or \
-                 org.apache.kafka.common.security.scram.ScramLoginModule",
-                module.name,
-                config.sasl_mechanism()
-            ),
-        ));
+    let mechanism = config.sasl_mechanism();
+    let (key, handler) = tokens::selected(config)?;
+    if handler != Handler::Default {
+        warn!("{key} has no effect, since sasl.mechanism is {mechanism}");
     }
-    let by_token = module.option("tokenauth");
-    if by_token.is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-        let reason = "delegation tokens (tokenauth) are not supported";
-        return Err(unusable(JAAS, reason));
+    let (username, password) = (
+        config.sasl_username(),
+        config.sasl_password().map(Secret::expose),
+    );
+    let module = module(config)?;
+    match &module {
+        Some(module) => check_login_module(module, mechanism)?,
+        None if username.or(password).is_none() => {
+            return Err(ConfigError::Missing {
+                key: JAAS,
+                advice: "set it, or sasl.username and sasl.password, or call a method such as ConsumerBuilder::sasl_plain",
+            });
+        }
+        None => {}
     }
-    let option = |name: &str| {
-        let value = module.option(name);
-        value.ok_or_else(|| unusable(JAAS, format!("the option {name} is missing")))
+    let resolve = |key, value, name| match (
+        value,
+        module.as_ref().and_then(|module| module.option(name)),
+    ) {
+        // The values of keys are trimmed; quoted options are not.
+        (Some(value), Some(option)) if str::trim(value) != option.trim() => {
+            Err(ConfigError::Conflict {
+                key,
+                other: JAAS,
+                rule: format!("the {name}s differ; remove one of them"),
+            })
+        }
+        (_, Some(value)) | (Some(value), None) => Ok(value),
+        (None, None) if module.is_some() => {
+            Err(unusable(JAAS, format!("the option {name} is missing")))
+        }
+        (None, None) => Err(ConfigError::Missing {
+            key,
+            advice: "set both sasl.username and sasl.password",
+        }),
     };
-    Login::new(option("username")?, option("password")?).ok_or_else(|| {
+    Login::new(
+        resolve("sasl.username", username, "username")?,
+        resolve("sasl.password", password, "password")?,
+    )
+    .ok_or_else(|| {
+        let key = if module.is_some() {
+            JAAS
+        } else {
+            "sasl.password"
+        };
         unusable(
-            JAAS,
+            key,
             "username and password must not contain a NUL character",
         )
     })
 }
 
-/// Java wants it with OAUTHBEARER too. Its options would say how to get a token, and here the source alone does.
-fn check_token_module(config: &ConsumerConfig) -> Result<(), ConfigError> {
-    match module(config)? {
-        Some(module) if module.class() != "OAuthBearerLoginModule" => Err(unusable(
+fn check_login_module(module: &LoginModule, mechanism: SaslMechanism) -> Result<(), ConfigError> {
+    // Both have the same options; the mechanism decides how they are used.
+    if !matches!(module.class(), "PlainLoginModule" | "ScramLoginModule") {
+        return Err(unusable(
             JAAS,
             format!(
-                "{} is not the login module of OAUTHBEARER; use \
-                 org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+                "{} is not the login module of {mechanism}; use org.apache.kafka.common.security.plain.PlainLoginModule or \
+                 org.apache.kafka.common.security.scram.ScramLoginModule",
                 module.name
             ),
-        )),
-        Some(module) if module.has_options() => Err(unusable(
-            JAAS,
-            "the options of OAuthBearerLoginModule have no effect; supply tokens and extensions with ConsumerBuilder::token_source",
-        )),
-        _ => Ok(()),
+        ));
     }
+    if module
+        .option("tokenauth")
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    {
+        return Err(unusable(
+            JAAS,
+            "delegation tokens (tokenauth) are not supported",
+        ));
+    }
+    Ok(())
 }
 
-fn module(config: &ConsumerConfig) -> Result<Option<LoginModule>, ConfigError> {
-    let text = config.sasl_jaas_config();
-    let module = text.map(|text| LoginModule::parse(text.expose()));
-    module.transpose().map_err(|reason| unusable(JAAS, reason))
+pub(super) fn module(config: &ConsumerConfig) -> Result<Option<LoginModule>, ConfigError> {
+    let text = config
+        .sasl_jaas_config()
+        .map(Secret::expose)
+        .filter(|text| !text.is_empty());
+    text.map(LoginModule::parse)
+        .transpose()
+        .map_err(|reason| unusable(JAAS, reason))
 }

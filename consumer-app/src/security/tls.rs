@@ -40,6 +40,14 @@ pub(super) fn around(
     Ok(connector)
 }
 
+/// The same settings for an HTTPS client.
+#[cfg(feature = "oidc")]
+pub(super) fn client_config(
+    config: &ConsumerConfig,
+) -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
+    Settings::open(config)?.build(TlsConnectBuilder::client_config)
+}
+
 /// Everything that a connector is built from, with the files' contents as last read.
 struct Settings {
     config: ConsumerConfig,

@@ -2,7 +2,10 @@
 //! where it is, in `session-actor`.
 
 mod check;
+mod credentials;
 mod damage;
+#[cfg(feature = "oidc")]
+mod oidc;
 mod renewal;
 mod setup;
 

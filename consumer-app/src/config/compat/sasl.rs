@@ -1,179 +1,84 @@
 //! SASL and OAuth keys that have no field of their own.
 
-use super::{JVM_CLASS, NONE, row};
+use super::{NONE, alias, refused, row};
 use crate::config::key::{ConfigKey, KeyStatus};
 
-const TOKEN_CHECK: KeyStatus = KeyStatus::Refused("only brokers validate tokens");
-const ASSERTIONS: KeyStatus = KeyStatus::NotYet("the JWT bearer grant");
+const BROKER_CHECK: &str = "only brokers validate tokens; set it on the broker";
+const BROKER_TIMING: KeyStatus = KeyStatus::Skipped("only brokers validate tokens");
+const UNSIGNED: &str = "unsigned tokens and token callbacks are not built in; use sasl.oauthbearer.method=oidc or ConsumerBuilder::token_source";
 
 pub(in crate::config) static KEYS: &[ConfigKey] = &[
-    row(
-        "sasl.client.callback.handler.class",
-        "class",
+    alias("sasl.mechanisms", "sasl.mechanism"),
+    alias(
+        "sasl.oauthbearer.client.id",
+        "sasl.oauthbearer.client.credentials.client.id",
+    ),
+    alias(
+        "sasl.oauthbearer.client.secret",
+        "sasl.oauthbearer.client.credentials.client.secret",
+    ),
+    refused(
+        "sasl.login.class",
         NONE,
-        JVM_CLASS,
-        "Client callback handler class.",
+        "JVM classes cannot be loaded; use ConsumerBuilder::token_source",
+    )
+    .typed("class"),
+    refused("sasl.oauthbearer.config", NONE, UNSIGNED).typed("password"),
+    refused(
+        "enable.sasl.oauthbearer.unsecure.jwt",
+        &["false", "f", "0"],
+        UNSIGNED,
+    )
+    .typed("boolean"),
+    refused(
+        "sasl.oauthbearer.metadata.authentication.type",
+        &["none"],
+        "instance metadata is not queried; use sasl.oauthbearer.assertion.file for workload identity, or ConsumerBuilder::token_source",
     ),
-    row(
-        "sasl.login.callback.handler.class",
-        "class",
-        NONE,
-        JVM_CLASS,
-        "Login callback handler class.",
-    ),
-    row("sasl.login.class", "class", NONE, JVM_CLASS, "Login class."),
-    row(
-        "sasl.oauthbearer.jwt.retriever.class",
-        "class",
-        &["org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever"],
-        JVM_CLASS,
-        "JWT retriever class.",
-    ),
-    row(
+    refused(
         "sasl.oauthbearer.jwt.validator.class",
-        "class",
-        &["org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator"],
-        JVM_CLASS,
-        "JWT validator class.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.algorithm",
-        "string",
-        &["RS256"],
-        ASSERTIONS,
-        "Assertion signing algorithm.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.claim.aud",
-        "string",
-        NONE,
-        ASSERTIONS,
-        "The assertion's audience.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.claim.exp.seconds",
-        "int",
-        &["300"],
-        ASSERTIONS,
-        "How long the assertion is valid.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.claim.iss",
-        "string",
-        NONE,
-        ASSERTIONS,
-        "The assertion's issuer.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.claim.jti.include",
-        "boolean",
-        &["false"],
-        ASSERTIONS,
-        "Whether the assertion has an id.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.claim.nbf.seconds",
-        "int",
-        &["60"],
-        ASSERTIONS,
-        "How far the assertion's `nbf` is backdated.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.claim.sub",
-        "string",
-        NONE,
-        ASSERTIONS,
-        "The assertion's subject.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.file",
-        "string",
-        NONE,
-        ASSERTIONS,
-        "File with a signed assertion.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.private.key.file",
-        "string",
-        NONE,
-        ASSERTIONS,
-        "The key that signs the assertion.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.private.key.passphrase",
-        "password",
-        NONE,
-        ASSERTIONS,
-        "Passphrase of the signing key.",
-    ),
-    row(
-        "sasl.oauthbearer.assertion.template.file",
-        "string",
-        NONE,
-        ASSERTIONS,
-        "A file with claims for the assertion.",
-    ),
-    row(
-        "sasl.oauthbearer.expected.audience",
-        "list",
-        NONE,
-        TOKEN_CHECK,
-        "Accepted audiences.",
-    ),
-    row(
-        "sasl.oauthbearer.expected.issuer",
-        "string",
-        NONE,
-        TOKEN_CHECK,
-        "Accepted issuer.",
-    ),
-    row(
+        &[
+            "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
+            "org.apache.kafka.common.security.oauthbearer.ClientJwtValidator",
+        ],
+        BROKER_CHECK,
+    )
+    .typed("class"),
+    refused("sasl.oauthbearer.expected.audience", NONE, BROKER_CHECK).typed("list"),
+    refused("sasl.oauthbearer.expected.issuer", NONE, BROKER_CHECK),
+    refused(
         "sasl.oauthbearer.allow.unverified.audience",
-        "boolean",
         &["false"],
-        TOKEN_CHECK,
-        "Whether any audience is accepted.",
-    ),
-    row(
+        BROKER_CHECK,
+    )
+    .typed("boolean"),
+    refused(
         "sasl.oauthbearer.allow.unverified.issuer",
-        "boolean",
         &["false"],
-        TOKEN_CHECK,
-        "Whether any issuer is accepted.",
-    ),
-    row(
-        "sasl.oauthbearer.clock.skew.seconds",
-        "int",
-        &["30"],
-        TOKEN_CHECK,
-        "Allowed clock skew.",
-    ),
-    row(
-        "sasl.oauthbearer.jwks.endpoint.url",
-        "string",
-        NONE,
-        TOKEN_CHECK,
-        "JWKS endpoint URL.",
-    ),
+        BROKER_CHECK,
+    )
+    .typed("boolean"),
+    refused("sasl.oauthbearer.clock.skew.seconds", &["30"], BROKER_CHECK).typed("int"),
+    refused("sasl.oauthbearer.jwks.endpoint.url", NONE, BROKER_CHECK),
     row(
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
         "long",
         &["3600000"],
-        TOKEN_CHECK,
-        "JWKS refresh interval.",
+        BROKER_TIMING,
+        "",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
         "long",
         &["100"],
-        TOKEN_CHECK,
-        "Initial JWKS retry backoff.",
+        BROKER_TIMING,
+        "",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
         "long",
         &["10000"],
-        TOKEN_CHECK,
-        "Maximum JWKS retry backoff.",
+        BROKER_TIMING,
+        "",
     ),
 ];

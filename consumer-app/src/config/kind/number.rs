@@ -155,6 +155,13 @@ impl Span {
         }
     }
 
+    pub(in crate::config) const fn int_seconds() -> Self {
+        Self {
+            unit: Duration::from_secs(1),
+            ..Self::int_ms(0)
+        }
+    }
+
     pub(in crate::config) const fn short_seconds(most: u64) -> Self {
         Self {
             least: 0,

@@ -147,7 +147,10 @@ fn keys_without_effect_take_only_what_asks_for_nothing() {
         };
         for value in values(taken) {
             let config = with(key, value).unwrap_or_else(|error| panic!("{key}={value}: {error}"));
-            assert_eq!(config, ConsumerConfig::default(), "{key}={value}");
+            let mut defaults = ConsumerConfig::default();
+            defaults.source.is_librdkafka = crate::config::dialect::is_librdkafka_only(key);
+            defaults.apply_dialect();
+            assert_eq!(config, defaults, "{key}={value}");
         }
         for value in values(refused) {
             let error = with(key, value).unwrap_err();

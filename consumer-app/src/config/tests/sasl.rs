@@ -1,7 +1,7 @@
 //! The SASL rows of the tables in `keys` and `java`.
 
 pub(super) const SUPPORTED: &str = "
-sasl.mechanism | GSSAPI | PLAIN ~ SCRAM-SHA-256 ~ SCRAM-SHA-512 ~ OAUTHBEARER | plain ~ ∅
+sasl.mechanism | GSSAPI | PLAIN ~ SCRAM-SHA-256 ~ SCRAM-SHA-512 ~ OAUTHBEARER ~ AWS_MSK_IAM | plain ~ ∅
 sasl.jaas.config | | x -> [hidden] |
 sasl.login.refresh.window.factor | 0.8 | 0.5 ~ 1.0 -> 1 ~ 0.75 | 0.49 ~ 1.01 ~ NaN ~ inf ~ x
 sasl.kerberos.service.name | | kafka |
@@ -22,34 +22,46 @@ sasl.oauthbearer.client.credentials.client.secret | | x -> [hidden] |
 sasl.oauthbearer.header.urlencode | false | true | 1
 sasl.oauthbearer.scope.claim.name | scope | scp |
 sasl.oauthbearer.sub.claim.name | sub | client_id |
+sasl.username | | x |
+sasl.password | | x -> [hidden] |
+sasl.login.callback.handler.class | ∅ | ∅ ~ org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler | com.example.Handler
+sasl.client.callback.handler.class | ∅ | ∅ ~ software.amazon.msk.auth.iam.IAMClientCallbackHandler | com.example.Handler
+sasl.oauthbearer.method | default | OIDC -> oidc | x
+sasl.oauthbearer.extensions | | x |
+sasl.oauthbearer.jwt.retriever.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever | org.apache.kafka.common.security.oauthbearer.JwtBearerJwtRetriever | x
+sasl.oauthbearer.grant.type | client_credentials | urn:ietf:params:oauth:grant-type:jwt-bearer | password
+sasl.oauthbearer.assertion.file | | x |
+sasl.oauthbearer.assertion.private.key.file | | x |
+sasl.oauthbearer.assertion.private.key.pem | | x -> [hidden] |
+sasl.oauthbearer.assertion.private.key.passphrase | | x -> [hidden] |
+sasl.oauthbearer.assertion.algorithm | RS256 | rs256 -> RS256 ~ ES256 | none ~ HS256
+sasl.oauthbearer.assertion.claim.iss | | x |
+sasl.oauthbearer.assertion.claim.sub | | x |
+sasl.oauthbearer.assertion.claim.aud | | x |
+sasl.oauthbearer.assertion.claim.exp.seconds | 300 | 1 ~ 2147483647 | -1
+sasl.oauthbearer.assertion.claim.nbf.seconds | 60 | 0 ~ 2147483647 | -1
+sasl.oauthbearer.assertion.claim.jti.include | false | true ~ 1 -> true | x
+sasl.oauthbearer.assertion.template.file | | x |
+sasl.oauthbearer.assertion.jwt.template.file | | x |
+https.ca.location | | x |
+https.ca.pem | | x -> [hidden] |
 ";
 
 pub(super) const WITHOUT_EFFECT: &str = "
-sasl.client.callback.handler.class | ∅ | com.example.Handler
-sasl.login.callback.handler.class | ∅ | com.example.Handler
+sasl.oauthbearer.config | ∅ | principal=admin
+enable.sasl.oauthbearer.unsecure.jwt | false | true
+sasl.oauthbearer.metadata.authentication.type | none | azure_imds ~ aws_iam
 sasl.login.class | ∅ | com.example.Login
-sasl.oauthbearer.jwt.retriever.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtRetriever | x
 sasl.oauthbearer.jwt.validator.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator | x
-sasl.oauthbearer.assertion.algorithm | RS256 ~ rs256 | ES256
-sasl.oauthbearer.assertion.claim.aud | ∅ | x
-sasl.oauthbearer.assertion.claim.exp.seconds | 300 | 1
-sasl.oauthbearer.assertion.claim.iss | ∅ | x
-sasl.oauthbearer.assertion.claim.jti.include | false | true
-sasl.oauthbearer.assertion.claim.nbf.seconds | 60 | 1
-sasl.oauthbearer.assertion.claim.sub | ∅ | x
-sasl.oauthbearer.assertion.file | ∅ | x
-sasl.oauthbearer.assertion.private.key.file | ∅ | x
-sasl.oauthbearer.assertion.private.key.passphrase | ∅ | x
-sasl.oauthbearer.assertion.template.file | ∅ | x
 sasl.oauthbearer.expected.audience | ∅ | x
 sasl.oauthbearer.expected.issuer | ∅ | x
 sasl.oauthbearer.allow.unverified.audience | false | true
 sasl.oauthbearer.allow.unverified.issuer | false | true
 sasl.oauthbearer.clock.skew.seconds | 30 | 1
 sasl.oauthbearer.jwks.endpoint.url | ∅ | x
-sasl.oauthbearer.jwks.endpoint.refresh.ms | 3600000 | 1
-sasl.oauthbearer.jwks.endpoint.retry.backoff.ms | 100 | 1
-sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms | 10000 | 1
+sasl.oauthbearer.jwks.endpoint.refresh.ms | 3600000 |
+sasl.oauthbearer.jwks.endpoint.retry.backoff.ms | 100 |
+sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms | 10000 |
 ";
 
 /// Keys that reject a value which Java's `ConfigDef` accepts, and why.
@@ -62,4 +74,19 @@ pub(super) const STRICTER: &[(&str, &str)] = &[
 ];
 
 /// Keys that accept a value which it rejects, and why.
-pub(super) const LAXER: &[(&str, &str)] = &[];
+pub(super) const LAXER: &[(&str, &str)] = &[
+    ("sasl.client.callback.handler.class", "empty means unset"),
+    ("sasl.login.callback.handler.class", "empty means unset"),
+    (
+        "sasl.oauthbearer.assertion.claim.exp.seconds",
+        "librdkafka accepts more",
+    ),
+    (
+        "sasl.oauthbearer.assertion.claim.nbf.seconds",
+        "librdkafka accepts more",
+    ),
+    (
+        "sasl.oauthbearer.assertion.claim.jti.include",
+        "librdkafka accepts more",
+    ),
+];

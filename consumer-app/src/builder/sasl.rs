@@ -1,0 +1,72 @@
+//! Typed SASL settings.
+
+use super::ConsumerBuilder;
+use crate::config::SaslMechanism;
+#[cfg(any(feature = "google", feature = "oidc"))]
+use crate::config::sasl::kinds::Handler;
+
+/// Each of these methods replaces the mechanism and credentials set before it, including `sasl.jaas.config`. It sets
+/// `security.protocol` to `SASL_SSL` unless that is `SASL_PLAINTEXT`. Secrets are used verbatim and need no escaping.
+impl ConsumerBuilder {
+    /// Authenticates with SASL/PLAIN.
+    #[must_use]
+    pub fn sasl_plain(self, username: &str, password: &str) -> Self {
+        self.sasl_login(SaslMechanism::Plain, username, password)
+    }
+
+    /// Authenticates with SCRAM-SHA-256.
+    #[must_use]
+    pub fn sasl_scram_sha_256(self, username: &str, password: &str) -> Self {
+        self.sasl_login(SaslMechanism::ScramSha256, username, password)
+    }
+
+    /// Authenticates with SCRAM-SHA-512.
+    #[must_use]
+    pub fn sasl_scram_sha_512(self, username: &str, password: &str) -> Self {
+        self.sasl_login(SaslMechanism::ScramSha512, username, password)
+    }
+
+    /// Authenticates with tokens from an OIDC provider, using the client credentials grant. Set `sasl.oauthbearer.scope` if the
+    /// provider requires a scope.
+    #[cfg(feature = "oidc")]
+    #[must_use]
+    pub fn sasl_oidc(self, token_endpoint: &str, client_id: &str, client_secret: &str) -> Self {
+        let mut builder = self.sasl(SaslMechanism::OauthBearer);
+        builder.config.set_login_handler(Handler::Oidc);
+        builder
+            .config
+            .set_oidc_client(token_endpoint, client_id, client_secret);
+        builder
+    }
+
+    /// Authenticates to Amazon MSK with the AWS SDK's default credentials.
+    #[cfg(feature = "aws-msk-iam")]
+    #[must_use]
+    pub fn sasl_aws_msk_iam(self) -> Self {
+        self.sasl(SaslMechanism::AwsMskIam)
+    }
+
+    /// Authenticates to Google Cloud Managed Service for Apache Kafka with Application Default Credentials.
+    #[cfg(feature = "google")]
+    #[must_use]
+    pub fn sasl_google(self) -> Self {
+        let mut builder = self.sasl(SaslMechanism::OauthBearer);
+        builder.config.set_login_handler(Handler::Google);
+        builder
+    }
+
+    fn sasl_login(self, mechanism: SaslMechanism, username: &str, password: &str) -> Self {
+        let mut builder = self.sasl(mechanism);
+        builder.config.set_login(username, password);
+        builder
+    }
+
+    fn sasl(mut self, mechanism: SaslMechanism) -> Self {
+        self.tokens = None;
+        self.config.clear_credentials();
+        if !self.config.security_protocol().uses_sasl() {
+            self = self.set("security.protocol", "SASL_SSL");
+        }
+        self.set("sasl.mechanism", mechanism.as_str())
+    }
+}

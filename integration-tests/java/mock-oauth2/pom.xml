@@ -1,0 +1,13 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>integration-tests</groupId>
+  <artifactId>mock-oauth2</artifactId>
+  <version>1</version>
+  <packaging>pom</packaging>
+  <dependencies>
+    <dependency>
+      <groupId>no.nav.security</groupId><artifactId>mock-oauth2-server</artifactId><version>6.0.2</version>
+    </dependency>
+  </dependencies>
+</project>
