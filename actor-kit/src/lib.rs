@@ -4,6 +4,7 @@ mod alarm;
 mod backoff;
 mod command;
 mod derived;
+mod inspect;
 mod samples;
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
@@ -13,6 +14,7 @@ pub use alarm::Alarm;
 pub use backoff::{Backoff, Jitter};
 pub use command::{Command, Commands};
 pub use derived::Derived;
+pub use inspect::Inspect;
 pub use samples::{Sampled, Samples};
 pub use vital::{ActorFailed, Vital};
 

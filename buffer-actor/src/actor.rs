@@ -2,6 +2,7 @@
 
 mod cluster;
 mod position;
+pub(crate) mod report;
 mod watch;
 
 use std::collections::BTreeMap;

@@ -24,6 +24,8 @@ mod take_slot;
 mod ticket;
 mod watchdog;
 
+#[doc(hidden)]
+pub use actor::report::BufferReport;
 pub use actor::{BufferActor, Neighbours};
 #[doc(hidden)]
 pub use actor_kit::{

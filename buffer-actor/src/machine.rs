@@ -29,6 +29,7 @@ mod mutant;
 mod partition;
 mod partitions;
 mod replica;
+mod report;
 mod reserve;
 mod room;
 mod session_view;
@@ -47,9 +48,10 @@ use kafka_types::TopicPartition;
 pub use invariants::{Reason, Violation};
 #[cfg(feature = "mutants")]
 pub use mutant::Mutant;
+pub use report::FetchReport;
 pub use unasked::Unasked;
 
-use actor_kit::Jitter;
+use actor_kit::{Derived, Jitter};
 use kafka_types::NodeId;
 
 use self::budget::Budget;
@@ -132,6 +134,8 @@ pub struct BufferMachine<D> {
     replicas: BTreeSet<(Instant, PartitionId)>,
     /// Partitions whose log was truncated, and that go on when the application has what is buffered of them.
     diverged: BTreeSet<PartitionId>,
+    /// The last error reported for each slot, for diagnosis only. It may have been resolved.
+    last_errors: Derived<BTreeMap<usize, (FetchEpoch, PartitionError)>>,
     jitter: Jitter,
     queued_bytes: u64,
     leased_bytes: u64,
@@ -160,6 +164,7 @@ impl<D> BufferMachine<D> {
             backoffs: BTreeSet::new(),
             replicas: BTreeSet::new(),
             diverged: BTreeSet::new(),
+            last_errors: Derived::default(),
             jitter: Jitter::new(seed),
             queued_bytes: 0,
             leased_bytes: 0,
@@ -467,6 +472,8 @@ impl<D> BufferMachine<D> {
         let Some(partition) = self.partitions.get_mut(id) else {
             return;
         };
+        self.last_errors
+            .insert(id.slot(), (partition.epoch, error.clone()));
         if partition
             .queue
             .iter()

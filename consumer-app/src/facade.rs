@@ -25,6 +25,7 @@ use self::wiring::{Direct, Wiring};
 use crate::builder::Plan;
 use crate::config::ConsumerConfig;
 use crate::group::{GroupPort, group_config};
+use crate::health::Registry;
 use crate::metrics::application::ApplicationStats;
 use crate::reader::{BufferPort, Reader};
 use crate::status::Status;
@@ -43,6 +44,7 @@ pub(crate) struct Ports {
     pub(crate) memory: Memory,
     pub(crate) stats: Arc<FetchStats>,
     pub(crate) application: ApplicationStats,
+    pub(crate) registry: Arc<Registry>,
     /// With `enable.partition.eof`.
     ends: Option<EndWatch>,
 }
@@ -104,6 +106,7 @@ pub(crate) fn prepare<R>(plan: Plan, route: R) -> (Wiring<R>, Contexts) {
         memory: Memory::new(config.buffer_memory()),
         stats: Arc::default(),
         application: ApplicationStats::default(),
+        registry: Arc::default(),
         ends: config.enable_partition_eof().then(ends),
     };
     (Wiring { plan, ports, route }, contexts)

@@ -55,6 +55,7 @@
 
 pub mod check;
 pub mod config;
+pub mod health;
 pub mod processor;
 #[cfg(feature = "test-util")]
 pub mod testing;

@@ -41,6 +41,7 @@ mod settings;
 mod shared;
 mod span;
 mod stream;
+mod stuck;
 #[cfg(test)]
 mod tests;
 mod tracker;

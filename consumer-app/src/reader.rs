@@ -200,7 +200,7 @@ impl Reader {
             .unwrap_or(now + Duration::from_secs(u64::from(u32::MAX)));
         let group = self.rebalances.as_ref();
         let mut ongoing = Ongoing {
-            in_poll: self.application.enter(now),
+            in_poll: self.application.enter(now, timeout),
             polling: group.map(|group| group.enter(now, deadline)),
         };
         // what the last poll gave counts as processed now that this one begins

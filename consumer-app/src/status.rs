@@ -2,12 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use coordinator_actor::Subscription;
 use kafka_types::{ErrorCode, Peer};
 use kafka_wire::WireError;
 
 use crate::error::Error;
+use crate::metrics::application::clock;
 
 /// Shared by the actors and all handles. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +40,8 @@ pub(crate) enum Mode {
 #[derive(Debug, Default)]
 struct Usage {
     mode: Mode,
+    /// When the mode ceased to be idle.
+    active_since: Option<Instant>,
     subscription: Option<Subscription>,
 }
 
@@ -81,6 +85,7 @@ impl Status {
             return Err(Error::MixedUse);
         }
         usage.mode = if any { Mode::Assigned } else { Mode::Idle };
+        usage.active_since = any.then(|| usage.active_since.unwrap_or_else(clock));
         Ok(tell())
     }
 
@@ -99,6 +104,7 @@ impl Status {
         }
         *usage = Usage {
             mode: Mode::Subscribed,
+            active_since: Some(usage.active_since.unwrap_or_else(clock)),
             subscription: Some(subscription.clone()),
         };
         Ok(tell())
@@ -113,6 +119,10 @@ impl Status {
 
     pub(crate) fn mode(&self) -> Mode {
         self.usage().mode
+    }
+
+    pub(crate) fn active_since(&self) -> Option<Instant> {
+        self.usage().active_since
     }
 
     pub(crate) fn subscription(&self) -> Option<Subscription> {

@@ -1,5 +1,7 @@
 //! The shell of the coordinator: messages and answers in, the machine's effects out, on a connection of its own.
 
+mod report;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -13,6 +13,7 @@ mod machine;
 pub mod messages;
 mod model;
 mod poll_clock;
+mod report;
 mod stats;
 
 pub use actor::{CoordinatorActor, LinkOptions, Neighbours};
@@ -27,4 +28,6 @@ pub use model::{
 };
 #[doc(hidden)]
 pub use poll_clock::{PollClock, Polling};
+#[doc(hidden)]
+pub use report::{AssignmentChange, GroupReport};
 pub use stats::{GroupCounts, Timing};

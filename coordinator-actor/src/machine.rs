@@ -11,6 +11,7 @@ mod known_identity;
 mod membership;
 mod offsets;
 mod parts;
+mod report;
 mod requests;
 mod seat;
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! The shell of metadata: control connections, one future a question, answers into the machine.
 
+mod report;
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;

@@ -28,7 +28,7 @@ pub use actor::{AskPartitions, ListOffsets, ListTopics, Neighbours, Options, Sta
 #[doc(hidden)]
 pub use failure::report_interval;
 #[doc(hidden)]
-pub use machine::MetadataConfig;
+pub use machine::{MetadataConfig, MetadataReport};
 pub use model::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 #[doc(hidden)]
 pub use partition_counts::PartitionsUnknown;

@@ -17,6 +17,9 @@ use crate::model::OffsetSpec;
 /// How often a leader is asked again that knows less than what was read.
 const DEPOSED_RETRIES: u32 = 5;
 
+/// A leader change causes fewer consecutive failures than this.
+const LASTING_FAILURES: u32 = 4;
+
 #[derive(Debug)]
 pub(super) struct Lookups {
     retry: Backoff,
@@ -83,6 +86,15 @@ pub(crate) enum Wanted {
 pub(super) enum Api {
     ListOffsets,
     OffsetForLeaderEpoch,
+}
+
+impl Api {
+    const fn key(self) -> ApiKey {
+        match self {
+            Self::ListOffsets => ApiKey::ListOffsets,
+            Self::OffsetForLeaderEpoch => ApiKey::OffsetForLeaderEpoch,
+        }
+    }
 }
 
 impl Wanted {
@@ -256,16 +268,9 @@ impl Lookups {
             if !stall.take_due(now) {
                 return None;
             }
-            let (node, _) = leader(snapshot, &pending.asked.name)?;
             let no_response = WireError::NoResponse {
-                peer: Peer {
-                    node: Some(node.0),
-                    address: snapshot.brokers.get(&node)?.clone(),
-                },
-                api: match pending.asked.wanted.api() {
-                    Api::ListOffsets => ApiKey::ListOffsets,
-                    Api::OffsetForLeaderEpoch => ApiKey::OffsetForLeaderEpoch,
-                },
+                peer: leader_peer(snapshot, &pending.asked.name)?,
+                api: pending.asked.wanted.api().key(),
                 after: stall.interval(),
                 limit: "90 % of default.api.timeout.ms",
             };
@@ -276,6 +281,31 @@ impl Lookups {
             Some((pending.asked.clone(), failure))
         });
         stalled.collect()
+    }
+
+    /// The position lookups that have timed out or failed repeatedly.
+    pub(super) fn failing(
+        &self,
+        snapshot: &ClusterSnapshot,
+    ) -> impl Iterator<Item = (TopicPartition, WireError)> {
+        let positions = self
+            .pending
+            .values()
+            .filter(|pending| pending.stall.is_some());
+        positions.filter_map(|pending| {
+            let Asked { name, wanted, .. } = &pending.asked;
+            let error = match pending.last_failure.clone()? {
+                Failure::Wire(error) => error,
+                Failure::Code(code) => WireError::Rejected {
+                    peer: leader_peer(snapshot, name)?,
+                    api: wanted.api().key(),
+                    code,
+                },
+            };
+            let is_lasting =
+                pending.failures >= LASTING_FAILURES || matches!(error, WireError::Timeout { .. });
+            is_lasting.then(|| (name.clone(), error))
+        })
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
@@ -298,6 +328,14 @@ impl Lookups {
             .values()
             .map(|pending| pending.asked.name.topic())
     }
+}
+
+fn leader_peer(snapshot: &ClusterSnapshot, name: &TopicPartition) -> Option<Peer> {
+    let (node, _) = leader(snapshot, name)?;
+    Some(Peer {
+        node: Some(node.0),
+        address: snapshot.brokers.get(&node)?.clone(),
+    })
 }
 
 /// The leader of a partition, if it can be reached, and its epoch.

@@ -4,6 +4,7 @@ mod epochs;
 mod failures;
 mod merge;
 mod offsets;
+mod report;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use buffer_actor::{EpochAnswer, FetchEpoch, Lookup, PartitionError, PartitionId}
 use kafka_types::{Address, ClusterSnapshot, ErrorCode, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 
+pub use self::report::MetadataReport;
 use super::failure::Stall;
 use super::listing::{Answer, Listings};
 use super::lookups::{Api, Asked, Asker, Lookups, Wanted};

@@ -32,6 +32,12 @@ impl Troubles {
         self.0.is_empty()
     }
 
+    pub(super) fn errors(&self) -> impl Iterator<Item = (TopicPartition, ErrorCode)> {
+        self.0
+            .iter()
+            .map(|(name, trouble)| (name.clone(), trouble.error))
+    }
+
     /// The partition is not assigned any more.
     pub(super) fn remove(&mut self, name: &TopicPartition) {
         self.0.remove(name);

@@ -5,6 +5,7 @@
 
 mod authentication;
 mod link;
+pub(crate) mod report;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -148,6 +148,13 @@ impl FetchSession {
         }
     }
 
+    pub(crate) const fn id_and_epoch(&self) -> Option<(i32, i32)> {
+        match self.next {
+            Next::Incremental { id, epoch } => Some((id, epoch)),
+            Next::Full { .. } => None,
+        }
+    }
+
     /// What there is at the broker.
     pub const fn state(&self) -> SessionState {
         match (self.next, self.ask_again_at) {

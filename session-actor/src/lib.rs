@@ -15,6 +15,8 @@ mod stalls;
 mod stats;
 mod table;
 
+#[doc(hidden)]
+pub use actor::report::LaneReport;
 pub use actor::{LaneNeighbours, LaneOptions, SessionActor};
 pub use kafka_types::{ClusterSnapshot, PartitionLeader, Replicas, Topic, TopicMetadata};
 pub use kafka_wire as wire;

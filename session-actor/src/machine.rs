@@ -129,6 +129,14 @@ impl SessionMachine {
         self.failures
     }
 
+    /// The end of the throttle time or backoff.
+    pub(crate) const fn resting_until(&self) -> Option<Instant> {
+        match self.state {
+            State::Resting { until } => Some(until),
+            _ => None,
+        }
+    }
+
     /// The planner gives an idle lane something to do.
     pub fn start<D>(
         &mut self,

@@ -44,7 +44,9 @@ pub(crate) struct Stalls {
     /// The last response was throttled, so the partitions that it omits may still fail.
     pub(crate) is_throttled: bool,
     broker: Option<Streak<WireError>>,
-    partitions: BTreeMap<PartitionId, Streak<FetchEpoch>>,
+    /// When the latest streak of the broker began.
+    broker_began: Option<Instant>,
+    partitions: BTreeMap<PartitionId, Streak<(FetchEpoch, ErrorCode)>>,
 }
 
 impl Stalls {
@@ -63,6 +65,7 @@ impl Stalls {
             last_attempt: None,
             is_throttled: false,
             broker: None,
+            broker_began: None,
             partitions: BTreeMap::new(),
         }
     }
@@ -110,6 +113,9 @@ impl Stalls {
             }
             (None, ..) => now,
         };
+        if self.broker.is_none() {
+            self.broker_began = Some(since);
+        }
         let streak = self.broker.insert(Streak {
             since,
             last_failure: now,
@@ -147,7 +153,7 @@ impl Stalls {
             }
             // An offset out of range is a stall only if resets, which change the epoch, do not help.
             let earlier = before.remove(&reply.partition).filter(|streak| {
-                if streak.detail == reply.epoch {
+                if streak.detail.0 == reply.epoch {
                     code != ErrorCode::OFFSET_OUT_OF_RANGE
                 } else {
                     retried_at - streak.last_failure <= self.max_gap
@@ -156,7 +162,7 @@ impl Stalls {
             let mut streak = Streak {
                 since: earlier.map_or(now, |streak| streak.since),
                 last_failure: now,
-                detail: reply.epoch,
+                detail: (reply.epoch, code),
             };
             if streak.take_due(now, self.interval) {
                 stalled.push((reply.partition, code));
@@ -168,6 +174,29 @@ impl Stalls {
         });
         self.partitions.append(&mut before);
         (!stalled.is_empty()).then_some(FetchStalled::Partitions(stalled))
+    }
+
+    /// Why the broker fails, and for how long it has. An overdue response counts before its timeout.
+    pub(crate) fn failure(&self, now: Instant) -> Option<(WireError, Duration)> {
+        if let Some(streak) = &self.broker {
+            return Some((streak.detail.clone(), now - self.broker_began?));
+        }
+        let attempt = self.attempt.filter(|attempt| attempt.late_at <= now)?;
+        let cause = WireError::NoResponse {
+            peer: self.peer.clone(),
+            api: ApiKey::Fetch,
+            after: Duration::from_secs((now - attempt.began).as_secs()),
+            limit: "still waiting",
+        };
+        Some((cause, now - attempt.late_at + GRACE))
+    }
+
+    /// The last error of each partition that is retried without a report, and when it occurred.
+    pub(crate) fn partition_errors(&self) -> BTreeMap<PartitionId, (Instant, ErrorCode)> {
+        let streaks = self.partitions.iter();
+        streaks
+            .map(|(id, streak)| (*id, (streak.last_failure, streak.detail.1)))
+            .collect()
     }
 
     /// A report that falls due during a late attempt does not wait for that attempt to time out.
@@ -185,6 +214,9 @@ impl Stalls {
         if self.attempt.is_none() {
             // Nothing is fetched from this broker any more.
             return self.succeeded();
+        }
+        if self.broker.is_none() {
+            self.broker_began = self.attempt.map(|attempt| attempt.began);
         }
         let streak = self.broker.get_or_insert_with(|| Streak {
             since: now,

@@ -232,6 +232,11 @@ impl PartitionState {
         }
     }
 
+    /// The offset of the last acknowledged commit under this assignment.
+    pub fn last_committed(&self) -> Option<i64> {
+        self.lock().committed
+    }
+
     /// Whether a record before the position was delivered under this assignment.
     pub fn has_delivered(&self) -> bool {
         self.lock().uncommitted.end > 0

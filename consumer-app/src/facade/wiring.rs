@@ -134,10 +134,12 @@ impl<R: Route> Wiring<R> {
         let [retry, reconnect] = [settings::retry(config), settings::reconnect(config)]
             .map(|backoff| backoff.base.max(backoff.max));
         let node = Some(id.0);
-        SessionActor::new(id, lane, Peer { node, address }, options, neighbours)
+        let session = SessionActor::new(id, lane, Peer { node, address }, options, neighbours)
             .reporting_stalls(route.to(&ports.metadata), interval, retry.max(reconnect))
             .reporting_throttles(route.to(&ports.buffer))
-            .start()
+            .start();
+        ports.registry.add_lane(&session);
+        session
     }
 
     pub(crate) fn start_metadata(&self, context: Context<MetadataActor>) -> Addr<MetadataActor> {

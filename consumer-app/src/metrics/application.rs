@@ -12,7 +12,7 @@ pub(crate) struct ApplicationStats(Arc<Mutex<Inner>>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// When the last poll began, and how long it took.
+    /// When the last poll began, and how long it took. A poll in progress has its timeout here.
     last_poll: Option<(Instant, Duration)>,
     time_between: Samples,
     idle_ratio: Samples,
@@ -47,7 +47,7 @@ pub struct ListenerMetrics {
 
 impl ApplicationStats {
     /// A poll begins. It is going on until what is returned is dropped.
-    pub(crate) fn enter(&self, now: Instant) -> InPoll {
+    pub(crate) fn enter(&self, now: Instant, timeout: Duration) -> InPoll {
         let mut inner = self.lock();
         if let Some((began, took)) = inner.last_poll {
             let between = now.saturating_duration_since(began);
@@ -57,7 +57,7 @@ impl ApplicationStats {
                 inner.idle_ratio.record(now, idle.min(1.0));
             }
         }
-        inner.last_poll = Some((now, Duration::ZERO));
+        inner.last_poll = Some((now, timeout));
         InPoll {
             stats: self.clone(),
             began: now,
@@ -86,6 +86,12 @@ impl ApplicationStats {
             time_between: inner.time_between.read(now),
             idle_ratio: inner.idle_ratio.read(now),
         }
+    }
+
+    /// The time since the last poll ended. A poll that is no longer driven ends at its timeout.
+    pub(crate) fn idle(&self, now: Instant) -> Option<Duration> {
+        let (began, took) = self.lock().last_poll?;
+        Some(now.saturating_duration_since(began).saturating_sub(took))
     }
 
     pub(crate) fn listener(&self, now: Instant) -> ListenerMetrics {
@@ -169,12 +175,12 @@ mod tests {
         let start = clock();
         let at = |millis| start + Duration::from_millis(millis);
         assert_eq!(stats.polls(start).since_last, None);
-        let mut polling = stats.enter(at(0));
+        let mut polling = stats.enter(at(0), Duration::MAX);
         polling.waits();
         polling.goes_on(at(300));
         drop(polling);
-        drop(stats.enter(at(400)));
-        drop(stats.enter(at(600)));
+        drop(stats.enter(at(400), Duration::MAX));
+        drop(stats.enter(at(600), Duration::MAX));
         let polls = stats.polls(at(700));
         assert_eq!(polls.since_last, Some(Duration::from_millis(100)));
         assert_eq!(polls.time_between.avg(), Some(300.0));

@@ -1,7 +1,6 @@
 //! The task that owns the consumer. It has its own thread, so that even handlers that block the application's runtime cannot delay a
 //! poll or a commit.
 
-use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -10,23 +9,20 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
-use tokio::time::{sleep, timeout_at};
-use tracing::warn;
+use tokio::time::timeout_at;
 
 use super::dead_letter::TopicSink;
 use super::handover::{self, Listener};
 use super::intake::Intake;
 use super::settings::LastResort;
 use super::shared::Shared;
+use super::stuck::StuckWatch;
 use super::{Processor, ProcessorError, commits};
 use crate::metrics::application::clock;
 use crate::{Consumer, Error};
 
 /// The limit for the final commit after a full drain, and again for leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A record that is the oldest of its partition at two checks in a row is logged.
-const STUCK_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A started processor. Dropping it makes the driver commit and close in the background.
 pub(super) struct Running {
@@ -110,7 +106,8 @@ fn cannot_start(error: impl ToString) -> ProcessorError {
     Error::Start(error.to_string()).into()
 }
 
-async fn drive(shared: &Shared, mut consumer: Consumer) {
+async fn drive(shared: &Arc<Shared>, mut consumer: Consumer) {
+    let stuck = StuckWatch::register(shared);
     let shutdown = async {
         shared.stopping.wait().await;
         handover::hand_back(
@@ -127,7 +124,7 @@ async fn drive(shared: &Shared, mut consumer: Consumer) {
             committed = shutdown => committed,
             never = end_backoffs(shared) => match never {},
             never = commits::commit_periodically(shared) => match never {},
-            never = log_stuck_records(shared) => match never {},
+            never = stuck.run() => match never {},
             never = Intake::new(shared).run(&mut consumer) => match never {},
         };
         committed.and(consumer.close(CLOSE_TIMEOUT).await)
@@ -152,26 +149,5 @@ async fn end_backoffs(shared: &Shared) -> Infallible {
             None => changed.await,
         }
         tokio::task::yield_now().await;
-    }
-}
-
-async fn log_stuck_records(shared: &Shared) -> Infallible {
-    let mut seen = BTreeSet::new();
-    loop {
-        sleep(STUCK_CHECK_INTERVAL).await;
-        let previous = std::mem::take(&mut seen);
-        for record in shared.metrics().oldest_unfinished {
-            let id = (record.partition.clone(), record.offset);
-            if previous.contains(&id) {
-                warn!(
-                    partition = %record.partition,
-                    offset = record.offset,
-                    age = ?record.age,
-                    paused = record.is_partition_full,
-                    "an unfinished record blocks the committed offset; check the handler, handler_timeout and max_attempts"
-                );
-            }
-            seen.insert(id);
-        }
     }
 }

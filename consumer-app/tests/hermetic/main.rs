@@ -17,6 +17,7 @@ mod fetch_sessions;
 mod followers;
 mod futures;
 mod group;
+mod health;
 mod idle_connections;
 mod known_end;
 mod leaders;

@@ -40,6 +40,8 @@ pub(super) struct Health {
 #[derive(Debug)]
 struct Failing {
     cause: WireError,
+    /// The first failure since the last success.
+    began: Instant,
     failed_at: Instant,
     report_at: Instant,
     /// Joining is what fails, so a JoinGroup request in flight does not delay the report.
@@ -112,6 +114,7 @@ impl Health {
         };
         let failing = Failing {
             cause,
+            began: earlier.map_or(since, |earlier| earlier.began),
             failed_at: context.now,
             report_at,
             includes_join: join_timed_out || removed_before.is_some(),
@@ -142,6 +145,29 @@ impl Health {
     /// The last failure of the activity since its last success.
     pub(super) fn cause(&self, activity: Activity) -> Option<&WireError> {
         self.failing.get(&activity).map(|failing| &failing.cause)
+    }
+
+    /// Why the activity fails, and for how long it has. A failure that nothing retries expires after `max_age`.
+    pub(super) fn streak(
+        &self,
+        activity: Activity,
+        now: Instant,
+        is_joining: bool,
+        max_age: Duration,
+    ) -> Option<(WireError, Duration)> {
+        let failing = self.failing.get(&activity)?;
+        let is_expired = failing.is_dormant && now - failing.failed_at > max_age;
+        let is_rebalance = matches!(
+            failing.cause,
+            WireError::Rejected {
+                code: ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::MEMBER_ID_REQUIRED,
+                ..
+            }
+        );
+        if is_expired || is_rebalance || (is_joining && !failing.includes_join) {
+            return None;
+        }
+        Some((failing.cause.clone(), failing.failed_at - failing.began))
     }
 
     pub(super) fn report(

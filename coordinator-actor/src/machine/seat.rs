@@ -12,6 +12,7 @@ use kafka_types::TopicPartition;
 
 use super::context::Context;
 use crate::model::{Effect, EventId, LastPoll, RebalanceEvent};
+use crate::report::History;
 
 /// Who unsubscribes need not poll again, and its listener is called by a poll. For so long one is waited for before the member leaves: others
 /// may want its partitions.
@@ -31,6 +32,7 @@ pub(super) struct Seat {
     taken_at: Option<Instant>,
     /// The listener may store offsets, which take a second automatic commit.
     pub(super) commits_after_listener: bool,
+    pub(super) history: History,
 }
 
 #[derive(Debug)]
@@ -138,6 +140,12 @@ impl Seat {
         if lost {
             self.let_go.extend(partitions.iter().cloned());
         }
+        let event = if lost {
+            RebalanceEvent::Lost
+        } else {
+            RebalanceEvent::Revoked
+        };
+        self.history.record(context.now, event, &partitions);
         let kind = if lost { Kind::Lost } else { Kind::Revoked };
         self.queue(kind, partitions, context);
         context.push(Effect::Assign(self.owned.iter().cloned().collect()));
@@ -209,6 +217,8 @@ impl Seat {
     }
 
     fn own(&mut self, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
+        self.history
+            .record(context.now, RebalanceEvent::Assigned, &partitions);
         if !partitions.is_empty() {
             self.owned.extend(partitions);
             context.push(Effect::Assign(self.owned.iter().cloned().collect()));

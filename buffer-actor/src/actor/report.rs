@@ -1,0 +1,37 @@
+//! The buffer's response to [`Inspect`].
+
+use std::sync::Arc;
+
+use actix::{Context, Handler, MessageResult};
+use actor_kit::Inspect;
+
+use super::BufferActor;
+use crate::machine::FetchReport;
+use crate::shared::PartitionState;
+
+/// The state of the buffer.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct BufferReport {
+    /// The assignment, unordered.
+    pub partitions: Vec<(Arc<PartitionState>, FetchReport)>,
+    /// Bytes of the budget in use.
+    pub memory_used: u64,
+    /// The part of them that is reserved for requests in flight.
+    pub memory_reserved: u64,
+}
+
+impl Handler<Inspect<BufferReport>> for BufferActor {
+    type Result = MessageResult<Inspect<BufferReport>>;
+
+    fn handle(&mut self, _: Inspect<BufferReport>, ctx: &mut Context<Self>) -> Self::Result {
+        // Accounts for the records that were dropped since the last message.
+        self.step(ctx, |_, _, _| ());
+        let report = |(id, _)| Some((Arc::clone(self.state(id)?), self.machine.fetch_report(id)?));
+        MessageResult(BufferReport {
+            partitions: self.machine.assignment().filter_map(report).collect(),
+            memory_used: self.machine.memory_used(),
+            memory_reserved: self.machine.memory_reserved(),
+        })
+    }
+}

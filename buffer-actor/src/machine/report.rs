@@ -1,0 +1,68 @@
+//! The fetch state of each partition, for diagnosis.
+
+use kafka_types::NodeId;
+
+use super::partition::{Partition, Position, Validity};
+use super::{BufferMachine, Reason};
+use crate::error::PartitionError;
+use crate::ids::PartitionId;
+
+/// A leader change causes fewer consecutive retriable errors than this.
+const LASTING_FAILURES: u32 = 4;
+
+/// The fetch state of one partition.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct FetchReport {
+    /// The partition.
+    pub id: PartitionId,
+    /// The broker that it is fetched from.
+    pub node: Option<NodeId>,
+    /// The next offset to request.
+    pub position: Option<i64>,
+    /// Bytes of completed fetches, in the buffer or the reader.
+    pub buffered_bytes: u64,
+    /// Why no request is in flight; [`Reason::Budget`] also if the response waits for memory.
+    pub reason: Reason,
+    /// The error that has not been resolved, whether or not a poll has returned it.
+    pub error: Option<PartitionError>,
+    /// Several Fetch responses in a row had an error for it, reported or not.
+    pub keeps_failing: bool,
+}
+
+impl<D> BufferMachine<D> {
+    pub(crate) fn fetch_report(&self, id: PartitionId) -> Option<FetchReport> {
+        let partition = self.partitions.get(id)?;
+        let reason = match (self.reason(id)?, self.holder(partition)) {
+            (Reason::InFlight, Some(ticket)) if self.memory_queue.contains(ticket) => {
+                Reason::Budget
+            }
+            (reason, _) => reason,
+        };
+        Some(FetchReport {
+            id,
+            node: partition.home,
+            position: match partition.position {
+                Position::At(offset) => Some(offset),
+                Position::Committed | Position::Wanted(_) | Position::Missing => None,
+            },
+            buffered_bytes: partition.queued_bytes + partition.leased_bytes,
+            reason,
+            error: self.unresolved_error(id, partition).cloned(),
+            keeps_failing: partition.failures >= LASTING_FAILURES,
+        })
+    }
+
+    /// A successful response does not remove the error, which would cost every fetch; it resets `failures`.
+    fn unresolved_error(
+        &self,
+        id: PartitionId,
+        partition: &Partition<D>,
+    ) -> Option<&PartitionError> {
+        let (epoch, error) = self.last_errors.get(&id.slot())?;
+        let is_failing = partition.failures > 0
+            || matches!(partition.validity, Validity::Diverged(_))
+            || !matches!(partition.position, Position::At(_));
+        (is_failing && *epoch == partition.epoch).then_some(error)
+    }
+}

@@ -1,0 +1,52 @@
+//! Liveness, readiness, and why each partition is or is not advancing.
+//!
+//! [`ConsumerHandle::health`] is for probes and [`ConsumerHandle::snapshot`] for diagnosis. Both read the consumer's own state
+//! and send no request to a broker. All types here implement [`serde::Serialize`]. See `docs/guide/health.md`.
+
+mod assess;
+mod partition;
+mod reports;
+mod snapshot;
+mod verdict;
+
+pub use self::partition::{PartitionSnapshot, PartitionStatus};
+use self::reports::Reports;
+pub(crate) use self::reports::{HandlerReport, Handlers, Registry, Unfinished};
+pub use self::snapshot::{
+    BrokerSnapshot, FetchSessionSnapshot, GroupSnapshot, MemorySnapshot, Rebalance, RebalanceKind,
+    Snapshot,
+};
+pub use self::verdict::{Health, HealthStatus, Problem, ProblemKind};
+use crate::{ConsumerHandle, Result};
+
+impl ConsumerHandle {
+    /// Returns the consumer's liveness and readiness, with the problems behind them. It does not take errors away from `poll`.
+    ///
+    /// ```
+    /// # async fn example(consumer: consumer_app::ConsumerHandle) {
+    /// let health = consumer.health().await;
+    /// if !health.is_ready() {
+    ///     eprintln!("{health}");
+    /// }
+    /// # }
+    /// ```
+    pub fn health(&self) -> impl Future<Output = Health> + Send + 'static + use<> {
+        let snapshot = self.snapshot();
+        async move {
+            match snapshot.await {
+                Ok(snapshot) => snapshot.health,
+                Err(error) => Health::stopped(error),
+            }
+        }
+    }
+
+    /// Returns the state of each partition and broker, the memory budget and the group. It costs one message per actor, and time
+    /// proportional to the number of assigned partitions.
+    ///
+    /// # Errors
+    /// [`Error::Closed`](crate::Error::Closed), [`Error::Failed`](crate::Error::Failed).
+    pub fn snapshot(&self) -> impl Future<Output = Result<Snapshot>> + Send + 'static + use<> {
+        let handle = self.clone();
+        async move { Ok(Snapshot::new(&handle, &Reports::collect(&handle).await?)) }
+    }
+}

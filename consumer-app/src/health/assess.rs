@@ -1,0 +1,141 @@
+//! The rules that turn reports into problems. No clock, no I/O.
+
+use std::time::Duration;
+
+use super::HealthStatus::{Degraded, Down, NotReady};
+use super::reports::{Reports, lasting};
+use super::{Health, MemorySnapshot, PartitionSnapshot, PartitionStatus, Problem, ProblemKind};
+use crate::Error;
+use crate::status::Mode;
+
+pub(super) fn assess(
+    reports: &Reports,
+    partitions: &[PartitionSnapshot],
+    memory: &MemorySnapshot,
+    max_poll_interval: Duration,
+) -> Health {
+    let mut problems = Vec::from_iter(application(reports, max_poll_interval));
+    if reports.mode != Mode::Idle {
+        problems.extend(cluster(reports));
+        problems.extend(group(reports));
+        problems.extend(stalls(partitions));
+        problems.extend(held_memory(memory));
+    }
+    Health::new(problems)
+}
+
+fn application(reports: &Reports, max_poll_interval: Duration) -> Option<Problem> {
+    if reports.handlers.is_stopping {
+        Some(Problem::new(
+            ProblemKind::Stopping,
+            NotReady,
+            "the processor is shutting down",
+        ))
+    } else if reports.mode == Mode::Idle {
+        Some(Problem::new(
+            ProblemKind::NothingAssigned,
+            NotReady,
+            Error::NothingAssigned,
+        ))
+    } else if reports.poll_idle > max_poll_interval {
+        let seconds = reports.poll_idle.as_secs();
+        let message = format!("no poll for {seconds} s, which exceeds max.poll.interval.ms");
+        Some(Problem::new(ProblemKind::NotPolling, Down, message))
+    } else {
+        None
+    }
+}
+
+fn cluster(reports: &Reports) -> Option<Problem> {
+    if let Some(cause) = lasting(&reports.metadata.outage) {
+        let is_fetching = reports.lanes.values().any(|lane| lane.is_fetching);
+        let severity = if is_fetching { Degraded } else { NotReady };
+        let message = format!("Metadata requests are failing: {cause}");
+        return Some(Problem::new(ProblemKind::Unreachable, severity, message));
+    }
+    // A member whose pattern the broker resolves needs no metadata until it is assigned a topic.
+    let is_waiting =
+        reports.metadata.cluster.brokers.is_empty() && !reports.buffer.partitions.is_empty();
+    is_waiting.then(|| {
+        Problem::new(
+            ProblemKind::Connecting,
+            NotReady,
+            "no broker has responded yet",
+        )
+    })
+}
+
+fn group(reports: &Reports) -> Vec<Problem> {
+    let Some(group) = &reports.group else {
+        return Vec::new();
+    };
+    let is_subscribed = reports.mode == Mode::Subscribed;
+    if let Some(error) = group.fatal.as_ref().filter(|_| is_subscribed) {
+        return vec![Problem::new(ProblemKind::GroupFailed, Down, error)];
+    }
+    let id = &group.member.group_id;
+    let mut problems = Vec::new();
+    if let Some(cause) = lasting(&group.failure) {
+        let message = format!("group {id}: coordinator requests are failing: {cause}");
+        problems.push(Problem::new(
+            ProblemKind::GroupUnavailable,
+            NotReady,
+            message,
+        ));
+    } else if is_subscribed && group.member.generation_id < 0 {
+        problems.push(Problem::new(
+            ProblemKind::Joining,
+            NotReady,
+            format!("joining group {id}"),
+        ));
+    }
+    if let Some(cause) = lasting(&group.commit_failure) {
+        let message = format!("group {id}: commits are failing: {cause}");
+        problems.push(Problem::new(ProblemKind::CommitsFailing, Degraded, message));
+    }
+    let severity = if reports.buffer.partitions.is_empty() {
+        NotReady
+    } else {
+        Degraded
+    };
+    problems.extend(group.missing_topics.iter().map(|(topic, code)| {
+        let message = format!("topic {topic}: Metadata returned {code}");
+        Problem::new(ProblemKind::TopicUnavailable, severity, message)
+    }));
+    problems
+}
+
+/// One problem per status, however many partitions have it.
+fn stalls(partitions: &[PartitionSnapshot]) -> impl Iterator<Item = Problem> {
+    let works = |status: PartitionStatus| !status.is_stalled() && status != PartitionStatus::Paused;
+    let any_works = partitions.iter().any(|partition| works(partition.status));
+    let severity = if any_works { Degraded } else { NotReady };
+    let stalled = PartitionStatus::ALL
+        .iter()
+        .filter(|status| status.is_stalled());
+    stalled.filter_map(move |status| {
+        let mut affected = partitions
+            .iter()
+            .filter(|partition| partition.status == *status);
+        let first = affected.next()?;
+        let name = format!("{}-{}", first.topic, first.partition);
+        let detail = first.detail.as_deref().unwrap_or_default();
+        let message = match affected.count() {
+            0 => format!("{name} is stalled: {detail}"),
+            more => format!("{name} and {more} more are stalled: {detail}"),
+        };
+        Some(Problem::new(
+            ProblemKind::PartitionsStalled,
+            severity,
+            message,
+        ))
+    })
+}
+
+fn held_memory(memory: &MemorySnapshot) -> Option<Problem> {
+    let MemorySnapshot { held, limit, .. } = *memory;
+    (held >= limit).then(|| {
+        let message = format!("the application holds {held} bytes of records, and buffer.memory is {limit}; drop or copy them");
+        Problem::new(ProblemKind::MemoryHeld, Degraded, message)
+    })
+}

@@ -1,0 +1,349 @@
+//! Why a partition is or is not advancing.
+
+use std::fmt;
+
+use buffer_actor::machine::{FetchReport, Reason};
+use buffer_actor::{PartitionError, PartitionState, ReadLimit};
+use kafka_types::ErrorCode;
+use kafka_wire::WireError;
+use serde::{Serialize, Serializer};
+
+use super::reports::{GRACE, Reports, Unfinished, lasting};
+
+/// An assigned partition. The log's offsets are those of the last Fetch response, so they and the lag do not grow while the
+/// partition is not fetched. Unknown values are `None`.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct PartitionSnapshot {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// Why it is or is not advancing.
+    pub status: PartitionStatus,
+    /// The error or offset behind the status, for people to read.
+    pub detail: Option<String>,
+    /// The broker that it is fetched from: the leader, or a follower (KIP-392).
+    pub broker: Option<i32>,
+    /// The last offset that this consumer committed since the partition was assigned.
+    pub committed: Option<i64>,
+    /// The lowest offset that a [processor](crate::processor) has received and not finished.
+    pub oldest_unfinished: Option<i64>,
+    /// The next offset to deliver.
+    pub position: Option<i64>,
+    /// The next offset to fetch.
+    pub fetch_position: Option<i64>,
+    /// The first offset of the log.
+    pub log_start_offset: Option<i64>,
+    /// The end of the log for `read_committed`.
+    pub last_stable_offset: Option<i64>,
+    /// The end of the log for `read_uncommitted`.
+    pub high_watermark: Option<i64>,
+    /// Offsets from the position to the end of the log for this isolation level.
+    pub lag: Option<i64>,
+    /// Bytes that are prefetched.
+    pub buffered_bytes: u64,
+}
+
+/// Why a partition is or is not advancing. It is displayed and serialised in snake case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum PartitionStatus {
+    /// Records are being fetched, delivered or handled.
+    Consuming,
+    /// The position is at the end of the log.
+    CaughtUp,
+    /// The leader, the position or the first Fetch response is awaited.
+    Starting,
+    /// The application has paused it.
+    Paused,
+    /// The broker enforces a quota.
+    Throttled,
+    /// `buffer.memory` has no room for the next response.
+    BudgetFull,
+    /// The application has not polled for 5 s, and there may be records to deliver.
+    NotPolling,
+    /// With `read_committed`: the position is at the first offset of an open transaction.
+    OpenTransaction,
+    /// The processor takes no more records until handlers finish.
+    HandlersBusy,
+    /// The record at [`oldest_unfinished`](PartitionSnapshot::oldest_unfinished) has blocked commits for 30 s.
+    HandlerStuck,
+    /// Metadata names no leader.
+    NoLeader,
+    /// The topic or the partition does not exist.
+    UnknownPartition,
+    /// The client lacks an ACL for the topic.
+    Unauthorized,
+    /// Requests to its broker keep failing.
+    BrokerUnavailable,
+    /// Any other error, such as a corrupt batch or an offset out of range.
+    Failing,
+}
+
+impl PartitionStatus {
+    /// All statuses.
+    pub const ALL: &[Self] = &[
+        Self::Consuming,
+        Self::CaughtUp,
+        Self::Starting,
+        Self::Paused,
+        Self::Throttled,
+        Self::BudgetFull,
+        Self::NotPolling,
+        Self::OpenTransaction,
+        Self::HandlersBusy,
+        Self::HandlerStuck,
+        Self::NoLeader,
+        Self::UnknownPartition,
+        Self::Unauthorized,
+        Self::BrokerUnavailable,
+        Self::Failing,
+    ];
+
+    /// Whether a fault stops the partition, as opposed to flow control or a lack of records.
+    pub const fn is_stalled(self) -> bool {
+        matches!(
+            self,
+            Self::HandlerStuck
+                | Self::NoLeader
+                | Self::UnknownPartition
+                | Self::Unauthorized
+                | Self::BrokerUnavailable
+                | Self::Failing
+        )
+    }
+
+    const fn of_code(code: ErrorCode) -> Self {
+        match code {
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => Self::Unauthorized,
+            ErrorCode::LEADER_NOT_AVAILABLE => Self::NoLeader,
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID => {
+                Self::UnknownPartition
+            }
+            _ => Self::Failing,
+        }
+    }
+
+    const fn of_error(error: &PartitionError) -> Self {
+        match error {
+            PartitionError::TopicAuthorizationFailed { .. } => Self::Unauthorized,
+            PartitionError::UnknownPartition { .. } => Self::UnknownPartition,
+            PartitionError::LeaderUnavailable { .. } => Self::NoLeader,
+            PartitionError::UnexpectedError { error_code, .. }
+            | PartitionError::FetchFailed { error_code, .. } => {
+                Self::of_code(ErrorCode(*error_code))
+            }
+            _ => Self::Failing,
+        }
+    }
+
+    fn because(self, detail: impl ToString) -> Diagnosis {
+        (self, Some(detail.to_string()))
+    }
+}
+
+impl fmt::Display for PartitionStatus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Consuming => "consuming",
+            Self::CaughtUp => "caught_up",
+            Self::Starting => "starting",
+            Self::Paused => "paused",
+            Self::Throttled => "throttled",
+            Self::BudgetFull => "budget_full",
+            Self::NotPolling => "not_polling",
+            Self::OpenTransaction => "open_transaction",
+            Self::HandlersBusy => "handlers_busy",
+            Self::HandlerStuck => "handler_stuck",
+            Self::NoLeader => "no_leader",
+            Self::UnknownPartition => "unknown_partition",
+            Self::Unauthorized => "unauthorized",
+            Self::BrokerUnavailable => "broker_unavailable",
+            Self::Failing => "failing",
+        })
+    }
+}
+
+impl Serialize for PartitionStatus {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl PartitionSnapshot {
+    pub(super) fn new(reports: &Reports, state: &PartitionState, fetch: &FetchReport) -> Self {
+        let name = state.name();
+        // In ascending order, so that concurrent progress cannot make a lower offset overtake a higher one.
+        let committed = state.last_committed();
+        let position = state.offsets().given;
+        let known = |offset: i64| (offset >= 0).then_some(offset);
+        let log_start_offset = known(state.log_start_offset());
+        let last_stable_offset = known(state.last_stable_offset());
+        let high_watermark = known(state.high_watermark());
+        let end = match reports.read_limit {
+            ReadLimit::LastStableOffset => last_stable_offset,
+            _ => high_watermark,
+        };
+        let unfinished = reports.handlers.unfinished.get(name).copied();
+        let (status, detail) = Evidence {
+            reports,
+            state,
+            fetch,
+            position,
+            unfinished,
+        }
+        .diagnose();
+        Self {
+            topic: name.topic().to_owned(),
+            partition: name.partition(),
+            status,
+            detail,
+            broker: fetch.node.map(|node| node.0),
+            committed,
+            oldest_unfinished: unfinished.map(|record| record.offset),
+            position,
+            fetch_position: fetch.position.max(position),
+            log_start_offset,
+            last_stable_offset,
+            high_watermark,
+            lag: position
+                .zip(end)
+                .map(|(position, end)| (end - position.max(log_start_offset.unwrap_or(0))).max(0)),
+            buffered_bytes: fetch.buffered_bytes,
+        }
+    }
+}
+
+type Diagnosis = (PartitionStatus, Option<String>);
+
+struct Evidence<'a> {
+    reports: &'a Reports,
+    state: &'a PartitionState,
+    fetch: &'a FetchReport,
+    position: Option<i64>,
+    unfinished: Option<Unfinished>,
+}
+
+impl Evidence<'_> {
+    /// A cause precedes its symptoms: a stuck handler pauses the partition, and an application that does not poll fills the budget.
+    fn diagnose(&self) -> Diagnosis {
+        self.held_back()
+            .or_else(|| self.fault())
+            .unwrap_or_else(|| self.flow())
+    }
+
+    fn held_back(&self) -> Option<Diagnosis> {
+        match self.unfinished {
+            Some(Unfinished {
+                is_stuck: true,
+                offset,
+                age,
+                ..
+            }) => Some(PartitionStatus::HandlerStuck.because(format_args!(
+                "offset {offset} is unfinished after {} s",
+                age.as_secs()
+            ))),
+            Some(record) if record.is_partition_full => Some((PartitionStatus::HandlersBusy, None)),
+            _ => self
+                .state
+                .is_paused()
+                .then_some((PartitionStatus::Paused, None)),
+        }
+    }
+
+    fn fault(&self) -> Option<Diagnosis> {
+        let (metadata, name) = (&self.reports.metadata, self.state.name());
+        if self.fetch.reason == Reason::Blocked {
+            return Some(
+                PartitionStatus::Failing.because("a batch cannot be decoded; seek past it"),
+            );
+        }
+        // A cached leader may keep serving a partition despite a Metadata error.
+        if let Some(&code) = metadata.partition_errors.get(name)
+            && (self.fetch.node.is_none() || self.fetch.keeps_failing)
+        {
+            return Some(
+                PartitionStatus::of_code(code).because(format_args!("Metadata returned {code}")),
+            );
+        }
+        let broker_failure = match self.fetch.node {
+            Some(node) => self.reports.broker_failure(node),
+            None => lasting(&metadata.outage),
+        };
+        if let Some(error) = broker_failure {
+            return Some(PartitionStatus::BrokerUnavailable.because(error));
+        }
+        if let Some(error) = &self.fetch.error {
+            return Some(PartitionStatus::of_error(error).because(error));
+        }
+        if let Some(code) = self.retried_fetch_error() {
+            return Some(
+                PartitionStatus::of_code(code).because(format_args!("Fetch returned {code}")),
+            );
+        }
+        let error = metadata
+            .lookup_errors
+            .get(name)
+            .filter(|_| self.awaits_lookup())?;
+        Some(match error {
+            WireError::Rejected { code, .. } => PartitionStatus::of_code(*code).because(error),
+            _ => PartitionStatus::BrokerUnavailable.because(error),
+        })
+    }
+
+    fn retried_fetch_error(&self) -> Option<ErrorCode> {
+        let node = self.fetch.node.filter(|_| self.fetch.keeps_failing)?;
+        let errors = self
+            .reports
+            .lanes_of(node)
+            .filter_map(|lane| lane.partition_errors.get(&self.fetch.id));
+        errors.max_by_key(|(at, _)| at).map(|(_, code)| *code)
+    }
+
+    fn flow(&self) -> Diagnosis {
+        let Self {
+            reports,
+            state,
+            fetch,
+            ..
+        } = self;
+        let at_end = state.is_at_end(reports.read_limit);
+        let is_buffered = fetch.position > self.position;
+        // Without requests, the known end of the log is stale.
+        let may_have_records =
+            at_end == Some(false) || matches!(fetch.reason, Reason::Budget | Reason::Credit);
+        if may_have_records && reports.poll_idle >= GRACE {
+            return PartitionStatus::NotPolling.because(format_args!(
+                "no poll for {} s",
+                reports.poll_idle.as_secs()
+            ));
+        }
+        if may_have_records && reports.handlers.is_saturated {
+            return (PartitionStatus::HandlersBusy, None);
+        }
+        if is_buffered {
+            return (PartitionStatus::Consuming, None);
+        }
+        if let Some(rest) = fetch.node.and_then(|node| reports.throttle(node)) {
+            return PartitionStatus::Throttled
+                .because(format_args!("for another {} ms", rest.as_millis()));
+        }
+        let stable = state.last_stable_offset();
+        let has_open_transaction =
+            reports.read_limit == ReadLimit::LastStableOffset && stable < state.high_watermark();
+        match at_end {
+            _ if fetch.reason == Reason::Budget => (PartitionStatus::BudgetFull, None),
+            _ if self.awaits_lookup() => (PartitionStatus::Starting, None),
+            None => (PartitionStatus::Starting, None),
+            Some(true) if has_open_transaction => PartitionStatus::OpenTransaction
+                .because(format_args!("a transaction is open at offset {stable}")),
+            Some(true) if self.unfinished.is_none() => (PartitionStatus::CaughtUp, None),
+            Some(_) => (PartitionStatus::Consuming, None),
+        }
+    }
+
+    const fn awaits_lookup(&self) -> bool {
+        matches!(self.fetch.reason, Reason::NoPosition | Reason::Validation)
+    }
+}

@@ -1,0 +1,150 @@
+//! Collects the state of the actors, the application and the processor.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use actix::{Addr, WeakAddr};
+use actor_kit::Inspect;
+use buffer_actor::{BufferReport, Lane, ReadLimit};
+use coordinator_actor::GroupReport;
+use futures_util::future::{OptionFuture, join_all, join4};
+use kafka_types::{NodeId, TopicPartition};
+use kafka_wire::WireError;
+use metadata_actor::MetadataReport;
+use session_actor::{LaneReport, SessionActor};
+
+use crate::metrics::application::clock;
+use crate::status::Mode;
+use crate::{ConsumerHandle, Result};
+
+/// Shorter failures, such as a reconnect or a coordinator move, are normal operation.
+pub(super) const GRACE: Duration = Duration::from_secs(5);
+
+/// Whatever processes records after a poll has returned them.
+pub(crate) trait Handlers: Send + Sync {
+    fn report(&self) -> HandlerReport;
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct HandlerReport {
+    pub(crate) unfinished: BTreeMap<TopicPartition, Unfinished>,
+    /// Polls take no records.
+    pub(crate) is_saturated: bool,
+    pub(crate) is_stopping: bool,
+}
+
+/// The lowest unfinished record of a partition.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Unfinished {
+    pub(crate) offset: i64,
+    pub(crate) age: Duration,
+    pub(crate) is_stuck: bool,
+    /// The processor, not the application, has paused the partition.
+    pub(crate) is_partition_full: bool,
+}
+
+/// The parts of a consumer that start after it. The registry keeps none of them alive.
+#[derive(Default)]
+pub(crate) struct Registry {
+    lanes: Mutex<Vec<WeakAddr<SessionActor>>>,
+    handlers: OnceLock<Weak<dyn Handlers>>,
+}
+
+impl Registry {
+    pub(crate) fn add_lane(&self, lane: &Addr<SessionActor>) {
+        let mut lanes = self.lanes();
+        lanes.retain(|lane| lane.upgrade().is_some());
+        lanes.push(lane.downgrade());
+    }
+
+    pub(crate) fn set_handlers(&self, handlers: &Arc<impl Handlers + 'static>) {
+        let handlers = Arc::downgrade(handlers);
+        self.handlers.get_or_init(|| handlers);
+    }
+
+    fn lanes(&self) -> MutexGuard<'_, Vec<WeakAddr<SessionActor>>> {
+        self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Everything that a diagnosis is derived from.
+pub(super) struct Reports {
+    pub(super) now: Instant,
+    pub(super) mode: Mode,
+    pub(super) read_limit: ReadLimit,
+    /// The time since the last poll ended, or since consumption began if that is later.
+    pub(super) poll_idle: Duration,
+    pub(super) buffer: BufferReport,
+    pub(super) metadata: MetadataReport,
+    pub(super) group: Option<GroupReport>,
+    pub(super) lanes: BTreeMap<(NodeId, Lane), LaneReport>,
+    pub(super) handlers: HandlerReport,
+}
+
+impl Reports {
+    pub(super) async fn collect(handle: &ConsumerHandle) -> Result<Self> {
+        let (ports, status) = (&handle.ports, &handle.ports.status);
+        if status.is_closed() || status.has_failed() {
+            return Err(status.gone());
+        }
+        ports.shared.commands().done().await;
+        let lanes: Vec<_> = ports
+            .registry
+            .lanes()
+            .iter()
+            .filter_map(WeakAddr::upgrade)
+            .collect();
+        let coordinator = ports.coordinator.as_ref();
+        let (buffer, metadata, group, lanes) = join4(
+            ports.buffer.send(Inspect::default()),
+            ports.metadata.send(Inspect::default()),
+            OptionFuture::from(coordinator.map(|actor| actor.send(Inspect::default()))),
+            join_all(lanes.iter().map(|lane| lane.send(Inspect::default()))),
+        )
+        .await;
+        // A lane may stop at any time.
+        let lanes = lanes.into_iter().filter_map(|report| report.ok()?);
+        let handlers = ports.registry.handlers.get().and_then(Weak::upgrade);
+        let now = clock();
+        let active = status
+            .active_since()
+            .map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
+        Ok(Self {
+            now,
+            mode: status.mode(),
+            read_limit: handle.config.read_limit(),
+            poll_idle: ports
+                .application
+                .idle(now)
+                .map_or(active, |idle| idle.min(active)),
+            buffer: buffer.map_err(|_| status.gone())?,
+            metadata: metadata.map_err(|_| status.gone())?,
+            group: group.transpose().map_err(|_| status.gone())?,
+            lanes: lanes.map(|lane| ((lane.node, lane.lane), lane)).collect(),
+            handlers: handlers
+                .map(|handlers| handlers.report())
+                .unwrap_or_default(),
+        })
+    }
+
+    pub(super) fn lanes_of(&self, node: NodeId) -> impl Iterator<Item = &LaneReport> {
+        Lane::ALL
+            .into_iter()
+            .filter_map(move |lane| self.lanes.get(&(node, lane)))
+    }
+
+    pub(super) fn broker_failure(&self, node: NodeId) -> Option<&WireError> {
+        self.lanes_of(node).find_map(|lane| lasting(&lane.failure))
+    }
+
+    pub(super) fn throttle(&self, node: NodeId) -> Option<Duration> {
+        self.lanes_of(node).filter_map(|lane| lane.throttle).max()
+    }
+}
+
+/// The cause of a failure that has outlasted the [`GRACE`] period.
+pub(super) fn lasting(failure: &Option<(WireError, Duration)>) -> Option<&WireError> {
+    let (cause, lasted) = failure.as_ref()?;
+    (*lasted >= GRACE).then_some(cause)
+}

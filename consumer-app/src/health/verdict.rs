@@ -1,0 +1,136 @@
+//! The result of a health check.
+
+use std::cmp::Reverse;
+use std::fmt;
+
+use serde::Serialize;
+
+use crate::Error;
+
+/// The health of a consumer at one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Health {
+    /// The severity of the worst problem.
+    pub status: HealthStatus,
+    /// Worst first.
+    pub problems: Vec<Problem>,
+}
+
+/// Ordered from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum HealthStatus {
+    /// Live and ready.
+    Healthy,
+    /// Live and ready, but part of the work is failing.
+    Degraded,
+    /// Live, but unable to consume. A restart would not help.
+    NotReady,
+    /// Neither live nor ready: the consumer does not recover by itself.
+    Down,
+}
+
+/// One reason why a consumer is not healthy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct Problem {
+    /// What is wrong.
+    pub kind: ProblemKind,
+    /// The status that this problem alone causes.
+    pub severity: HealthStatus,
+    /// The cause, for people to read.
+    pub message: String,
+}
+
+/// What is wrong with a consumer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ProblemKind {
+    /// It was closed or dropped.
+    Closed,
+    /// An actor has panicked or does not respond.
+    Failed,
+    /// A fatal error, such as fencing, has ended the group membership.
+    GroupFailed,
+    /// The application has not polled for `max.poll.interval.ms`.
+    NotPolling,
+    /// There is neither a subscription nor an assignment.
+    NothingAssigned,
+    /// No broker has responded yet.
+    Connecting,
+    /// The member is not in its group yet, or has been removed from it.
+    Joining,
+    /// The processor is shutting down.
+    Stopping,
+    /// Metadata requests keep failing.
+    Unreachable,
+    /// Joins, heartbeats or lookups of committed offsets keep failing.
+    GroupUnavailable,
+    /// Commits keep failing.
+    CommitsFailing,
+    /// A subscribed topic does not exist or may not be read.
+    TopicUnavailable,
+    /// Partitions are [stalled](super::PartitionStatus::is_stalled).
+    PartitionsStalled,
+    /// Records that the application holds use all of `buffer.memory`.
+    MemoryHeld,
+}
+
+impl Health {
+    pub(super) fn new(mut problems: Vec<Problem>) -> Self {
+        problems.sort_by_key(|problem| Reverse(problem.severity));
+        let status = problems
+            .first()
+            .map_or(HealthStatus::Healthy, |worst| worst.severity);
+        Self { status, problems }
+    }
+
+    /// The health of a consumer whose snapshot failed with `error`.
+    pub(crate) fn stopped(error: Error) -> Self {
+        match error {
+            Error::Closed => Self::down(ProblemKind::Closed, error),
+            _ => Self::down(ProblemKind::Failed, error),
+        }
+    }
+
+    pub(crate) fn down(kind: ProblemKind, message: impl ToString) -> Self {
+        Self::new(vec![Problem::new(kind, HealthStatus::Down, message)])
+    }
+
+    /// For a liveness probe: false if the process should be restarted. A broker outage does not make it false.
+    pub fn is_live(&self) -> bool {
+        self.status < HealthStatus::Down
+    }
+
+    /// For a readiness probe: whether the consumer can receive records.
+    pub fn is_ready(&self) -> bool {
+        self.status < HealthStatus::NotReady
+    }
+}
+
+impl Problem {
+    pub(super) fn new(kind: ProblemKind, severity: HealthStatus, message: impl ToString) -> Self {
+        Self {
+            kind,
+            severity,
+            message: message.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.status {
+            HealthStatus::Healthy => "healthy",
+            HealthStatus::Degraded => "degraded",
+            HealthStatus::NotReady => "not ready",
+            HealthStatus::Down => "down",
+        })?;
+        self.problems
+            .iter()
+            .try_for_each(|problem| write!(f, "; {}", problem.message))
+    }
+}

@@ -1,0 +1,42 @@
+//! Builds the [`GroupReport`].
+
+use std::time::Instant;
+
+use kafka_protocol::messages::ApiKey;
+
+use super::CoordinatorMachine;
+use super::health::Activity;
+use crate::error::GroupError;
+use crate::report::GroupReport;
+
+impl CoordinatorMachine {
+    pub(crate) fn report(&self, now: Instant, fatal: Option<GroupError>) -> GroupReport {
+        let is_joining = self.requests.is_in_flight(ApiKey::JoinGroup);
+        let failure = |activity| {
+            self.health
+                .streak(activity, now, is_joining, self.config.api_timeout)
+        };
+        let missing = |topic| {
+            self.cluster
+                .missing
+                .get(&topic)
+                .map(|error| (topic, *error))
+        };
+        let is_changing = self.member.is_rejoining() || self.member.seat().is_handing_over();
+        GroupReport {
+            member: self.shown.clone(),
+            coordinator: self.finder.known().and_then(|peer| peer.node),
+            is_rebalancing: self.member.is_subscribed() && is_changing,
+            fatal,
+            failure: failure(Activity::Membership).or_else(|| failure(Activity::Lookup)),
+            commit_failure: failure(Activity::Commit),
+            missing_topics: self
+                .member
+                .named()
+                .into_iter()
+                .filter_map(missing)
+                .collect(),
+            changes: self.member.seat().history.0.clone(),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The membership and its recent changes, for diagnosis.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+
+use crate::error::GroupError;
+use crate::model::{GroupMetadata, RebalanceEvent};
+
+const MAX_CHANGES: usize = 32;
+const MAX_NAMED_PARTITIONS: usize = 16;
+
+/// The state of the coordinator actor.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct GroupReport {
+    /// The current identity, which a poll may not have seen yet.
+    pub member: GroupMetadata,
+    /// The coordinator's node id.
+    pub coordinator: Option<i32>,
+    /// Whether a rebalance is in progress.
+    pub is_rebalancing: bool,
+    /// The error that ended the membership.
+    pub fatal: Option<GroupError>,
+    /// Why joins, heartbeats or offset lookups fail, and for how long they have.
+    pub failure: Option<(WireError, Duration)>,
+    /// The same for commits.
+    pub commit_failure: Option<(WireError, Duration)>,
+    /// Subscribed topics for which Metadata returns an error.
+    pub missing_topics: Vec<(Arc<str>, ErrorCode)>,
+    /// Newest first.
+    pub changes: VecDeque<AssignmentChange>,
+}
+
+/// A past change of the assignment, whether or not a listener saw it.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct AssignmentChange {
+    /// When it happened.
+    pub at: Instant,
+    /// The event, with its first partitions only.
+    pub event: RebalanceEvent,
+    /// The number of all its partitions.
+    pub count: usize,
+}
+
+/// The most recent changes, in bounded memory.
+#[derive(Debug, Default)]
+pub(crate) struct History(pub(crate) VecDeque<AssignmentChange>);
+
+impl History {
+    pub(crate) fn record(
+        &mut self,
+        at: Instant,
+        kind: fn(Vec<TopicPartition>) -> RebalanceEvent,
+        partitions: &[TopicPartition],
+    ) {
+        self.0.truncate(MAX_CHANGES - 1);
+        self.0.push_front(AssignmentChange {
+            at,
+            event: kind(
+                partitions
+                    .iter()
+                    .take(MAX_NAMED_PARTITIONS)
+                    .cloned()
+                    .collect(),
+            ),
+            count: partitions.len(),
+        });
+    }
+}
