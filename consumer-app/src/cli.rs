@@ -4,6 +4,7 @@ mod broker;
 mod check;
 mod connect;
 mod consume;
+mod inspect;
 mod interrupt;
 mod lag;
 mod log;

@@ -51,11 +51,14 @@
 //! | `aws-msk-iam`, `google` (opt-in) | authentication to Amazon MSK and Google Cloud |
 //! | `json` | `Record::key_json` and `Record::value_json` |
 //! | `metrics` | `MetricsExporter`, for the `metrics` crate |
+//! | `inspector` | a status page, health routes and Prometheus metrics; `cli` includes it |
 //! | `cli` | the command-line tool, which depends on clap and the test broker |
 
 pub mod check;
 pub mod config;
 pub mod health;
+#[cfg(feature = "inspector")]
+pub mod inspector;
 pub mod processor;
 #[cfg(feature = "test-util")]
 pub mod testing;
@@ -114,6 +117,8 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/delivery-guarantees.md")]
 #[doc = include_str!("../../docs/guide/errors-and-shutdown.md")]
 #[doc = include_str!("../../docs/guide/getting-started.md")]
+#[doc = include_str!("../../docs/guide/health.md")]
+#[doc = include_str!("../../docs/guide/inspector.md")]
 #[doc = include_str!("../../docs/guide/processor.md")]
 #[doc = include_str!("../../docs/guide/security.md")]
 #[doc = include_str!("../../docs/guide/testing.md")]

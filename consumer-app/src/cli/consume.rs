@@ -17,6 +17,7 @@ use tracing::warn;
 use self::ends::Ends;
 use self::silence::{Silence, Stage};
 use super::connect::{Connection, Own};
+use super::inspect::Inspect;
 use super::interrupt::Interrupt;
 use super::output::{OutputFormat, Reader, RecordView, RecordWriter, Separator, TextLayout};
 use super::start_from::StartFrom;
@@ -63,6 +64,8 @@ pub(super) struct Arguments {
     /// With --output text: the separator after each record.
     #[arg(short = 'D', long, value_name = "TEXT", default_value = "\\n")]
     separator: Separator,
+    #[command(flatten)]
+    inspect: Inspect,
 }
 
 const EXAMPLES: &str = "\
@@ -88,6 +91,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         log::note(note);
     }
     let mut consumer = arguments.connection.open(&arguments.own()?).await?;
+    let _inspector = arguments.inspect.start(&consumer)?;
     let end = print(&mut consumer, &arguments, &mut interrupt).await;
     match end {
         Ok(End::Done | End::Interrupted) => consumer.close(CLOSE).await?,

@@ -2,6 +2,7 @@
 
 mod check;
 mod embedded;
+mod live;
 mod progress;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ use tracing::info;
 use self::check::Check;
 use self::embedded::{Embedded, NODES, PARTITIONS, TOPIC};
 use self::progress::Progress;
+use super::inspect::Inspect;
 use super::interrupt::Interrupt;
 use super::stdout;
 use super::tally::Rate;
@@ -26,12 +28,17 @@ const CLOSE: Duration = Duration::from_secs(5);
 #[derive(Debug, clap::Args)]
 pub(super) struct Arguments {
     /// How many records to produce and read. They are kept in memory, about 100 bytes each.
-    #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
+    #[arg(long, value_name = "N", conflicts_with = "inspect", default_value_t = 1_000_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     records: u64,
+    #[command(flatten)]
+    inspect: Inspect,
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut interrupt = Interrupt::listen()?;
+    if arguments.inspect.is_requested() {
+        return live::run(&arguments.inspect, interrupt).await;
+    }
     tokio::select! {
         biased;
         () = interrupt.wait() => Err(anyhow!("interrupted")),

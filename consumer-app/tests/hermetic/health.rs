@@ -1,5 +1,6 @@
 //! Liveness, readiness and the snapshot.
 
+mod inspector;
 mod partitions;
 mod processor;
 

@@ -1,0 +1,150 @@
+//! The Prometheus text format. Each scrape is rendered from a snapshot rather than a recorder, so the series of a revoked partition
+//! end at once. Names are those that `MetricsExporter` yields with `metrics-exporter-prometheus`.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Write};
+
+use crate::health::{Health, PartitionSnapshot, PartitionStatus};
+use crate::{MetricKind, Metrics};
+
+pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+pub(super) struct Exposition<'a> {
+    client_id: &'a str,
+    /// The lines of each metric, by group and name. They must be adjacent, even if the metric has several scopes.
+    families: BTreeMap<(&'static str, &'static str), Family>,
+}
+
+struct Family {
+    /// The start of each sample: the name and the `client_id` label.
+    prefix: String,
+    text: String,
+}
+
+impl<'a> Exposition<'a> {
+    pub(super) const fn new(client_id: &'a str) -> Self {
+        Self {
+            client_id,
+            families: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn health(&mut self, health: &Health) {
+        self.gauge("live", "0 if the consumer needs a restart, otherwise 1.")
+            .sample(&[], u8::from(health.is_live()));
+        self.gauge(
+            "ready",
+            "1 if the consumer can receive records, otherwise 0.",
+        )
+        .sample(&[], u8::from(health.is_ready()));
+        self.gauge("problems", "Problems in the health report.")
+            .sample(&[], health.problems.len());
+    }
+
+    pub(super) fn partitions(&mut self, partitions: &[PartitionSnapshot]) {
+        let family = self.gauge("partitions", "Assigned partitions by status.");
+        for status in PartitionStatus::ALL {
+            let count = partitions
+                .iter()
+                .filter(|partition| partition.status == *status)
+                .count();
+            family.sample(&[("status", status)], count);
+        }
+        let family = self.gauge(
+            "partition_stalled",
+            "1 for each partition that a fault stops.",
+        );
+        for PartitionSnapshot {
+            topic,
+            partition,
+            status,
+            ..
+        } in partitions
+        {
+            if status.is_stalled() {
+                family.sample(
+                    &[
+                        ("topic", &Escaped(topic)),
+                        ("partition", partition),
+                        ("status", status),
+                    ],
+                    1,
+                );
+            }
+        }
+    }
+
+    pub(super) fn metrics(&mut self, metrics: &Metrics) {
+        for metric in metrics.iter() {
+            let definition = metric.definition;
+            let family = self.family(
+                definition.group(),
+                definition.name(),
+                definition.kind(),
+                definition.meaning(),
+            );
+            match (&metric.topic.map(Escaped), &metric.partition) {
+                (Some(topic), Some(partition)) => {
+                    family.sample(&[("topic", topic), ("partition", partition)], metric.value)
+                }
+                (Some(topic), None) => family.sample(&[("topic", topic)], metric.value),
+                (None, _) => family.sample(&[], metric.value),
+            }
+        }
+    }
+
+    pub(super) fn finish(self) -> String {
+        self.families
+            .into_values()
+            .map(|family| family.text)
+            .collect()
+    }
+
+    fn gauge(&mut self, name: &'static str, help: &str) -> &mut Family {
+        self.family("consumer", name, MetricKind::Gauge, help)
+    }
+
+    fn family(
+        &mut self,
+        group: &'static str,
+        name: &'static str,
+        kind: MetricKind,
+        help: &str,
+    ) -> &mut Family {
+        self.families.entry((group, name)).or_insert_with(|| {
+            let name = format!("kafka_{group}_{name}").replace('-', "_");
+            let kind = match kind {
+                MetricKind::Counter => "counter",
+                MetricKind::Gauge => "gauge",
+            };
+            Family {
+                prefix: format!("{name}{{client_id=\"{}\"", Escaped(self.client_id)),
+                text: format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"),
+            }
+        })
+    }
+}
+
+impl Family {
+    fn sample(&mut self, labels: &[(&str, &dyn Display)], value: impl Display) {
+        self.text.push_str(&self.prefix);
+        // Writing to a `String` cannot fail.
+        for (name, label) in labels {
+            let _ = write!(self.text, ",{name}=\"{label}\"");
+        }
+        let _ = writeln!(self.text, "}} {value}");
+    }
+}
+
+/// A label value.
+struct Escaped<'a>(&'a str);
+
+impl Display for Escaped<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.chars().try_for_each(|character| match character {
+            '\\' | '"' => write!(f, "\\{character}"),
+            '\n' => f.write_str("\\n"),
+            _ => f.write_char(character),
+        })
+    }
+}

@@ -1,0 +1,192 @@
+//! The inspector's routes. `integration-tests/inspector` tests the page in a browser and the metrics in Prometheus.
+
+use std::io::ErrorKind;
+
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::Request;
+use consumer_app::health::PartitionStatus;
+use consumer_app::inspector::Inspector;
+use test_broker::{ProducerRecord, TestBroker};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::task::LocalSet;
+use tower_service::Service;
+
+use super::{SECOND, poll_for};
+use crate::support::{broker, broker_with, builder, consumer, read, reader_of, run, tp};
+
+const ROUTES: [&str; 5] = [
+    "/",
+    "/snapshot",
+    "/health/live",
+    "/health/ready",
+    "/metrics",
+];
+
+async fn send(router: &Router, method: &str, path: &str) -> (u16, String) {
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .body(Body::empty())
+        .unwrap();
+    let (head, body) = router.clone().call(request).await.unwrap().into_parts();
+    let body = to_bytes(body, usize::MAX).await.unwrap();
+    (
+        head.status.as_u16(),
+        String::from_utf8(body.into()).unwrap(),
+    )
+}
+
+#[test]
+fn nested_probes_follow_an_outage_and_a_close() {
+    run(async {
+        let broker = broker(1);
+        let mut consumer = reader_of(&broker, 1, &[]).await;
+        let app = Router::new().nest("/kafka", Inspector::new(consumer.handle()).router());
+        let check = async |live: bool, ready: bool| {
+            let (_, metrics) = send(&app, "GET", "/kafka/metrics").await;
+            for (probe, passes) in [("live", live), ("ready", ready)] {
+                let (status, body) = send(&app, "GET", &format!("/kafka/health/{probe}")).await;
+                assert_eq!(status, if passes { 200 } else { 503 }, "{body}");
+                let sample = format!(
+                    "kafka_consumer_{probe}{{client_id=\"test\"}} {}\n",
+                    u8::from(passes)
+                );
+                assert!(metrics.contains(&sample), "{metrics}");
+            }
+        };
+        poll_for(&mut consumer, 1).await;
+        check(true, true).await;
+        broker.kill_node(1).await.unwrap();
+        poll_for(&mut consumer, 6).await;
+        check(true, false).await;
+        consumer.close(SECOND).await.unwrap();
+        check(false, false).await;
+        let (_, page) = send(&app, "GET", "/kafka").await;
+        for status in PartitionStatus::ALL {
+            assert!(
+                page.contains(&format!("{status}: {{ tone")),
+                "the page lacks {status}"
+            );
+        }
+    });
+}
+
+#[test]
+fn actors_that_do_not_run_fail_liveness() {
+    run(async {
+        let (broker, suspended) = (broker(1), LocalSet::new());
+        let consumer = suspended.run_until(async { consumer(&broker) }).await;
+        let (status, body) = send(
+            &Inspector::new(consumer.handle()).router(),
+            "GET",
+            "/health/live",
+        )
+        .await;
+        assert_eq!(status, 503);
+        assert!(body.contains("do not respond"), "{body}");
+    });
+}
+
+#[test]
+fn routes_are_read_only_and_show_no_password_or_record() {
+    run(async {
+        let broker = TestBroker::builder()
+            .topic("t", 1)
+            .sasl(["PLAIN"])
+            .start_in_memory()
+            .unwrap();
+        let record = ProducerRecord::new("s3cret")
+            .key("s3cret")
+            .header("s3cret", "s3cret");
+        broker.produce("t", 0, [record]).unwrap();
+        let jaas = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="s3cret";"#;
+        let keys = [
+            ("security.protocol", "SASL_PLAINTEXT"),
+            ("sasl.mechanism", "PLAIN"),
+            ("sasl.jaas.config", jaas),
+        ];
+        let mut consumer = reader_of(&broker, 1, &keys).await;
+        let router = Inspector::new(consumer.handle()).router();
+        for (password, records) in [("other", 0), ("s3cret", 1)] {
+            broker.set_user("a", password);
+            poll_for(&mut consumer, 10).await;
+            assert_eq!(consumer.snapshot().await.unwrap().records_consumed, records);
+            for route in ROUTES {
+                let (_, body) = send(&router, "GET", route).await;
+                assert!(!body.is_empty() && !body.contains("s3cret"), "{body}");
+                assert_eq!(send(&router, "POST", route).await.0, 405);
+            }
+        }
+    });
+}
+
+#[test]
+fn series_are_escaped_and_end_with_the_assignment() {
+    run(async {
+        let broker = broker_with(&[5]);
+        let mut consumer = reader_of(
+            &broker,
+            2,
+            &[("client.id", "a\"\\\nb"), ("max.poll.records", "2")],
+        )
+        .await;
+        read(&mut consumer, 2).await;
+        let router = Inspector::new(consumer.handle()).router();
+        let (_, text) = send(&router, "GET", "/metrics").await;
+        for line in [
+            r#"kafka_consumer_fetch_manager_metrics_records_lag{client_id="a\"\\\nb",topic="t",partition="0"} 3"#,
+            r#"kafka_consumer_partition_stalled{client_id="a\"\\\nb",topic="t",partition="1",status="unknown_partition"} 1"#,
+            "# TYPE kafka_consumer_fetch_manager_metrics_records_consumed_total counter",
+        ] {
+            assert_eq!(
+                text.lines().filter(|actual| *actual == line).count(),
+                1,
+                "{line} in {text}"
+            );
+        }
+        consumer.assign([tp(1)]).await.unwrap();
+        assert!(
+            !send(&router, "GET", "/metrics")
+                .await
+                .1
+                .contains(r#"partition="0""#)
+        );
+    });
+}
+
+#[tokio::test]
+async fn the_server_checks_the_host_reports_a_busy_port_and_stops_on_drop() {
+    let broker = broker(1);
+    let consumer = builder(&broker).build().await.unwrap();
+    let inspector = Inspector::new(consumer.handle());
+    let server = inspector
+        .clone()
+        .start_on(([127, 0, 0, 1], 0).into())
+        .unwrap();
+    let address = server.local_addr();
+    let mut idle = TcpStream::connect(address).await.unwrap();
+    for (host, status) in [
+        ("localhost:1", 200),
+        ("127.0.0.1", 200),
+        ("[::1]:1", 200),
+        ("localhost.example", 403),
+        ("a b", 403),
+    ] {
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        let request = format!("GET /snapshot HTTP/1.0\r\nHost: {host}\r\n\r\n");
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        assert!(
+            response.starts_with(&format!("HTTP/1.0 {status}")),
+            "{host}: {response}"
+        );
+    }
+    let error = inspector.start_on(address).unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::AddrInUse);
+    assert!(error.to_string().contains(&address.to_string()));
+    drop(server);
+    assert_eq!(idle.read(&mut [0]).await.unwrap(), 0);
+}

@@ -1,0 +1,131 @@
+// The inspector of the real binary, in Chromium and Prometheus. Run by `.ci/full inspector`; SCREENSHOTS=DIR keeps screenshots.
+
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { TIMEOUT_MS, broker, inspected, launchBrowser, prometheus, until } from "./processes.js";
+
+const ROWS = "#partitions tbody tr";
+const MARKUP = `<img src=x onerror="document.title='injected'">\\</script>`;
+
+const browser = await launchBrowser();
+after(() => browser.close());
+
+/** Opens a page. `faults` collects its exceptions, console errors and requests for anything but itself and the snapshot. */
+async function open(t, url, prepare) {
+  const page = await browser.newPage({ viewport: { width: 1360, height: 700 } });
+  t.after(() => page.close());
+  page.setDefaultTimeout(TIMEOUT_MS);
+  const faults = [];
+  const expected = [url, url.replace(/\/?$/, "/snapshot")];
+  page.on("pageerror", (error) => faults.push(error));
+  page.on("console", (message) => message.type() === "error" && faults.push(message.text()));
+  page.on("request", (request) => expected.includes(request.url()) || faults.push(request.url()));
+  await prepare?.(page);
+  await page.goto(url);
+  const sees = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
+  return { page, faults, sees };
+}
+
+async function screenshot(page, name) {
+  if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`), fullPage: true });
+}
+
+test("quickstart shows live traffic and each staged incident", async (t) => {
+  const app = await inspected(t, "quickstart");
+  const { page, faults, sees } = await open(t, `http://${app.address}/`);
+  const query = await prometheus(t, app.address);
+  await sees("#throughput strong", /^[1-9]/);
+  await sees("#lag strong", /^[1-9]/);
+  await sees("#brokers tr", /Connected\d+/);
+  await sees("#memory dd", /[KM]iB/);
+  await sees(ROWS, /refunds-0Paused/);
+  await sees(ROWS, /refunds-1Open transaction/);
+  await sees("#rebalances tr", "Revoked");
+  await sees("#health", "Healthy");
+  await sees(ROWS, /refunds-2No leader/);
+  await page.click("#freeze");
+  assert.equal(await page.textContent("#health"), "Degraded");
+  assert.match(await page.textContent(ROWS), /^refunds-2/);
+  assert.ok(await page.$eval("#throughput polyline", (line) => line.points.length > 2));
+  await screenshot(page, "light");
+  await page.hover("#lag svg");
+  await sees("#lag p", / at \d\d:/);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 390, height: 800 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+  await screenshot(page, "phone");
+  await query('rate(kafka_consumer_fetch_manager_metrics_records_consumed_total{topic="payments"}[1m]) > 0');
+  assert.deepEqual(faults, []);
+
+  await page.click("#freeze");
+  assert.equal(await app.stop("SIGINT"), 0);
+  await sees("#health", "Disconnected");
+  await sees("main.stale");
+});
+
+test("10,000 partitions are paged, filtered, sorted and scraped, also in an outage", async (t) => {
+  const cluster = await broker(t, "--nodes=3", "--topic=wide:10000");
+  const app = await inspected(t, "consume", "-b", cluster.address, "-t", "wide");
+  const { page, faults, sees } = await open(t, `http://${app.address}/`);
+  const query = await prometheus(t, app.address);
+  const firstName = () => page.textContent(`${ROWS} td`);
+  await sees("#statuses button", "Caught up 10,000");
+  assert.ok((await page.locator("*").count()) < 1000);
+  await page.click("#next");
+  assert.equal(await page.textContent("#range"), "26–50 of 10,000");
+  assert.equal(await firstName(), "wide-25");
+  await page.dblclick("[data-sort=name]");
+  assert.equal(await firstName(), "wide-9999");
+  await page.fill("#filter", "wide-777");
+  assert.equal(await page.locator(ROWS).count(), 11);
+  await page.fill("#filter", "");
+  await page.click("#statuses [value=caught_up]");
+  await query("count(kafka_consumer_fetch_manager_metrics_records_lag) == 10000");
+  await query("kafka_consumer_ready == 1");
+
+  await cluster.stop("SIGKILL");
+  await sees("#health", "Not ready");
+  await sees(ROWS, "No partition matches");
+  await page.click("#statuses [value=broker_unavailable]");
+  await sees("#lag p", "lower bound for 10,000 partitions");
+  await page.emulateMedia({ colorScheme: "dark" });
+  await screenshot(page, "outage");
+  await query('count(kafka_consumer_partition_stalled{status="broker_unavailable"}) == 10000');
+  await query("kafka_consumer_ready == 0 and kafka_consumer_live == 1");
+  await query("sum(scrape_samples_scraped) == count({client_id!=''})");
+  assert.deepEqual(faults, []);
+});
+
+test("names and messages are text, also under a path prefix", async (t) => {
+  const cluster = await broker(t, "--topic=t:1");
+  const app = await inspected(t, "consume", "-b", cluster.address, "-t", "t", "-g", MARKUP, "-X", `client.id=${MARKUP}`);
+  const origin = `http://${app.address}`;
+  const query = await prometheus(t, app.address);
+  const snapshot = await until(async () => {
+    const snapshot = await (await fetch(`${origin}/snapshot`)).json();
+    return snapshot.partitions.length && snapshot;
+  });
+  // The test broker rejects such names, so they are added to a real snapshot.
+  Object.assign(snapshot.partitions[0], { topic: MARKUP, detail: MARKUP });
+  Object.assign(snapshot.brokers[0], { address: MARKUP, rack: MARKUP, error: MARKUP });
+  snapshot.group.rebalances[0].partitions = [MARKUP];
+  snapshot.health.problems = [{ severity: "degraded", message: MARKUP }];
+  let reply = { json: snapshot };
+  const { page, faults, sees } = await open(t, `${origin}/ops/kafka`, async (page) => {
+    await page.route("**/ops/kafka", async (route) => route.fulfill({ response: await route.fetch({ url: origin }) }));
+    await page.route("**/ops/kafka/snapshot", (route) => route.fulfill(reply));
+  });
+  await sees("#client", MARKUP);
+  assert.equal((await page.innerText("body")).split(MARKUP).length - 1, 9);
+  assert.equal(await page.locator("img").count(), 0);
+  assert.equal((await query("kafka_consumer_live")).metric.client_id, MARKUP);
+  assert.deepEqual(faults, []);
+
+  reply = { status: 503, json: { status: "down", problems: [{ severity: "down", message: "closed" }] } };
+  await sees("#health", "Down");
+  reply = { status: 502, body: "Bad Gateway" };
+  await sees("#problems", "HTTP status 502");
+  reply = { json: snapshot };
+  await sees("main:not(.stale)");
+});
