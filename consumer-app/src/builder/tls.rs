@@ -89,7 +89,8 @@ impl ConsumerBuilder {
 
     fn tls_path(mut self, key: &'static str, path: &Path) -> Self {
         if let Some(path) = path.to_str().filter(|path| !path.trim().is_empty()) {
-            return self.tls().set(key, path);
+            self.errors.extend(self.config.set_typed(key, path).err());
+            return self.tls();
         }
         let reason = "the path is empty or not UTF-8".to_owned();
         self.errors.push(ConfigError::Unusable { key, reason });

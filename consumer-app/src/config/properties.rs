@@ -18,8 +18,11 @@ impl ConsumerConfig {
     /// # Errors
     /// The errors in the syntax and the values, up to 1000. An unknown key that may be part of a secret is reported by its line number.
     pub fn from_properties(text: &str) -> Result<Self, ConfigErrors> {
+        // A continued JAAS entry may have a line `debug=true`, which is not librdkafka's key.
+        let may_be_literal =
+            |key: &str, value: &str| !dialect::needs_jvm(key) && is_free_text(key, value);
         let has_key = |test: fn(&str) -> bool| {
-            syntax::parse(text, |_, _| true)
+            syntax::parse(text, may_be_literal)
                 .flatten()
                 .any(|entry| test(&entry.key))
         };

@@ -86,6 +86,13 @@ impl ConsumerConfig {
         Ok(())
     }
 
+    /// Sets a field for a typed builder method, whose choice of key says nothing about the dialect.
+    #[cfg(feature = "tls")]
+    pub(crate) fn set_typed(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+        self.forget(name);
+        self.assign(key::find(name)?, value)
+    }
+
     fn skip_or_reject(
         &mut self,
         key: &ConfigKey,

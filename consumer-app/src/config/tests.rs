@@ -1,6 +1,7 @@
 //! Tests of the configuration. What Java makes of the same input is in `tests/java`, written by the program there.
 
 mod bootstrap;
+mod clients;
 mod dialects;
 mod document;
 mod documentation;

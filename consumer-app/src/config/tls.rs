@@ -112,6 +112,15 @@ impl ConsumerConfig {
         self.tls.ssl_ca_location = None;
         self.tls.ssl_ca_pem = None;
         self.tls.ssl_truststore_password = password.map(Secret::new);
+        for key in [
+            "ssl.truststore.location",
+            "ssl.truststore.certificates",
+            "ssl.ca.location",
+            "ssl.ca.pem",
+            "ssl.truststore.password",
+        ] {
+            self.forget(key);
+        }
         self.given.insert("ssl.truststore.password");
     }
 
@@ -125,11 +134,24 @@ impl ConsumerConfig {
         self.tls.ssl_certificate_location = None;
         self.tls.ssl_certificate_pem = None;
         self.tls.ssl_keystore_password = password.map(Secret::new);
+        for key in [
+            "ssl.keystore.location",
+            "ssl.keystore.key",
+            "ssl.keystore.certificate.chain",
+            "ssl.key.location",
+            "ssl.key.pem",
+            "ssl.certificate.location",
+            "ssl.certificate.pem",
+            "ssl.keystore.password",
+        ] {
+            self.forget(key);
+        }
         self.given.insert("ssl.keystore.password");
     }
 
     pub(crate) fn set_key_password(&mut self, password: &str) {
         self.tls.ssl_key_password = Some(Secret::new(password));
+        self.forget("ssl.key.password");
         self.given.insert("ssl.key.password");
     }
 

@@ -1,7 +1,10 @@
 //! Settings from the command line and from files.
 
+#[cfg(feature = "oidc")]
+mod files;
+
 use crate::broker::Broker;
-use crate::process::run;
+use crate::process::{Program, run};
 
 #[test]
 fn f078_servers_are_read_as_people_write_them() {
@@ -125,5 +128,45 @@ fn f076_wrong_usage_is_told_before_anything_is_done() {
         assert_eq!(ended.code, Some(2), "{words:?}: {}", ended.stderr);
         assert!(ended.stdout.is_empty());
         assert!(ended.stderr.contains(part), "{words:?}: {}", ended.stderr);
+    }
+}
+
+#[test]
+fn the_environment_is_read_on_request_and_ranks_between_file_and_properties() {
+    let broker = Broker::with_records("t", 1, 1);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &file,
+        format!("bootstrap.servers={}\nclient.id=file", broker.address),
+    )
+    .unwrap();
+    let command = [
+        "consume",
+        "-t",
+        "t",
+        "-e",
+        "-F",
+        file.path().to_str().unwrap(),
+    ];
+    let variables = [
+        ("KAFKA_CLIENT_ID", "kafka"),
+        ("APP_CLIENT_ID", "app"),
+        ("KAFKA_HEAP_OPTS", "-Xmx1G"),
+    ];
+    for (options, client_id) in [
+        (&[][..], "file"),
+        (&["--env"], "kafka"),
+        (&["--env", "APP_"], "app"),
+        (&["--env", "-X", "client.id=x"], "x"),
+    ] {
+        let ended = Program::start_with(&[&command, options].concat(), &variables).ended();
+        assert_eq!(ended.quiet(), b"0\n");
+        assert!(
+            broker
+                .requests()
+                .iter()
+                .any(|request| request.client_id.as_deref() == Some(client_id)),
+            "{options:?}"
+        );
     }
 }

@@ -144,6 +144,7 @@ fn a_librdkafka_configuration_keeps_librdkafkas_meaning() {
     for config in [
         environment,
         parse("acks=all"),
+        parse("sasl.jaas.config=Module required \\\n debug=true;"),
         explicit.overridden_by(&parse("debug=all")),
     ] {
         assert_eq!(config.isolation_level(), IsolationLevel::ReadUncommitted);
@@ -220,4 +221,21 @@ fn only_ini_sections_for_consumers_are_accepted() {
     );
     let errors = errors_of(ConsumerConfig::from_properties("[staging]\nclient.id=a"));
     assert!(matches!(errors[..], [ConfigError::Syntax { line: 1, .. }]));
+}
+
+#[test]
+#[cfg(feature = "tls")]
+fn typed_methods_select_no_dialect_and_replace_placeholders() {
+    let builder = crate::Consumer::builder()
+        .set("ssl.truststore.certificates", "${env:CA}")
+        .tls_trust_store("ca.pem", None)
+        .tls_revocation_list("crl.pem")
+        .client_id("a");
+    let shown = format!("{builder:?}");
+    assert!(
+        shown.contains("crl.pem")
+            && !shown.contains("isolation.level")
+            && !shown.contains("certificates"),
+        "{shown}"
+    );
 }
