@@ -21,7 +21,7 @@ pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<(String, String
             .to_string_lossy()
             .into_owned();
         if path.is_dir() {
-            if name != "target" && !name.starts_with('.') {
+            if name != "target" && name != "node_modules" && !name.starts_with('.') {
                 files(&path, suffix, found);
             }
         } else if name.ends_with(suffix) {
