@@ -13,15 +13,19 @@ mod perf;
 mod quickstart;
 mod start_from;
 mod stdout;
+mod table;
 mod tally;
 #[cfg(test)]
 mod tests;
 mod throttle;
+mod topics;
 mod usage;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
+use clap_complete::Shell;
 
 use self::usage::WrongUsage;
 
@@ -50,18 +54,23 @@ enum Command {
     Broker(broker::Arguments),
     /// Diagnose the connection to a cluster and its ACLs, without changing anything.
     Check(check::Arguments),
-    /// Print the records of topics.
-    Consume(consume::Arguments),
+    /// Print the records of topics; the default if the first argument is an option, as in `consumer-app -C -b HOST -t TOPIC`.
+    Consume(Box<consume::Arguments>),
+    /// List topics with their partitions and leaders.
+    Topics(topics::Arguments),
     /// Measure consumer throughput on a topic.
     Perf(perf::Arguments),
-    /// Show the lag of a consumer group.
+    /// Print a shell completion script.
+    Completions { shell: Shell },
+    /// Show the lag of consumer groups.
     Lag(lag::Arguments),
 }
 
 pub(crate) fn main() -> ExitCode {
     // wrong usage ends here, with the same exit code
-    let arguments = Arguments::parse();
-    log::start(arguments.log_format);
+    let arguments = Arguments::parse_from(with_default_command(std::env::args_os().collect()));
+    let is_quiet = matches!(&arguments.command, Command::Consume(consume) if consume.quiet);
+    log::start(arguments.log_format, is_quiet);
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
@@ -82,12 +91,41 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
+/// The command lines of kcat and the console consumer have no subcommand.
+fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
+    const TOP_LEVEL: [&str; 5] = ["-h", "--help", "-V", "--version", "--log-format"];
+    if let Some(first) = words.get(1).and_then(|word| word.to_str())
+        && first.starts_with('-')
+        && !TOP_LEVEL.iter().any(|option| first.starts_with(option))
+    {
+        words.insert(1, "consume".into());
+    }
+    words
+}
+
+fn completions(shell: Shell) -> anyhow::Result<()> {
+    // The generator would panic on a closed pipe.
+    let mut script = Vec::new();
+    clap_complete::generate(
+        shell,
+        &mut Arguments::command(),
+        env!("CARGO_PKG_NAME"),
+        &mut script,
+    );
+    // clap_complete 4.6 spells a hyphenated program name in two ways, so that Bash would match no subcommand.
+    let script = str::from_utf8(&script)?.replace("consumer__subcmd__app", "consumer__app");
+    let _ = stdout::print(script.trim_end())?;
+    Ok(())
+}
+
 async fn run(command: Command) -> anyhow::Result<()> {
     match command {
         Command::Quickstart(arguments) => quickstart::run(arguments).await,
         Command::Broker(arguments) => broker::run(arguments).await,
         Command::Check(arguments) => check::run(arguments).await,
-        Command::Consume(arguments) => consume::run(arguments).await,
+        Command::Consume(arguments) => consume::run(*arguments).await,
+        Command::Topics(arguments) => topics::run(arguments).await,
+        Command::Completions { shell } => completions(shell),
         Command::Perf(arguments) => perf::run(arguments).await,
         Command::Lag(arguments) => lag::run(arguments).await,
     }

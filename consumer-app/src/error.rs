@@ -99,6 +99,15 @@ pub enum Error {
         /// The requested timestamp, in milliseconds.
         timestamp: i64,
     },
+    /// A broker did not return its groups or their offsets, despite retries. The consumer's state is unchanged.
+    #[error("cannot list the consumer groups: {reason}")]
+    #[non_exhaustive]
+    GroupsUnknown {
+        /// The last failure.
+        reason: String,
+        /// Whether a later call may succeed.
+        is_retriable: bool,
+    },
     /// An offset lookup (ListOffsets) failed. The consumer's state is unchanged.
     #[error("{}: ListOffsets failed: {error}{}", names(partitions), offsets_advice(*error))]
     OffsetsUnknown {
@@ -207,6 +216,7 @@ impl Error {
             Self::UnknownTopic { error, .. } | Self::OffsetsUnknown { error, .. } => {
                 error.is_retriable()
             }
+            Self::GroupsUnknown { is_retriable, .. } => *is_retriable,
             Self::BrokerUnusable { source } => source.is_retriable(),
             Self::Group(error) => error.is_retriable(),
             Self::NoPosition(error) => matches!(error, NoPosition::TimedOut(_)),

@@ -1,5 +1,6 @@
 //! Starts and connects the actors of one consumer.
 
+mod cluster;
 mod producer;
 mod settings;
 mod shutdown;
@@ -18,7 +19,6 @@ use session_actor::FetchStats;
 use tokio::sync::oneshot;
 
 pub(crate) use self::producer::GetProducer;
-use self::producer::LazyProducer;
 pub(crate) use self::settings::{bootstrap, reconnect, retry};
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 use self::wiring::{Direct, Wiring};
@@ -133,7 +133,9 @@ pub(crate) fn start(mut plan: Plan, ended: oneshot::Sender<()>) -> Result<Starte
     wiring.start_metadata(contexts.metadata);
     contexts.facade.run(FacadeActor {
         ports: ports.clone(),
-        producer: LazyProducer::new(wiring),
+        wiring,
+        snapshot: None,
+        producer: None,
         ended: Some(ended),
     });
     Ok(Started { ports, group })

@@ -51,17 +51,22 @@ pub(super) struct Own<'a> {
     pub(super) weak: Vec<(&'static str, &'a str)>,
     /// Whatever else is said.
     pub(super) strong: Vec<(&'static str, &'a str)>,
-    /// Whether a `group.id` from the settings applies, for commands that commit nothing.
+    /// Whether a `group.id` from the settings applies without `--group`.
     pub(super) keeps_group: bool,
+}
+
+/// Starts the consumer. Invalid settings are a usage error.
+pub(super) async fn build(builder: ConsumerBuilder) -> anyhow::Result<Consumer> {
+    match builder.build().await {
+        Err(Error::Config(errors)) => Err(WrongUsage::new(errors).into()),
+        built => Ok(built?),
+    }
 }
 
 impl Connection {
     /// The consumer. What is wrong with its settings is wrong usage.
     pub(super) async fn open(&self, own: &Own<'_>) -> anyhow::Result<Consumer> {
-        match self.builder(own)?.build().await {
-            Err(Error::Config(errors)) => Err(WrongUsage::new(errors).into()),
-            built => Ok(built?),
-        }
+        build(self.builder(own)?).await
     }
 
     /// From the weakest to the strongest.

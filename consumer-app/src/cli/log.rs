@@ -26,8 +26,9 @@ pub(super) enum Format {
 }
 
 /// Begins to write to stderr. Once per process.
-pub(super) fn start(format: Format) {
-    let (filter, ignored) = filter(std::env::var("RUST_LOG").ok().as_deref());
+pub(super) fn start(format: Format, is_quiet: bool) {
+    let directives = std::env::var("RUST_LOG").ok();
+    let (filter, ignored) = filter(directives.as_deref().or(is_quiet.then_some("error")));
     // a closed stderr is no reason to stop
     let layer = Layer::new()
         .with_writer(io::stderr)

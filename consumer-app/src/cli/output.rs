@@ -1,33 +1,61 @@
 //! Records as the command line prints them. Nothing else goes to the same place: notes, errors and progress are for
 //! others to print elsewhere.
 
+mod envelope;
 mod json;
+mod pack;
 mod separator;
 mod sink;
+mod template;
+mod terminal;
 #[cfg(test)]
 mod tests;
-mod text;
 
+use std::ffi::CStr;
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
-pub(crate) use separator::Separator;
+use consumer_app::TimestampType;
+pub(crate) use pack::Pack;
 pub(crate) use sink::Reader;
-pub(crate) use text::TextLayout;
+pub(crate) use template::Template;
+pub(crate) use terminal::{Target, printable};
 
 use sink::Sink;
 
 /// What is printed of the records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum OutputFormat {
-    // these lines are also what --help says
-    /// The value ("null" for a null), and the key with --key-separator.
-    Text,
-    /// The whole record, as one JSON object per line.
+#[derive(Debug, Clone)]
+pub(crate) enum Layout {
+    Text(Template),
     Json,
-    /// Only the number of records, on exit.
+    /// kcat's JSON, followed by this separator.
+    Envelope(Vec<u8>),
     Count,
 }
+
+/// Whose conventions apply where this program's differ from kcat's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Native,
+    Kcat,
+}
+
+impl Dialect {
+    /// Applies to the fields that kcat prints as C strings, which end at a NUL.
+    fn string(self, bytes: &[u8]) -> &[u8] {
+        match self {
+            Self::Native => bytes,
+            Self::Kcat => CStr::from_bytes_until_nul(bytes).map_or(bytes, CStr::to_bytes),
+        }
+    }
+}
+
+fn append_integer(number: impl itoa::Integer, output: &mut Vec<u8>) {
+    output.extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+}
+
+/// A header's name and value.
+pub(crate) type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
 /// A record to print.
 #[derive(Debug, Clone)]
@@ -37,6 +65,9 @@ pub(crate) struct RecordView<'a, H> {
     pub(crate) offset: i64,
     /// In ms since the epoch as stored: -1 is none.
     pub(crate) timestamp: i64,
+    pub(crate) timestamp_type: TimestampType,
+    /// The id of the broker that serves the partition.
+    pub(crate) broker: Option<i32>,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     /// Names and values, in their order, repeated names and all.
@@ -52,8 +83,8 @@ pub(crate) struct RecordView<'a, H> {
 #[derive(Debug)]
 pub(crate) struct RecordWriter<W> {
     sink: Sink<W>,
-    format: OutputFormat,
-    layout: TextLayout,
+    layout: Layout,
+    target: Target,
     records: u64,
 }
 
@@ -62,11 +93,11 @@ pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(100);
 
 impl<W: Write> RecordWriter<W> {
     /// A writer that has written nothing.
-    pub(crate) fn new(output: W, format: OutputFormat, layout: TextLayout) -> Self {
+    pub(crate) fn new(output: W, layout: Layout, target: Target) -> Self {
         Self {
             sink: Sink::new(output),
-            format,
             layout,
+            target,
             records: 0,
         }
     }
@@ -74,18 +105,30 @@ impl<W: Write> RecordWriter<W> {
     /// Prints a record, now or later.
     ///
     /// # Errors
-    /// The output failed, other than by its reader's end. What was not written is lost.
-    pub(crate) fn write<'a, H>(&mut self, record: RecordView<'a, H>) -> io::Result<Reader>
+    /// The record does not match a pack string, or an [`io::Error`] other than a closed pipe. After the latter, buffered records
+    /// are lost.
+    pub(crate) fn write<'a, H>(&mut self, record: RecordView<'a, H>) -> anyhow::Result<Reader>
     where
-        H: IntoIterator<Item = (&'a [u8], Option<&'a [u8]>)>,
+        H: IntoIterator<Item = Header<'a>> + Clone,
     {
         self.records += 1;
-        match self.format {
-            OutputFormat::Text => self.layout.append(&record, self.sink.buffer()),
-            OutputFormat::Json => json::append(record, self.sink.buffer())?,
-            OutputFormat::Count => return Ok(self.sink.reader()),
+        let output = self.sink.buffer();
+        let start = output.len();
+        match &self.layout {
+            Layout::Text(template) => template.append(&record, self.target, output)?,
+            Layout::Json => {
+                json::append(record, output)?;
+                self.target.escape_json(output, start);
+                output.push(b'\n');
+            }
+            Layout::Envelope(separator) => {
+                envelope::append(record, output);
+                self.target.escape_json(output, start);
+                output.extend_from_slice(separator);
+            }
+            Layout::Count => return Ok(self.sink.reader()),
         }
-        self.sink.appended()
+        Ok(self.sink.appended()?)
     }
 
     /// To be called after each poll whose records have been printed, an empty one too: writes out what has waited
@@ -122,8 +165,8 @@ impl<W: Write> RecordWriter<W> {
     ///
     /// # Errors
     /// As for [`write`](Self::write).
-    pub(crate) fn finish(mut self) -> io::Result<Reader> {
-        if self.format == OutputFormat::Count {
+    pub(crate) fn finish(&mut self) -> io::Result<Reader> {
+        if matches!(self.layout, Layout::Count) {
             writeln!(self.sink.buffer(), "{}", self.records)?;
         }
         self.sink.flush()

@@ -10,7 +10,34 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-/// Where to begin: `beginning`, `latest`, an offset, or a time as RFC 3339 has it.
+/// One `--from` option. As in kcat, it can also set the end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Bound {
+    Start(StartFrom),
+    /// `e@MS`.
+    StopTime(i64),
+}
+
+impl FromStr for Bound {
+    type Err = StartFromError;
+
+    fn from_str(text: &str) -> Result<Self, StartFromError> {
+        match text.strip_prefix("e@") {
+            Some(time) => milliseconds(time).map(Self::StopTime),
+            None => text.parse().map(Self::Start),
+        }
+    }
+}
+
+fn milliseconds(text: &str) -> Result<i64, StartFromError> {
+    match text.parse() {
+        Ok(..0) => Err(StartFromError::BeforeEpoch),
+        Ok(time) => Ok(time),
+        Err(_) => Err(StartFromError::Unknown),
+    }
+}
+
+/// Where each partition starts.
 ///
 /// A number is always an offset. One that looks like a time is read as an offset too, since a long-lived partition
 /// gets there, and [`note`](Self::note) tells how it was read.
@@ -20,6 +47,10 @@ pub(crate) enum StartFrom {
     Beginning,
     /// The end of each partition.
     Latest,
+    /// The committed offset of `group.id`.
+    Stored,
+    /// This many offsets before the end.
+    BeforeEnd(i64),
     /// This offset.
     Offset(i64),
     /// The first record that is not older, in ms since 1970 in UTC.
@@ -43,7 +74,9 @@ pub(crate) enum StartFromError {
     #[error("the time is before 1970")]
     BeforeEpoch,
     /// None of what can be given.
-    #[error("expected beginning, latest, an offset, or a time like 2026-01-31T12:00:00Z")]
+    #[error(
+        "expected beginning, latest, stored, an offset, -N, s@MS, e@MS, or a time like 2026-01-31T12:00:00Z"
+    )]
     Unknown,
 }
 
@@ -52,17 +85,21 @@ impl FromStr for StartFrom {
 
     fn from_str(text: &str) -> Result<Self, StartFromError> {
         match text {
-            "beginning" => return Ok(Self::Beginning),
-            "latest" => return Ok(Self::Latest),
+            "beginning" | "earliest" => return Ok(Self::Beginning),
+            "stored" => return Ok(Self::Stored),
+            "latest" | "end" => return Ok(Self::Latest),
             _ => {}
+        }
+        if let Some(time) = text.strip_prefix("s@") {
+            return milliseconds(time).map(Self::Time);
         }
         let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
         if !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_digit()) {
-            let offset = text
-                .parse()
-                .ok()
-                .filter(|offset: &i64| !offset.is_negative());
-            return offset.map(Self::Offset).ok_or(StartFromError::NoOffset);
+            return match digits.parse() {
+                Ok(count @ 1..) if text.starts_with('-') => Ok(Self::BeforeEnd(count)),
+                Ok(offset) => Ok(Self::Offset(offset)),
+                Err(_) => Err(StartFromError::NoOffset),
+            };
         }
         match text.parse::<Timestamp>() {
             Ok(time) => Self::at(time),
@@ -115,6 +152,8 @@ impl fmt::Display for StartFrom {
         match self {
             Self::Beginning => f.write_str("beginning"),
             Self::Latest => f.write_str("latest"),
+            Self::Stored => f.write_str("stored"),
+            Self::BeforeEnd(count) => write!(f, "-{count}"),
             Self::Offset(offset) => write!(f, "{offset}"),
             Self::Time(millis) => match Timestamp::from_millisecond(*millis) {
                 Ok(time) => write!(f, "{time}"),

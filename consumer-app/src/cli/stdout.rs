@@ -17,6 +17,18 @@ pub(super) fn print(line: impl fmt::Display) -> io::Result<Reader> {
     }
 }
 
+/// Prints each row as a line of JSON.
+pub(super) fn print_json_lines(
+    rows: impl IntoIterator<Item: serde::Serialize>,
+) -> io::Result<Reader> {
+    for row in rows {
+        if print(serde_json::to_string(&row)?)? == Reader::Gone {
+            return Ok(Reader::Gone);
+        }
+    }
+    Ok(Reader::Listening)
+}
+
 /// Waits until the other end of the pipe that stdout is has been closed; for ever if stdout is no pipe. A write tells too,
 /// but there may be nothing to write for hours.
 #[cfg(unix)]

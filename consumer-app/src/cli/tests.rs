@@ -6,7 +6,9 @@ use clap::error::ErrorKind;
 use super::*;
 
 fn parse(line: &str) -> Result<Arguments, clap::Error> {
-    Arguments::try_parse_from(line.split_whitespace())
+    Arguments::try_parse_from(with_default_command(
+        line.split_whitespace().map(Into::into).collect(),
+    ))
 }
 
 fn is_wrong(line: &str) -> ErrorKind {
@@ -27,11 +29,14 @@ fn f076_wrong_usage_has_an_exit_code_of_its_own() {
         "consumer-app consume -b a:1",
         "consumer-app consume -b a:1 -t",
         "consumer-app consume -b a:1 -t x --from yesterday",
-        "consumer-app consume -b a:1 -t x --from -1",
+        "consumer-app consume -b a:1 -t x --from e@-1",
         "consumer-app consume -b a:1 -t x --partition -1",
         "consumer-app consume -b a:1 -t x --max-records many",
         "consumer-app consume -b a:1 -t x --output xml",
-        "consumer-app consume -b a:1 -t x --separator \\q",
+        "consumer-app consume -b a:1 -t x -s key=z",
+        "consumer-app consume -b a:1 x",
+        "consumer-app lag -b a:1",
+        "consumer-app lag -b a:1 -g x --watch NaN",
         "consumer-app perf -b a:1 -t x",
         "consumer-app perf -b a:1 -t x --records 0",
         "consumer-app perf -b a:1 -t x --records 1 --passes 0",

@@ -1,5 +1,7 @@
 //! The actor that keeps the other actors alive, reports their failures and stops them in order. It is not on the data path.
 
+use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actix::prelude::*;
@@ -8,10 +10,13 @@ use buffer_actor::messages::WakeReader;
 use coordinator_actor::LeaveOption;
 use coordinator_actor::messages::{self, GroupFailed};
 use fetch_actor::messages::CloseAll;
+use kafka_types::ClusterSnapshot;
+use producer_actor::Producer;
 use tokio::sync::oneshot;
 use tracing::{debug, error};
 
-use super::{LazyProducer, Ports};
+use super::Ports;
+use super::wiring::{Direct, Wiring};
 
 /// Upper limit on the time to close the fetch sessions.
 const LONGEST_CLOSE: Duration = Duration::from_secs(30);
@@ -21,7 +26,11 @@ const FAILED_CLOSE: Duration = Duration::from_secs(5);
 
 pub(crate) struct FacadeActor {
     pub(super) ports: Ports,
-    pub(super) producer: LazyProducer,
+    pub(super) wiring: Rc<Wiring<Direct>>,
+    /// The latest metadata.
+    pub(super) snapshot: Option<Arc<ClusterSnapshot>>,
+    /// Started on first use.
+    pub(super) producer: Option<Producer>,
     /// Dropped to signal that shutdown is complete.
     pub(super) ended: Option<oneshot::Sender<()>>,
 }
@@ -111,7 +120,9 @@ impl Handler<Close> for FacadeActor {
             let _ = tokio::time::timeout_at(until, closed).await;
         };
         ctx.spawn(closing.into_actor(self).map(|(), actor, ctx| {
-            actor.producer.stop();
+            if let Some(producer) = &actor.producer {
+                producer.address().do_send(Stop);
+            }
             actor.ports.fetch.do_send(Stop);
             actor.ports.metadata.do_send(Stop);
             actor.ports.buffer.do_send(Stop);

@@ -175,7 +175,7 @@ impl<R: Route> Wiring<R> {
         Producer::start(actor.watched(self.vital("producer")))
     }
 
-    fn link_options(&self) -> LinkOptions {
+    pub(super) fn link_options(&self) -> LinkOptions {
         let config = &self.plan.config;
         LinkOptions {
             client_id: config.client_id().into(),

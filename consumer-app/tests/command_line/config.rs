@@ -112,9 +112,9 @@ fn f076_wrong_usage_is_told_before_anything_is_done() {
                 "-t",
                 "t",
                 "--from",
-                "2026-01-31T12:00:00Z",
+                "2026-01-31T12:00:00",
             ],
-            "a time is not supported yet",
+            "the time has no zone",
         ),
         (
             vec!["consume", "-b", "a:1", "-t", "t", "--from", "tomorrow"],

@@ -10,6 +10,8 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
 
+use crate::broker::Broker;
+
 /// Longer than anything takes that is not broken.
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -237,4 +239,16 @@ impl Stream {
         );
         std::mem::take(&mut state.bytes)
     }
+}
+
+/// The words of `line`, and the option that selects `broker`.
+pub(crate) fn words<'a>(broker: &'a Broker, line: &'a str) -> Vec<&'a str> {
+    line.split(' ').chain(["-b", &broker.address]).collect()
+}
+
+/// The stdout of a successful run against `broker`.
+pub(crate) fn output(broker: &Broker, line: &str) -> String {
+    let ended = run(&words(broker, line));
+    assert_eq!(ended.code, Some(0), "{line}: {}", ended.stderr);
+    ended.text().to_owned()
 }

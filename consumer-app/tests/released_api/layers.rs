@@ -3,7 +3,7 @@
 /// Lowest first.
 const LAYERS: [&[&str]; 8] = [
     &["kafka-types", "actor-kit"],
-    &["kafka-wire", "record-batch"],
+    &["kafka-wire", "record-batch", "schema-registry"],
     &["buffer-actor", "test-broker", "kafka-auth"],
     &["metadata-actor"],
     &["session-actor", "coordinator-actor", "producer-actor"],

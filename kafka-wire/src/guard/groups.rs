@@ -261,3 +261,23 @@ pub static CONSUMER_PROTOCOL_ASSIGNMENT: Schema = Schema {
         Field::new("user_data", Kind::Bytes).nullable_since(0),
     ],
 };
+
+/// ListGroupsResponse, v0 to v5.
+pub static LIST_GROUPS: Schema = Schema {
+    name: "ListGroupsResponse",
+    versions: (0, 5),
+    flexible_since: 3,
+    fields: &[
+        Field::new("throttle_time_ms", INT32).since(1),
+        Field::new("error_code", INT16),
+        Field::new(
+            "groups",
+            Kind::Array(&Kind::Struct(&[
+                Field::new("group_id", Kind::String),
+                Field::new("protocol_type", Kind::String),
+                Field::new("group_state", Kind::String).since(4),
+                Field::new("group_type", Kind::String).since(5),
+            ])),
+        ),
+    ],
+};

@@ -40,7 +40,8 @@ macro_rules! case {
     };
 }
 
-pub(crate) const CASES: [Case; 17] = [
+pub(crate) const CASES: [Case; 18] = [
+    case!(ListGroupsResponse, LIST_GROUPS, list_groups),
     case!(ProduceResponse, PRODUCE, produce),
     case!(ApiVersionsResponse, API_VERSIONS, api_versions),
     case!(MetadataResponse, METADATA, metadata),
@@ -465,4 +466,18 @@ fn produce(random: &mut Random, version: i16) -> ProduceResponse {
         });
     }
     response
+}
+
+fn list_groups(random: &mut Random, _: i16) -> ListGroupsResponse {
+    use kafka_protocol::messages::list_groups_response::ListedGroup;
+    ListGroupsResponse::default()
+        .with_error_code(random.i16())
+        .with_groups(random.list(|random| {
+            ListedGroup::default()
+                .with_group_id(random.text().into())
+                .with_protocol_type(random.text())
+                .with_group_state(random.text())
+                .with_group_type(random.text())
+                .with_unknown_tagged_fields(random.tags())
+        }))
 }

@@ -1,57 +1,88 @@
 //! What is done before the first record is printed: which partitions there are, where each is to begin, and to end.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::pin::pin;
 
 use anyhow::{Context, bail};
 use consumer_app::{Consumer, OffsetReset, TopicPartition};
+use regex::Regex;
 
 use super::ends::Ends;
 use super::silence::{Silence, Stage};
+use super::starts::{self, SeekOnAssignment};
 use super::{Arguments, now};
 use crate::cli::log;
+use crate::cli::output::Dialect;
 use crate::cli::start_from::StartFrom;
 use crate::cli::usage::WrongUsage;
+
+const NO_STARTS: &str = "cannot look up the start offsets";
 
 /// Assigns the partitions at the place to begin; where they end, if the program is to end there.
 pub(super) async fn begin(
     consumer: &Consumer,
     arguments: &Arguments,
+    listener: Option<&SeekOnAssignment>,
     silence: &mut Silence,
 ) -> anyhow::Result<Option<Ends>> {
-    let partitions = patiently(
+    if arguments.start() == Some(StartFrom::Stored) && consumer.config().group_id().is_none() {
+        bail!(WrongUsage::new(
+            "--from stored needs --group or the setting group.id"
+        ));
+    }
+    let pattern = arguments.pattern()?;
+    let stage = || match &pattern {
+        Some(pattern) => Stage::Topics(vec![pattern.to_string()]),
+        None => Stage::Topics(arguments.topics().cloned().collect()),
+    };
+    let topics = patiently(
         silence,
-        || Stage::Topics(arguments.topic.clone()),
-        partitions(consumer, arguments),
+        stage,
+        topics(consumer, arguments, pattern.as_ref()),
     )
     .await?;
-    if arguments.group.is_some() {
-        let ends = if arguments.exit_at_end {
-            let ends = consumer.end_offsets(&partitions).await;
-            Some(Ends::new(ends.context("cannot look up the end offsets")?))
-        } else {
-            None
-        };
-        consumer.subscribe(&arguments.topic).await?;
-        return Ok(ends);
+    let partitions = patiently(silence, stage, partitions(consumer, arguments, &topics)).await?;
+    // Without --exit-at-end, only a record at the stop time ends a partition.
+    let endless = partitions
+        .iter()
+        .map(|partition| (partition.clone(), i64::MAX));
+    let mut ends = arguments.stop_time().map(|_| Ends::new(endless));
+    let follows_pattern = arguments.group().is_some() && ends.is_none() && !arguments.exit_at_end;
+    if topics.is_empty() && !follows_pattern {
+        bail!("no topic matches the pattern; `topics` lists them");
     }
-    if arguments.exit_at_end {
-        consumer.assign(partitions.iter().cloned()).await?;
-        let ends = patiently(
-            silence,
-            || Stage::of(consumer),
-            bounded(consumer, arguments, partitions),
-        );
-        return Ok(Some(ends.await?));
-    }
-    match arguments.from {
-        Some(StartFrom::Offset(offset)) => {
-            let begins = partitions.into_iter().map(|partition| (partition, offset));
-            consumer.assign_at(begins).await?;
+    if arguments.group().is_some() {
+        if arguments.exit_at_end {
+            let offsets = consumer.end_offsets(&partitions).await;
+            ends = Some(Ends::new(
+                offsets.context("cannot look up the end offsets")?,
+            ));
         }
-        _ => consumer.assign(partitions).await?,
+        if let Some(listener) = listener {
+            listener
+                .prepare(consumer, &partitions)
+                .await
+                .context(NO_STARTS)?;
+        }
+        match pattern.filter(|_| follows_pattern) {
+            Some(pattern) => consumer.subscribe_pattern(pattern.as_str()).await?,
+            None => consumer.subscribe(&topics).await?,
+        }
+    } else if arguments.exit_at_end {
+        consumer.assign(partitions.iter().cloned()).await?;
+        let bounded = bounded(consumer, arguments, partitions);
+        ends = Some(patiently(silence, || Stage::of(consumer), bounded).await?);
+    } else if let Some(
+        from @ (StartFrom::Offset(_) | StartFrom::BeforeEnd(_) | StartFrom::Time(_)),
+    ) = arguments.start()
+    {
+        let starts = starts::look_up(consumer, from, &partitions).await;
+        consumer.assign_at(starts.context(NO_STARTS)?).await?;
+    } else {
+        consumer.assign(partitions).await?;
     }
-    Ok(None)
+    Ok(ends)
 }
 
 /// Waits, and says on stderr what for when it takes long.
@@ -74,13 +105,32 @@ async fn patiently<T>(
     }
 }
 
+/// The named topics, and those that match the pattern now.
+async fn topics(
+    consumer: &Consumer,
+    arguments: &Arguments,
+    pattern: Option<&Regex>,
+) -> anyhow::Result<BTreeSet<String>> {
+    let mut topics: BTreeSet<_> = arguments.topics().cloned().collect();
+    if let Some(pattern) = pattern {
+        for (name, topic) in consumer.list_topics().await? {
+            let is_excluded = topic.internal && consumer.config().exclude_internal_topics();
+            if !is_excluded && pattern.is_match(&name) {
+                topics.insert(name.to_string());
+            }
+        }
+    }
+    Ok(topics)
+}
+
 async fn partitions(
     consumer: &Consumer,
     arguments: &Arguments,
+    topics: &BTreeSet<String>,
 ) -> anyhow::Result<Vec<TopicPartition>> {
-    // asked for together, and then waited for
-    let topics = arguments.topic.iter();
+    // All requests start before the first is awaited.
     let asked: Vec<_> = topics
+        .iter()
         .map(|topic| (topic, consumer.partitions_for(topic)))
         .collect();
     let mut partitions = Vec::new();
@@ -118,7 +168,7 @@ async fn bounded(
     arguments: &Arguments,
     partitions: Vec<TopicPartition>,
 ) -> anyhow::Result<Ends> {
-    let from = match (arguments.from, consumer.config().auto_offset_reset()) {
+    let from = match (arguments.start(), consumer.config().auto_offset_reset()) {
         (Some(from), _) => from,
         (None, OffsetReset::Earliest) => StartFrom::Beginning,
         (None, OffsetReset::Latest) => {
@@ -131,6 +181,13 @@ async fn bounded(
             ))
             .into());
         }
+    };
+    // Stored positions must be read before the seeks below replace them.
+    let starts = match from {
+        StartFrom::Beginning | StartFrom::Latest => starts::Starts::new(),
+        _ => starts::look_up(consumer, from, &partitions)
+            .await
+            .context(NO_STARTS)?,
     };
     let sought: Vec<_> = partitions
         .into_iter()
@@ -154,15 +211,22 @@ async fn bounded(
             .await
             .context("cannot look up the beginning offsets")?;
     }
-    if let StartFrom::Offset(offset) = from {
-        for (partition, end) in &ends {
-            if offset < *end {
-                consumer.seek(partition, offset).await?;
-            } else {
-                log::note(format_args!(
-                    "{partition}: no record at offset {offset}; the end offset is {end}"
-                ));
-            }
+    let applies_reset = from == StartFrom::Stored || arguments.dialect() == Dialect::Kcat;
+    for (partition, end) in &ends {
+        let Some(&offset) = starts.get(partition) else {
+            continue;
+        };
+        if offset < *end {
+            consumer.seek(partition, offset).await?;
+        } else if offset > *end
+            && applies_reset
+            && consumer.config().auto_offset_reset() == OffsetReset::Earliest
+        {
+            consumer.seek_to_beginning(partition).await?;
+        } else if offset > *end || matches!(from, StartFrom::Offset(_)) {
+            log::note(format_args!(
+                "{partition}: no record at offset {offset}; the end offset is {end}"
+            ));
         }
     }
     let (done, open): (Vec<_>, Vec<_>) = ends

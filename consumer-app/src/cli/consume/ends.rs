@@ -75,7 +75,12 @@ impl Ends {
         Ok(has_shrunk)
     }
 
-    async fn finish(&mut self, consumer: &Consumer, partition: &TopicPartition) -> Result<()> {
+    /// Stops reading a partition.
+    pub(super) async fn finish(
+        &mut self,
+        consumer: &Consumer,
+        partition: &TopicPartition,
+    ) -> Result<()> {
         self.open.remove(partition);
         unless_revoked(consumer.pause([partition]).await)
     }

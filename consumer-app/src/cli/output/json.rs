@@ -42,7 +42,7 @@ where
         append_bytes(value, line)?;
         line.push(b'}');
     }
-    line.extend_from_slice(b"]}\n");
+    line.extend_from_slice(b"]}");
     Ok(())
 }
 

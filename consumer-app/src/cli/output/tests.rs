@@ -8,10 +8,12 @@ use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::separator::SeparatorError;
+use super::separator::{SeparatorError, unescape};
 use super::*;
 
-type Header<'a> = (&'a [u8], Option<&'a [u8]>);
+fn separated(key: Option<&str>, end: &str) -> Layout {
+    Layout::Text(Template::separated(key, end, Dialect::Native).unwrap())
+}
 
 fn record<'a>(
     key: Option<&'a [u8]>,
@@ -23,6 +25,8 @@ fn record<'a>(
         partition: 3,
         offset: 42,
         timestamp: 1_700_000_000_000,
+        timestamp_type: TimestampType::CreateTime,
+        broker: Some(1),
         key,
         value,
         headers: headers.to_vec(),
@@ -33,13 +37,9 @@ fn of_value(value: Option<&[u8]>) -> RecordView<'_, Vec<Header<'_>>> {
     record(None, value, &[])
 }
 
-fn print<'a>(
-    format: OutputFormat,
-    layout: TextLayout,
-    records: Vec<RecordView<'a, Vec<Header<'a>>>>,
-) -> Vec<u8> {
+fn print<'a>(layout: Layout, records: Vec<RecordView<'a, Vec<Header<'a>>>>) -> Vec<u8> {
     let mut output = Vec::new();
-    let mut writer = RecordWriter::new(&mut output, format, layout);
+    let mut writer = RecordWriter::new(&mut output, layout, Target::Pipe);
     for record in records {
         assert_eq!(writer.write(record).unwrap(), Reader::Listening);
     }
@@ -48,12 +48,11 @@ fn print<'a>(
 }
 
 fn text(records: Vec<RecordView<'_, Vec<Header<'_>>>>) -> String {
-    String::from_utf8(print(OutputFormat::Text, TextLayout::default(), records)).unwrap()
+    String::from_utf8(print(separated(None, "\n"), records)).unwrap()
 }
 
 fn json_lines(records: Vec<RecordView<'_, Vec<Header<'_>>>>) -> Vec<Value> {
-    let printed =
-        String::from_utf8(print(OutputFormat::Json, TextLayout::default(), records)).unwrap();
+    let printed = String::from_utf8(print(Layout::Json, records)).unwrap();
     assert!(printed.ends_with('\n'));
     printed
         .split_terminator('\n')
@@ -77,11 +76,7 @@ fn bytes_of(value: &Value) -> Option<Vec<u8>> {
 #[test]
 fn json_is_one_object_a_line_with_the_fields_in_order() {
     let headers: [Header<'_>; 1] = [(b"h", Some(b"x"))];
-    let printed = print(
-        OutputFormat::Json,
-        TextLayout::default(),
-        vec![record(Some(b"k"), Some(b"v"), &headers)],
-    );
+    let printed = print(Layout::Json, vec![record(Some(b"k"), Some(b"v"), &headers)]);
     assert_eq!(
         String::from_utf8(printed).unwrap(),
         "{\"topic\":\"orders\",\"partition\":3,\"offset\":42,\"timestamp\":1700000000000,\"key\":\"k\",\"value\":\"v\",\
@@ -192,10 +187,6 @@ fn f075_every_value_key_and_header_is_valid_json_and_reads_back() {
 
 #[test]
 fn f075_text_has_separators_to_choose() {
-    let layout = |key: Option<&str>, record: &str| TextLayout {
-        key_separator: key.map(|separator| separator.parse().unwrap()),
-        record_separator: record.parse().unwrap(),
-    };
     let records = || {
         vec![
             record(Some(b"k"), Some(b"a\nb"), &[]),
@@ -204,15 +195,12 @@ fn f075_text_has_separators_to_choose() {
         ]
     };
     assert_eq!(
-        print(OutputFormat::Text, layout(Some("\\t"), "\\n"), records()),
+        print(separated(Some("\\t"), "\\n"), records()),
         b"k\ta\nb\nnull\tnull\n\t\n"
     );
+    assert_eq!(print(separated(None, "\\0"), records()), b"a\nb\0null\0\0");
     assert_eq!(
-        print(OutputFormat::Text, layout(None, "\\0"), records()),
-        b"a\nb\0null\0\0"
-    );
-    assert_eq!(
-        print(OutputFormat::Text, layout(Some(": "), ""), records()),
+        print(separated(Some(": "), ""), records()),
         b"k: a\nbnull: null: "
     );
 }
@@ -220,32 +208,22 @@ fn f075_text_has_separators_to_choose() {
 #[test]
 fn f076_text_is_the_values_and_nothing_else() {
     let printed = print(
-        OutputFormat::Text,
-        TextLayout::default(),
+        separated(None, "\n"),
         vec![of_value(Some(b"\xff\x00")), of_value(Some(b"x"))],
     );
     assert_eq!(printed, b"\xff\x00\nx\n");
     assert_eq!(text(vec![]), "");
-    assert_eq!(
-        print(OutputFormat::Json, TextLayout::default(), vec![]),
-        b""
-    );
+    assert_eq!(print(Layout::Json, vec![]), b"");
 }
 
 #[test]
 fn f076_count_prints_one_number_at_the_end() {
     let records = || vec![of_value(Some(b"x")); 1234];
-    assert_eq!(
-        print(OutputFormat::Count, TextLayout::default(), records()),
-        b"1234\n"
-    );
-    assert_eq!(
-        print(OutputFormat::Count, TextLayout::default(), vec![]),
-        b"0\n"
-    );
+    assert_eq!(print(Layout::Count, records()), b"1234\n");
+    assert_eq!(print(Layout::Count, vec![]), b"0\n");
 
     let mut output = Vec::new();
-    let mut writer = RecordWriter::new(&mut output, OutputFormat::Count, TextLayout::default());
+    let mut writer = RecordWriter::new(&mut output, Layout::Count, Target::Pipe);
     assert_eq!(writer.write(of_value(None)).unwrap(), Reader::Listening);
     assert_eq!(writer.polled(start()).unwrap(), Reader::Listening);
     assert_eq!(writer.records(), 1);
@@ -255,10 +233,7 @@ fn f076_count_prints_one_number_at_the_end() {
 
 #[test]
 fn separators_are_read_with_their_escapes() {
-    let read = |text: &str| {
-        text.parse::<Separator>()
-            .map(|separator| separator.as_bytes().to_vec())
-    };
+    let read = |text: &str| unescape(text.as_bytes(), Dialect::Native);
     assert_eq!(
         read("\\n\\r\\t\\0\\\\\\x7C,é").unwrap(),
         "\n\r\t\0\\|,é".as_bytes()
@@ -300,7 +275,7 @@ impl Write for &mut Probe {
 
 /// Runs a writer of text over a probe.
 fn with_probe(probe: &mut Probe, run: impl FnOnce(&mut RecordWriter<&mut Probe>)) {
-    let mut writer = RecordWriter::new(probe, OutputFormat::Text, TextLayout::default());
+    let mut writer = RecordWriter::new(probe, separated(None, "\n"), Target::Pipe);
     run(&mut writer);
 }
 
@@ -375,7 +350,7 @@ fn f074_what_was_written_in_a_piece_does_not_stay_in_the_output() {
 #[test]
 fn f074_the_end_writes_out_everything() {
     let mut probe = Probe::default();
-    let mut writer = RecordWriter::new(&mut probe, OutputFormat::Text, TextLayout::default());
+    let mut writer = RecordWriter::new(&mut probe, separated(None, "\n"), Target::Pipe);
     let _ = writer.write(of_value(Some(b"last"))).unwrap();
     assert_eq!(writer.finish().unwrap(), Reader::Listening);
     assert_eq!(
@@ -407,7 +382,7 @@ fn f074_a_closed_pipe_ends_quietly() {
             fails_flush_only,
             ..Probe::default()
         };
-        let mut writer = RecordWriter::new(&mut probe, OutputFormat::Text, TextLayout::default());
+        let mut writer = RecordWriter::new(&mut probe, separated(None, "\n"), Target::Pipe);
         assert_eq!(
             writer.write(of_value(Some(b"x"))).unwrap(),
             Reader::Listening,
@@ -435,7 +410,7 @@ fn f074_a_closed_pipe_ends_quietly() {
 #[test]
 fn f074_a_pipe_of_the_system_that_nobody_reads_ends_quietly() {
     let (reader, pipe) = io::pipe().unwrap();
-    let mut writer = RecordWriter::new(pipe, OutputFormat::Json, TextLayout::default());
+    let mut writer = RecordWriter::new(pipe, Layout::Json, Target::Pipe);
     let _ = writer.write(of_value(Some(b"x"))).unwrap();
     drop(reader);
     assert_eq!(writer.finish().unwrap(), Reader::Gone);
@@ -447,7 +422,7 @@ fn another_failure_of_the_output_is_an_error() {
         fails_with: Some(io::ErrorKind::StorageFull),
         ..Probe::default()
     };
-    let mut writer = RecordWriter::new(&mut probe, OutputFormat::Json, TextLayout::default());
+    let mut writer = RecordWriter::new(&mut probe, Layout::Json, Target::Pipe);
     let _ = writer.write(of_value(Some(b"x"))).unwrap();
     assert_eq!(
         writer.finish().unwrap_err().kind(),
@@ -474,6 +449,7 @@ proptest! {
     ) {
         let headers_view: Vec<Header<'_>> = headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref())).collect();
         let view = RecordView {
+timestamp_type: TimestampType::CreateTime, broker: Some(1),
             topic: &topic, partition, offset, timestamp, key: key.as_deref(), value: value.as_deref(), headers: headers_view,
         };
         let lines = json_lines(vec![view]);
@@ -488,5 +464,26 @@ proptest! {
         let read: Vec<_> = line["headers"].as_array().unwrap().iter()
             .map(|header| (bytes_of(&header["key"]).unwrap(), bytes_of(&header["value"]))).collect();
         prop_assert_eq!(read, headers);
+    }
+}
+
+proptest! {
+    #[test]
+    fn the_envelope_round_trips_any_text(value in "[\\x00-\\x7fé€]{0,40}") {
+        let printed = print(Layout::Envelope(Vec::new()), vec![of_value(Some(value.as_bytes()))]);
+        prop_assert_eq!(&serde_json::from_slice::<Value>(&printed).unwrap()["payload"], &json!(value));
+    }
+
+    #[test]
+    fn no_layout_sends_a_control_character_to_a_terminal(bytes in any::<Vec<u8>>()) {
+        let template = Template::parse(b"%k %s %h %R\n", Dialect::Kcat).unwrap();
+        for layout in [Layout::Text(template), Layout::Json, Layout::Envelope(b"\n".into())] {
+            let (mut output, field) = (Vec::new(), Some(bytes.as_slice()));
+            let mut writer = RecordWriter::new(&mut output, layout, Target::Terminal);
+            let _ = writer.write(record(field, field, &[(&bytes, field)])).unwrap();
+            let _ = writer.finish().unwrap();
+            let line = str::from_utf8(&output).unwrap().strip_suffix('\n').unwrap();
+            prop_assert!(!line.contains(char::is_control), "{line:?}");
+        }
     }
 }

@@ -13,8 +13,7 @@ fn words_and_offsets() {
     assert_eq!(read("0"), Ok(StartFrom::Offset(0)));
     assert_eq!(read("9223372036854775807"), Ok(StartFrom::Offset(i64::MAX)));
     for text in [
-        "-1",
-        "-5",
+        "-9223372036854775808",
         "9223372036854775808",
         "99999999999999999999999999",
     ] {
@@ -23,8 +22,8 @@ fn words_and_offsets() {
     for text in [
         "",
         " ",
-        "earliest",
-        "end",
+        "s@",
+        "s@soon",
         "Beginning",
         "1.5",
         "1e3",
@@ -141,7 +140,14 @@ fn f072_a_number_that_looks_like_a_time_says_how_it_was_read() {
 
 #[test]
 fn what_is_shown_reads_back() {
-    for text in ["beginning", "latest", "42", "2023-11-14T22:13:20.123Z"] {
+    for text in [
+        "beginning",
+        "latest",
+        "stored",
+        "-5",
+        "42",
+        "2023-11-14T22:13:20.123Z",
+    ] {
         assert_eq!(read(text).unwrap().to_string(), text);
     }
 }

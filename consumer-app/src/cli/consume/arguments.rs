@@ -1,0 +1,214 @@
+//! The options of `consume`, and the consumer settings that they imply.
+
+use clap::ArgGroup;
+use clap::builder::NonEmptyStringValueParser;
+use consumer_app::ConsumerConfig;
+use regex::Regex;
+
+use super::format::Format;
+use crate::cli::connect::{Connection, Own};
+use crate::cli::inspect::Inspect;
+use crate::cli::output::Dialect;
+use crate::cli::start_from::{Bound, StartFrom};
+use crate::cli::usage::WrongUsage;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES, args_override_self = true)]
+#[command(group = ArgGroup::new("source").required(true).multiple(true))]
+pub(crate) struct Arguments {
+    #[command(flatten)]
+    pub(super) connection: Connection,
+    /// Use kcat's defaults and exact output: start at the beginning, read_committed, and print nothing for a null.
+    #[arg(short = 'C', long)]
+    kcat: bool,
+    /// A topic to read; may be repeated.
+    #[arg(short, long, group = "source", value_parser = NonEmptyStringValueParser::new())]
+    topic: Vec<String>,
+    /// With -G: the topics to read. One that starts with ^ is a regular expression.
+    #[arg(group = "source", requires = "kcat_group", value_parser = NonEmptyStringValueParser::new())]
+    topics: Vec<String>,
+    /// Read the topics whose whole name matches.
+    #[arg(long, group = "source", value_name = "REGEX")]
+    include: Option<Regex>,
+    /// Read only this partition of each topic; may be repeated.
+    #[arg(short, long, value_parser = clap::value_parser!(i32).range(0..))]
+    pub(super) partition: Vec<i32>,
+    /// Join this consumer group, resume from its committed offsets and commit the printed records. --from applies to partitions
+    /// without a committed offset.
+    #[arg(short, long, conflicts_with = "partition", value_parser = NonEmptyStringValueParser::new())]
+    group: Option<String>,
+    /// Join this group as kcat does: with kcat's output, and -o overrides the committed offsets.
+    #[arg(short = 'G', value_name = "GROUP", conflicts_with_all = ["partition", "group"], value_parser = NonEmptyStringValueParser::new())]
+    pub(super) kcat_group: Option<String>,
+    /// Where to start: beginning (earliest), latest (end), stored, an offset, -N from the end, an RFC 3339 time or s@MS. Another
+    /// -o e@MS stops at that time. Defaults to auto.offset.reset if set, otherwise to latest, or to beginning with --exit-at-end.
+    #[arg(
+        short = 'o',
+        long,
+        visible_alias = "offset",
+        value_name = "POSITION",
+        allow_negative_numbers = true
+    )]
+    from: Vec<Bound>,
+    /// The same as --from beginning.
+    #[arg(long, conflicts_with = "from")]
+    from_beginning: bool,
+    /// Exit after this many records.
+    #[arg(short = 'c', long, visible_alias = "max-messages", value_name = "N")]
+    max_records: Option<u64>,
+    /// Exit once every partition (with --group: every assigned one) reaches the end offset it had at startup.
+    #[arg(short = 'e', long)]
+    pub(super) exit_at_end: bool,
+    /// Exit when no record has arrived for this long.
+    #[arg(long, value_name = "MS")]
+    pub(super) timeout_ms: Option<u64>,
+    /// Whether to read the records of open and aborted transactions.
+    #[arg(long, value_name = "LEVEL", value_parser = ["read_committed", "read_uncommitted"])]
+    isolation_level: Option<String>,
+    /// Print only errors to stderr, unless RUST_LOG is set.
+    #[arg(short, long)]
+    pub(crate) quiet: bool,
+    #[command(flatten)]
+    pub(super) inspect: Inspect,
+    #[command(flatten)]
+    pub(super) format: Format,
+}
+
+const EXAMPLES: &str = "\
+Short options are kcat's. Examples:
+  follow new records:              consume -b localhost:9092 -t orders
+  read to the end, then exit:      consume -b localhost:9092 -t orders -e --output json
+  ten records with their keys:     consume -b localhost:9092 -t orders -p 0 -o 1000 -c 10 -K '\\t'
+  a kcat command line:             consume -C -b localhost:9092 -t orders -o -5 -e -f '%p %o %s\\n'";
+
+impl Arguments {
+    pub(super) fn dialect(&self) -> Dialect {
+        if self.kcat || self.kcat_group.is_some() {
+            Dialect::Kcat
+        } else {
+            Dialect::Native
+        }
+    }
+
+    /// The group to join.
+    pub(super) fn group(&self) -> Option<&str> {
+        self.group.as_deref().or(self.kcat_group.as_deref())
+    }
+
+    /// The topics that are given by name.
+    pub(super) fn topics(&self) -> impl Iterator<Item = &String> {
+        let names = self.topics.iter().filter(|name| !name.starts_with('^'));
+        self.topic.iter().chain(names)
+    }
+
+    /// One expression for all topics, if any is given as a pattern.
+    pub(super) fn pattern(&self) -> Result<Option<Regex>, WrongUsage> {
+        // librdkafka's patterns need not match to the end of the name.
+        let prefixes = self.topics.iter().filter(|name| name.starts_with('^'));
+        let mut alternatives: Vec<_> = prefixes.map(|prefix| format!("(?:{prefix}).*")).collect();
+        alternatives.extend(self.include.iter().map(|whole| format!("(?:{whole})")));
+        if alternatives.is_empty() {
+            return Ok(None);
+        }
+        alternatives.extend(self.topics().map(|name| regex::escape(name)));
+        let pattern = Regex::new(&format!("^(?:{})$", alternatives.join("|")));
+        pattern.map(Some).map_err(WrongUsage::new)
+    }
+
+    /// `None` leaves the start to committed offsets and `auto.offset.reset`.
+    pub(super) fn start(&self) -> Option<StartFrom> {
+        let given = self.from.iter().rev().find_map(|bound| match bound {
+            Bound::Start(start) => Some(*start),
+            Bound::StopTime(_) => None,
+        });
+        let is_beginning = self.from_beginning || (self.kcat && self.group().is_none());
+        given.or(is_beginning.then_some(StartFrom::Beginning))
+    }
+
+    /// Each partition ends before its first record with at least this timestamp.
+    pub(super) fn stop_time(&self) -> Option<i64> {
+        self.from.iter().rev().find_map(|bound| match bound {
+            Bound::Start(_) => None,
+            Bound::StopTime(time) => Some(*time),
+        })
+    }
+
+    pub(super) fn max_records(&self) -> Option<u64> {
+        // To kcat, 0 means no limit.
+        self.max_records
+            .filter(|&most| most > 0 || self.dialect() == Dialect::Native)
+    }
+
+    /// Whether a poll can return records that are not to be printed.
+    pub(super) fn is_bounded(&self) -> bool {
+        self.exit_at_end || self.max_records().is_some() || self.stop_time().is_some()
+    }
+
+    /// Whether the program commits the printed offsets itself, in place of auto-commit.
+    pub(super) fn commits_printed(&self, config: &ConsumerConfig) -> bool {
+        self.is_bounded()
+            && match self.dialect() {
+                Dialect::Native => self.group.is_some(),
+                Dialect::Kcat => config.group_id().is_some() && config.enable_auto_commit(),
+            }
+    }
+
+    pub(super) fn own(&self) -> Result<Own<'_>, WrongUsage> {
+        if self.group.is_some() && matches!(self.start(), Some(StartFrom::Offset(_))) {
+            return Err(WrongUsage::new(
+                "--from: an offset cannot be used with --group; use beginning, latest or a time",
+            ));
+        }
+        let mut own = Own::default();
+        self.set_reset(&mut own);
+        self.set_group(&mut own);
+        if self.dialect() == Dialect::Kcat {
+            // Any key of librdkafka selects its defaults: read_committed, and port 9092 for a bare host.
+            own.weak.push(("fetch.wait.max.ms", "500"));
+        }
+        if let Some(level) = &self.isolation_level {
+            own.strong.push(("isolation.level", level));
+        }
+        if self.exit_at_end {
+            own.strong.push(("enable.partition.eof", "true"));
+        }
+        Ok(own)
+    }
+
+    fn set_reset(&self, own: &mut Own<'_>) {
+        let is_native = self.dialect() == Dialect::Native;
+        let (settings, reset) = match self.start() {
+            Some(StartFrom::Beginning | StartFrom::BeforeEnd(_) | StartFrom::Time(_)) => {
+                (&mut own.strong, "earliest")
+            }
+            Some(StartFrom::Latest) => (&mut own.strong, "latest"),
+            // The resulting error moves an out-of-range offset to the nearest one, with a note.
+            Some(StartFrom::Offset(_)) if is_native => (&mut own.strong, "none"),
+            None | Some(StartFrom::Stored) if is_native && self.exit_at_end => {
+                (&mut own.weak, "earliest")
+            }
+            None | Some(StartFrom::Stored | StartFrom::Offset(_)) => return,
+        };
+        settings.push(("auto.offset.reset", reset));
+    }
+
+    fn set_group<'a>(&'a self, own: &mut Own<'a>) {
+        own.keeps_group = self.start() == Some(StartFrom::Stored);
+        match self.group() {
+            Some(group) => own.strong.push(("group.id", group)),
+            None if own.keeps_group => {}
+            None => return,
+        }
+        // Auto-commit covers whole polls, so a bounded run must not use it. Otherwise the offset store is on, even if the
+        // settings belong to a service that stores offsets itself.
+        let store = match self.dialect() {
+            Dialect::Kcat if self.is_bounded() => "false",
+            Dialect::Native if self.is_bounded() || self.group.is_none() => {
+                own.strong.push(("enable.auto.commit", "false"));
+                "true"
+            }
+            Dialect::Kcat | Dialect::Native => "true",
+        };
+        own.strong.push(("enable.auto.offset.store", store));
+    }
+}

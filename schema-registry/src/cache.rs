@@ -1,0 +1,89 @@
+//! A bounded cache in which concurrent misses share one lookup.
+
+use std::hash::Hash;
+use std::num::NonZeroUsize;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use lru::LruCache;
+use tokio::sync::OnceCell;
+use tokio::time::Instant;
+
+use crate::Error;
+
+/// How long a failure is reused, so that an outage or an unknown id does not cost a request per record.
+const FAILURE_TTL: Duration = Duration::from_secs(1);
+
+/// A value, or a failure with its expiry.
+type Slot<V> = Arc<OnceCell<Result<Arc<V>, (Error, Instant)>>>;
+
+pub(crate) struct Cache<K, V>(Mutex<LruCache<K, Slot<V>>>);
+
+impl<K: Hash + Eq, V> Cache<K, V> {
+    pub(crate) fn new(capacity: NonZeroUsize) -> Self {
+        // `LruCache::new` would allocate the whole capacity.
+        let mut slots = LruCache::unbounded();
+        slots.resize(capacity);
+        Self(Mutex::new(slots))
+    }
+
+    /// If the caller that runs `load` is cancelled, a waiting one takes over.
+    pub(crate) async fn get(
+        &self,
+        key: K,
+        load: impl Future<Output = Result<V, Error>>,
+    ) -> Result<Arc<V>, Error> {
+        let load = || async {
+            load.await
+                .map(Arc::new)
+                .map_err(|error| (error, Instant::now() + FAILURE_TTL))
+        };
+        let loaded = self.slot(key).get_or_init(load).await.clone();
+        loaded.map_err(|(error, _)| error)
+    }
+
+    fn slot(&self, key: K) -> Slot<V> {
+        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let slot = slots.get_or_insert_mut(key, Slot::default);
+        if matches!(slot.get(), Some(Err((_, expiry))) if *expiry <= Instant::now()) {
+            *slot = Slot::default();
+        }
+        Arc::clone(slot)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use tokio::time::{advance, timeout};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn failures_expire_and_values_do_not() {
+        let cache = Cache::new(NonZeroUsize::MIN);
+        assert!(
+            cache
+                .get(1, ready(Err(Error::unusable("bad"))))
+                .await
+                .is_err()
+        );
+        assert!(cache.get(1, ready(Ok('a'))).await.is_err());
+        for value in ['b', 'c'] {
+            advance(FAILURE_TTL).await;
+            assert_eq!(*cache.get(1, ready(Ok(value))).await.unwrap(), 'b');
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiting_caller_takes_over_a_cancelled_lookup() {
+        let cache = Cache::new(NonZeroUsize::MIN);
+        let (cancelled, waiting) = tokio::join!(
+            timeout(FAILURE_TTL, cache.get(1, pending())),
+            cache.get(1, ready(Ok('a')))
+        );
+        assert!(cancelled.is_err());
+        assert_eq!(*waiting.unwrap(), 'a');
+    }
+}

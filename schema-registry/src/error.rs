@@ -1,0 +1,56 @@
+//! Errors, classified by whether the record is at fault.
+
+use std::fmt;
+use std::sync::Arc;
+
+/// Why a client could not be built, or data could not be decoded. It never contains credentials.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{message}")]
+pub struct Error {
+    kind: ErrorKind,
+    message: Arc<str>,
+}
+
+/// The class of an [`Error`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ErrorKind {
+    /// A client setting is invalid.
+    Config,
+    /// The registry is unreachable, fails or rejects the credentials, or the URL is not a registry's. Retry the same record.
+    Unavailable,
+    /// The registry has no schema with this id. The id is wrong, or has not been replicated yet.
+    UnknownSchema,
+    /// The schema is invalid, lacks a reference, exceeds a limit, or has a format whose Cargo feature is off.
+    UnusableSchema,
+    /// The data does not match the wire format, its schema or the requested type, or exceeds a limit. A retry cannot help.
+    Malformed,
+}
+
+impl ErrorKind {
+    pub(crate) fn error(self, message: impl fmt::Display) -> Error {
+        Error {
+            kind: self,
+            message: message.to_string().into(),
+        }
+    }
+}
+
+impl Error {
+    /// The class of the error.
+    pub const fn kind(&self) -> ErrorKind {
+        self.kind
+    }
+
+    pub(crate) fn malformed(message: impl fmt::Display) -> Self {
+        ErrorKind::Malformed.error(message)
+    }
+
+    pub(crate) fn unusable(message: impl fmt::Display) -> Self {
+        ErrorKind::UnusableSchema.error(message)
+    }
+
+    pub(crate) fn context(self, context: impl fmt::Display) -> Self {
+        self.kind.error(format_args!("{context}: {self}"))
+    }
+}

@@ -1,0 +1,32 @@
+//! Decodes keys and values in Confluent's wire format, with schemas from a Confluent-compatible registry.
+//!
+//! Each format has a Cargo feature: `avro`, `protobuf` and `json-schema`. This crate works on bytes; `consumer_app::schema`
+//! applies it to records.
+//!
+//! ```no_run
+//! # async fn example(value: &[u8]) -> Result<(), schema_registry::Error> {
+//! let client = schema_registry::Client::builder("http://localhost:8081").build()?;
+//! println!("{}", client.payload(value, None).await?.to_json()?);
+//! # Ok(())
+//! # }
+//! ```
+
+#[cfg(feature = "avro")]
+pub mod avro;
+mod cache;
+mod client;
+mod error;
+mod http;
+#[cfg(feature = "json-schema")]
+mod json;
+mod payload;
+#[cfg(feature = "protobuf")]
+mod protobuf;
+mod wire;
+
+pub use client::{Client, ClientBuilder};
+pub use error::{Error, ErrorKind};
+pub use payload::{Format, Payload};
+#[cfg(feature = "protobuf")]
+pub use prost_reflect::prost;
+pub use wire::{KEY_HEADER, SchemaId, VALUE_HEADER};
