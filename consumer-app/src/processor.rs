@@ -30,6 +30,7 @@ mod dead_letter;
 mod delivery;
 mod driver;
 mod error;
+mod fence;
 mod handlers;
 mod handover;
 mod intake;
@@ -127,7 +128,7 @@ impl<S> Processor<S> {
     }
 
     /// Writes a record that fails its last attempt to `topic` on the same cluster, with its original bytes and
-    /// [headers](DeadLetter::headers). It is finished once the write is acknowledged with `acks=all`; a failed write stops the
+    /// [headers](DeadLetter::headers). It is finished once the write is acknowledged with `acks=all`; a rejected write stops the
     /// processor. Replaces [`skip_failed`](Self::skip_failed) or a sink.
     pub fn dead_letter_topic(mut self, topic: &str) -> Self {
         self.settings.dead_letter_topic = Some(topic.to_owned());

@@ -29,5 +29,5 @@ pub use model::{
 #[doc(hidden)]
 pub use poll_clock::{PollClock, Polling};
 #[doc(hidden)]
-pub use report::{AssignmentChange, GroupReport};
+pub use report::{AssignmentChange, GroupReport, Standing};
 pub use stats::{GroupCounts, Timing};

@@ -35,6 +35,17 @@ pub struct GroupReport {
     pub changes: VecDeque<AssignmentChange>,
 }
 
+/// Whether the partitions that the application holds are still this member's. Unlike a [`RebalanceEvent`], it does not wait for
+/// earlier listener calls.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Standing {
+    /// The member was removed from the group, and has received no assignment since.
+    pub is_removed: bool,
+    /// The time since the coordinator last renewed the session; zero before the first join.
+    pub unconfirmed_for: Duration,
+}
+
 /// A past change of the assignment, whether or not a listener saw it.
 #[derive(Debug, Clone)]
 #[non_exhaustive]

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use producer_actor::Message;
+use producer_actor::{Message, ProduceError};
+use tracing::warn;
 
 use super::{BoxError, Delivery, Failure};
 use crate::producer::Producer;
@@ -93,13 +94,23 @@ pub(super) struct TopicSink {
 impl DeadLetterSink for TopicSink {
     async fn write(&self, letter: DeadLetter) -> Result<(), BoxError> {
         let record = &letter.record;
-        let message = Message::new(
-            Arc::clone(&self.topic),
-            record.partition(),
-            record.received.record.key().cloned(),
-            record.value_bytes(),
-            letter.headers(),
-        );
-        Ok(self.producer.send(message).await?)
+        let message = || {
+            Message::new(
+                Arc::clone(&self.topic),
+                record.partition(),
+                record.received.record.key().cloned(),
+                record.value_bytes(),
+                letter.headers(),
+            )
+        };
+        loop {
+            // Each call retries with backoff for `default.api.timeout.ms`.
+            match self.producer.send(message()).await {
+                Err(error @ ProduceError::TimedOut { .. }) => {
+                    warn!(%error, "cannot write a dead letter; retrying")
+                }
+                result => return Ok(result?),
+            }
+        }
     }
 }

@@ -17,7 +17,7 @@ use super::intake::Intake;
 use super::settings::LastResort;
 use super::shared::Shared;
 use super::stuck::StuckWatch;
-use super::{Processor, ProcessorError, commits};
+use super::{Processor, ProcessorError, commits, fence};
 use crate::metrics::application::clock;
 use crate::{Consumer, Error};
 
@@ -122,6 +122,7 @@ async fn drive(shared: &Arc<Shared>, mut consumer: Consumer) {
         let committed = tokio::select! {
             biased;
             committed = shutdown => committed,
+            never = fence::watch_membership(shared) => match never {},
             never = end_backoffs(shared) => match never {},
             never = commits::commit_periodically(shared) => match never {},
             never = stuck.run() => match never {},

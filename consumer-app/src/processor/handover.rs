@@ -15,7 +15,9 @@ use super::shared::Shared;
 use super::tracker::{Checkpoint, Position, Tracker};
 use super::{ProcessorHandle, commits};
 use crate::group::Callbacks;
-use crate::{OffsetAndMetadata, RebalanceContext, Result, TopicPartition};
+use crate::{
+    Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
+};
 
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -60,6 +62,13 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
             }
         }
         RebalanceEvent::Lost(partitions) => {
+            if shared.stopping.initialized() && !shared.assigned().is_empty() {
+                let error = GroupError::CommitFailed {
+                    group: shared.group().into(),
+                    error: ErrorCode::NONE,
+                };
+                shared.fail(Error::from(error).into());
+            }
             release(shared, partitions);
             drain(shared, partitions, CANCEL_TIMEOUT.min(interval / 8)).await;
         }
@@ -97,6 +106,7 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
         if shared.stopping.initialized() {
             return;
         }
+        state.takeovers += 1;
         state.scheduler.assign(trackers);
         for partition in partitions {
             let assignment = Assignment {
@@ -147,6 +157,11 @@ pub(super) async fn hand_back(
     }
     cancel(shared, partitions);
     drain(shared, partitions, CANCEL_TIMEOUT.min(commit_timeout / 2)).await;
+    for partition in partitions {
+        if let Some((next, false)) = shared.with(|state| commits::encode(state, partition)) {
+            warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
+        }
+    }
     let result = commits::commit_finally(shared, partitions, deadline).await;
     release(shared, partitions);
     result
@@ -173,7 +188,7 @@ async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) 
     timeout(limit, drained).await.is_ok()
 }
 
-fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
+pub(super) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
     for partition in partitions {
         let assignment = shared.with(|state| {
             state.scheduler.set_open(partition, false);

@@ -14,7 +14,7 @@ use super::scheduler::Arrival;
 use super::shared::Shared;
 use super::tracker::Position;
 use crate::metrics::application::clock;
-use crate::{Consumer, Error, PartitionRecords, Records};
+use crate::{Consumer, Error, ErrorCode, PartitionError, PartitionRecords, Records};
 
 /// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
 const RECORD_OVERHEAD: u64 = 480;
@@ -167,7 +167,15 @@ impl<'a> Intake<'a> {
 fn is_transient(error: &Error) -> bool {
     match error {
         Error::Unreachable { source } => source.is_retriable(),
-        Error::Partition(crate::PartitionError::TopicAuthorizationFailed { .. }) => false,
+        Error::Partition(
+            PartitionError::TopicAuthorizationFailed { .. }
+            | PartitionError::CorruptMessage { .. }
+            | PartitionError::RecordTooLarge { .. }
+            | PartitionError::NoProgress { .. },
+        ) => false,
+        Error::Partition(PartitionError::LookupRefused { error_code, .. }) => {
+            ErrorCode(*error_code).is_retriable()
+        }
         _ => error.is_retriable(),
     }
 }

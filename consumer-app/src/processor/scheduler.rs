@@ -79,6 +79,7 @@ pub(super) struct Scheduler<T> {
     fresh: usize,
     paused: usize,
     can_resume: bool,
+    is_suspended: bool,
 }
 
 impl<T> Scheduler<T> {
@@ -96,6 +97,7 @@ impl<T> Scheduler<T> {
             fresh: 0,
             paused: 0,
             can_resume: false,
+            is_suspended: false,
         }
     }
 
@@ -174,10 +176,11 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether a record of the partition is running, or will start when a slot is free.
+    /// Whether a record of the partition is running, or will start later.
     pub(super) fn is_active(&self, name: &TopicPartition) -> bool {
-        self.get(name)
-            .is_some_and(|partition| partition.running > 0 || partition.has_turn)
+        self.get(name).is_some_and(|partition| {
+            partition.running > 0 || (partition.is_open && partition.bytes > 0)
+        })
     }
 
     /// The bytes that the next poll should return at most; 0 while enough records are ready.
@@ -257,13 +260,19 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn can_start(&self) -> bool {
-        self.running < self.limits.concurrency && !self.turns.is_empty()
+        !self.is_suspended && self.running < self.limits.concurrency && !self.turns.is_empty()
+    }
+
+    /// Forbids or allows all starts. Returns the previous value.
+    pub(super) const fn set_suspended(&mut self, is_suspended: bool) -> bool {
+        std::mem::replace(&mut self.is_suspended, is_suspended)
     }
 
     pub(super) fn start(&mut self) -> Option<Work<T>> {
-        let id = self
-            .turns
-            .pop_front_if(|_| self.running < self.limits.concurrency)?;
+        if !self.can_start() {
+            return None;
+        }
+        let id = self.turns.pop_front()?;
         let partition = &mut self.partitions[id];
         partition.has_turn = false;
         let (first, rest) = partition.queue.pop(self.limits.batch_size)?;

@@ -33,6 +33,8 @@ pub(super) struct Shared {
 pub(super) struct State {
     pub(super) scheduler: Scheduler<Arc<Received>>,
     pub(super) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
+    /// How often partitions were assigned. A removal that was observed earlier does not concern them.
+    pub(super) takeovers: u64,
     /// The last commit of each partition, unless it failed.
     pub(super) sent: BTreeMap<TopicPartition, OffsetAndMetadata>,
     pub(super) metadata_limit: usize,
@@ -68,6 +70,7 @@ impl Shared {
             state: Mutex::new(State {
                 scheduler: Scheduler::new(limits),
                 assignments: BTreeMap::new(),
+                takeovers: 0,
                 sent: BTreeMap::new(),
                 metadata_limit: metadata::MAX_LENGTH,
                 totals: ProcessorMetrics::default(),

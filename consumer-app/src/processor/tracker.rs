@@ -3,6 +3,7 @@
 //! Only unfinished records are stored. Every other offset below the position counts as finished, which covers transaction markers
 //! and compacted records.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Instant;
@@ -34,6 +35,7 @@ pub(super) struct Receipt {
 struct Unfinished {
     previous_epoch: Option<i32>,
     since: Instant,
+    rewinds: u64,
 }
 
 #[derive(Debug, Default)]
@@ -60,11 +62,13 @@ impl Tracker {
         self.position
     }
 
-    /// Takes the consumer's position if there is none yet, or if a seek, reset or truncation has moved it back. Offsets may then name
-    /// other records, so everything known about them is discarded.
+    /// Takes the consumer's position if there is none yet, or if a seek, reset or truncation has moved it back. Offsets from there
+    /// on may name other records now, and are forgotten. Earlier records are not delivered again, so they stay unfinished.
     pub(super) fn observe(&mut self, offset: i64) {
         if self.position.is_none_or(|known| offset < known.offset) {
+            self.unfinished.split_off(&offset);
             *self = Self {
+                unfinished: std::mem::take(&mut self.unfinished),
                 position: Some(Position {
                     offset,
                     leader_epoch: None,
@@ -108,6 +112,7 @@ impl Tracker {
             Unfinished {
                 previous_epoch,
                 since: now,
+                rewinds: self.rewinds,
             },
         );
         Some(Receipt {
@@ -132,8 +137,10 @@ impl Tracker {
     }
 
     pub(super) fn finish(&mut self, receipt: Receipt) {
-        if receipt.rewinds == self.rewinds {
-            self.unfinished.remove(&receipt.offset);
+        if let Entry::Occupied(record) = self.unfinished.entry(receipt.offset)
+            && record.get().rewinds == receipt.rewinds
+        {
+            record.remove();
         }
     }
 

@@ -35,6 +35,8 @@ pub(super) struct Health {
     failing: BTreeMap<Activity, Failing>,
     /// The subject of the last report.
     reported: Option<Activity>,
+    /// When the last request was sent that renewed the session.
+    pub(super) session_renewed: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -82,6 +84,12 @@ impl Health {
                 return;
             }
             (_, Ok(None)) | (ApiKey::Heartbeat, Ok(Some(ErrorCode::REBALANCE_IN_PROGRESS))) => {
+                if matches!(
+                    sent.api,
+                    ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat | ApiKey::SyncGroup
+                ) {
+                    self.session_renewed = self.session_renewed.max(Some(sent.at));
+                }
                 return self.clear(activity, context);
             }
             (api, Ok(Some(code))) => WireError::Rejected {

@@ -1,4 +1,4 @@
-//! Builds the [`GroupReport`].
+//! Builds the [`GroupReport`] and the [`Standing`].
 
 use std::time::Instant;
 
@@ -7,9 +7,16 @@ use kafka_protocol::messages::ApiKey;
 use super::CoordinatorMachine;
 use super::health::Activity;
 use crate::error::GroupError;
-use crate::report::GroupReport;
+use crate::report::{GroupReport, Standing};
 
 impl CoordinatorMachine {
+    pub(crate) fn standing(&self, now: Instant) -> Standing {
+        Standing {
+            is_removed: self.member.seat().is_removed,
+            unconfirmed_for: now - self.health.session_renewed.unwrap_or(now),
+        }
+    }
+
     pub(crate) fn report(&self, now: Instant, fatal: Option<GroupError>) -> GroupReport {
         let is_joining = self.requests.is_in_flight(ApiKey::JoinGroup);
         let failure = |activity| {

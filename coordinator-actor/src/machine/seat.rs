@@ -33,6 +33,8 @@ pub(super) struct Seat {
     /// The listener may store offsets, which take a second automatic commit.
     pub(super) commits_after_listener: bool,
     pub(super) history: History,
+    /// Everything was lost, and nothing has been assigned since.
+    pub(super) is_removed: bool,
 }
 
 #[derive(Debug)]
@@ -169,6 +171,7 @@ impl Seat {
         self.handovers
             .retain(|handover| handover.kind != Kind::Given);
         if lost {
+            self.is_removed = true;
             // nothing can be committed any more
             self.stop_holding(context);
         }
@@ -208,6 +211,7 @@ impl Seat {
 
     /// Gives partitions; the application is told even if there are none.
     pub(super) fn give(&mut self, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
+        self.is_removed = false;
         if context.config.has_listener {
             self.queue(Kind::Given, partitions, context);
             self.advance(context);

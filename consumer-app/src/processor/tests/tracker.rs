@@ -91,3 +91,16 @@ fn a_record_from_before_a_rewind_does_not_finish_its_replacement() {
         }
     );
 }
+
+#[test]
+fn p01_a_truncation_keeps_the_unfinished_records_before_it() {
+    let mut tracker = Tracker::default();
+    let [kept, _truncated] =
+        [10, 70].map(|offset| tracker.receive(offset, Some(0), clock()).unwrap());
+    tracker.observe(50);
+    let checkpoint = tracker.checkpoint().unwrap();
+    assert_eq!(checkpoint.position.offset, 10);
+    assert!((50..100).all(|offset| !covers(&checkpoint, offset)));
+    tracker.finish(kept);
+    assert_eq!(tracker.checkpoint().unwrap().position.offset, 50);
+}

@@ -200,6 +200,39 @@ fn p12_a_failed_write_stops_the_processor_before_the_record() {
 }
 
 #[test]
+fn a_dead_letter_outlasts_an_outage_of_its_topic() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        broker.create_topic("dead", 1).unwrap();
+        broker.remove_leader("dead", 0).unwrap();
+        let _service = Service::start(processor(&broker).dead_letter_topic("dead"), |_| {
+            fail_if(true)
+        });
+        sleep(SECOND * 150).await;
+        assert_eq!(committed(&broker, 0), 0);
+        broker.move_leader("dead", 0, 1).unwrap();
+        until(|| committed(&broker, 0) == 1).await;
+    });
+}
+
+#[test]
+fn a_corrupt_log_stops_the_processor() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        broker.inject(
+            Fault::error(ResponseError::CorruptMessage)
+                .on(ApiKey::Fetch)
+                .partition("t", 0),
+        );
+        let error = Service::start(processor(&broker), succeed)
+            .error()
+            .await
+            .to_string();
+        assert!(error.contains("CORRUPT_MESSAGE"), "{error}");
+    });
+}
+
+#[test]
 fn a_missing_acl_stops_the_processor() {
     for (api, error) in [
         (ApiKey::Fetch, ResponseError::TopicAuthorizationFailed),

@@ -52,6 +52,9 @@ fn a_drain_continues_until_the_finished_offsets_fit_into_the_metadata() {
     run(async {
         let (broker, journal) = (keyed(1, 4400, 2), Journal::default());
         let service = Service::sharing(&journal, processor(&broker), async |record| {
+            if (record.offset(), record.attempt()) == (0, 1) {
+                return Err("the drain begins during this backoff".into());
+            }
             if record.offset() % 2 == 0 {
                 sleep(SECOND / 200).await;
             }
@@ -187,5 +190,62 @@ fn a_dropped_processor_commits_what_is_finished_and_skips_nothing() {
         until(|| service.journal.len() == 9).await;
         service.task.abort();
         assert_eq!(finish(&broker, 10).await, [4]);
+    });
+}
+
+#[test]
+fn p10_no_record_starts_after_the_session_may_have_expired() {
+    for (key, value) in PROTOCOLS {
+        run(async {
+            let broker = keyed(1, 150, 1);
+            let service = Service::start(member(&broker).set(key, value).processor(["t"]), work);
+            until(|| service.journal.len() > 5).await;
+            broker.freeze_node(1).unwrap();
+            sleep(SECOND * 47).await;
+            let handled = service.journal.len();
+            sleep(SECOND * 30).await;
+            assert_eq!(service.journal.len(), handled, "{value}");
+            broker.unfreeze_node(1).unwrap();
+            until(|| committed(&broker, 0) == 150).await;
+        });
+    }
+}
+
+#[test]
+fn p10_a_removal_cancels_handlers_while_a_revocation_is_draining() {
+    for (key, value) in PROTOCOLS {
+        run(async {
+            let broker = keyed(2, 1, 1);
+            let new = || {
+                member(&broker)
+                    .set(key, value)
+                    .processor(["t"])
+                    .drain_timeout(SECOND * 100)
+                    .local()
+            };
+            let mut stream = new().stream().await.unwrap();
+            let held =
+                [stream.next().await, stream.next().await].map(|next| next.unwrap().unwrap());
+            let first = broker.group("g").unwrap().members.remove(0);
+            let _second = Service::start(new(), succeed);
+            sleep(SECOND * 20).await;
+            assert!(!held.iter().any(|record| record.is_cancelled()), "{value}");
+            assert!(broker.expel_member("g", &first.member_id));
+            sleep(SECOND * 6).await;
+            assert!(held.iter().all(|record| record.is_cancelled()), "{value}");
+        });
+    }
+}
+
+#[test]
+fn p11_a_removal_during_shutdown_is_an_error() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        let service = Service::start(processor(&broker), |_| hang_if(true));
+        until(|| committed(&broker, 0) == 0).await;
+        drop(service.stop);
+        assert!(broker.expel_member("g", &broker.group("g").unwrap().members[0].member_id));
+        let error = service.task.await.unwrap().unwrap_err().to_string();
+        assert!(error.contains("no longer in the group"), "{error}");
     });
 }
