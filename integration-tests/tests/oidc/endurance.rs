@@ -125,7 +125,7 @@ async fn no_record_is_lost_and_no_secret_is_logged() -> Result<()> {
     // After the restart, neither side accepts the other's old certificate.
     kafka.stop(1)?;
     let new_key = issue_certificates(files.path(), "new")?;
-    kafka.restart(1)?;
+    kafka.start_node(1)?;
     reader.consume("certificate rotation", 90).await?;
     ensure!(reader.consume("new certificates", 60).await? > 0);
 
