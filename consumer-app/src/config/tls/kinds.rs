@@ -9,9 +9,8 @@ const OBSOLETE: [&str; 4] = ["TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"];
 /// A choice in any case, with further names for one of its values.
 pub(super) struct Aliased<T>(T, &'static [&'static str]);
 
-/// The names of Java's `SSLContext`, whose versions `ssl.enabled.protocols` overrides.
-pub(super) const CONTEXT: Aliased<TlsVersion> =
-    Aliased(TlsVersion::Tls13, &["TLS", "SSL", "TLSv1", "TLSv1.1"]);
+/// Java's names for an `SSLContext` with the default versions.
+pub(super) const CONTEXT: Aliased<TlsVersion> = Aliased(TlsVersion::Tls13, &["TLS", "SSL"]);
 
 pub(super) const IDENTIFICATION: Aliased<EndpointIdentification> =
     Aliased(EndpointIdentification::Off, &["none"]);
