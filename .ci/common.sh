@@ -25,6 +25,12 @@ need_gssapi() {
     [[ -n ${LIBCLANG_PATH:-} ]] || compgen -G '/usr/lib/llvm-*/lib/libclang.so' >/dev/null || install_package libclang-dev
 }
 
+# For the feature `tls-openssl`.
+need_openssl() {
+    need pkg-config pkg-config
+    pkg-config --exists openssl || install_package libssl-dev
+}
+
 # The tests against Apache Kafka that .ci/run selects, one line per suite. `.ci/full kafka` runs all others.
 quick=(
     codecs::b018_b076_a_million_records_zstd records::b0 transactions::b0 gaps:: offsets::b103 quota::
