@@ -22,6 +22,7 @@ mod kind;
 mod offset_reset;
 mod properties;
 mod providers;
+mod registry;
 mod rules;
 pub(crate) mod sasl;
 mod secret;
@@ -81,6 +82,7 @@ pub struct ConsumerConfig {
     sasl: sasl::Sasl,
     kerberos: kerberos::Kerberos,
     tokens: tokens::Tokens,
+    registry: registry::Registry,
     /// The keys that were given, whatever their values: some must not be given at all beside others.
     given: BTreeSet<&'static str>,
     skipped: BTreeSet<String>,

@@ -60,6 +60,8 @@ pub mod health;
 #[cfg(feature = "inspector")]
 pub mod inspector;
 pub mod processor;
+#[cfg(feature = "schema-registry")]
+pub mod schema;
 #[cfg(feature = "test-util")]
 pub mod testing;
 

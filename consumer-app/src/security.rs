@@ -7,7 +7,7 @@ mod sasl;
 #[cfg(feature = "tls")]
 mod store;
 #[cfg(feature = "tls")]
-mod tls;
+pub(crate) mod tls;
 
 use std::sync::Arc;
 

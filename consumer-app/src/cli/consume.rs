@@ -6,6 +6,8 @@ mod ends;
 mod format;
 mod gap;
 mod printer;
+#[cfg(feature = "schema-registry")]
+mod registry;
 mod silence;
 mod starts;
 
@@ -57,6 +59,10 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     }
     let mut consumer = connect::build(builder).await?;
     let _inspector = arguments.inspect.start(&consumer)?;
+    #[cfg(feature = "schema-registry")]
+    {
+        printer.decoder = registry::Decoder::if_needed(&arguments.format, consumer.config())?;
+    }
     let end = tokio::select! {
         biased;
         () = interrupt.wait() => Ok(End::Interrupted),

@@ -57,6 +57,34 @@ fn append_integer(number: impl itoa::Integer, output: &mut Vec<u8>) {
 /// A header's name and value.
 pub(crate) type Header<'a> = (&'a [u8], Option<&'a [u8]>);
 
+/// A key or value from the schema registry's decoder.
+#[derive(Debug)]
+pub(crate) struct Decoded {
+    /// JSON text, or an error message for [`Layout::Envelope`].
+    pub(crate) json: Result<String, String>,
+    pub(crate) schema_id: Option<i32>,
+}
+
+impl Decoded {
+    fn bytes(&self) -> Option<&[u8]> {
+        self.json.as_ref().ok().map(String::as_bytes)
+    }
+}
+
+/// What to print in place of a record's raw key and value.
+#[derive(Debug, Default)]
+pub(crate) struct DecodedFields {
+    pub(crate) key: Option<Decoded>,
+    pub(crate) value: Option<Decoded>,
+}
+
+impl DecodedFields {
+    pub(crate) const NONE: &Self = &Self {
+        key: None,
+        value: None,
+    };
+}
+
 /// A record to print.
 #[derive(Debug, Clone)]
 pub(crate) struct RecordView<'a, H> {
@@ -70,6 +98,7 @@ pub(crate) struct RecordView<'a, H> {
     pub(crate) broker: Option<i32>,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
+    pub(crate) decoded: &'a DecodedFields,
     /// Names and values, in their order, repeated names and all.
     pub(crate) headers: H,
 }

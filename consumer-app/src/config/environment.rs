@@ -91,7 +91,10 @@ impl ConsumerConfig {
 
 /// Whether the key is the Java consumer's or this crate's own.
 pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
-    let mut others = compat::producer::KEYS.iter().chain(compat::registry::KEYS);
+    let mut others = compat::producer::KEYS
+        .iter()
+        .chain(compat::registry::KEYS)
+        .chain(super::registry::KEYS);
     !dialect::is_librdkafka_only(key.name) && others.all(|other| other.name != key.name)
 }
 

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use super::error::{ConfigError, excerpt};
 use super::feature::Feature;
 use super::kind::{Kind, Refusal};
-use super::{ConsumerConfig, client, compat, fetch, group, kerberos, sasl, tls, tokens};
+use super::{ConsumerConfig, client, compat, fetch, group, kerberos, registry, sasl, tls, tokens};
 
 /// What a key of the configuration is: [`ConsumerConfig::keys`] has all of them.
 pub struct ConfigKey {
@@ -163,6 +163,7 @@ pub(super) static SECTIONS: &[(&str, &[ConfigKey])] = &[
     ("SASL", sasl::KEYS),
     ("Kerberos (GSSAPI)", kerberos::KEYS),
     ("Tokens (OAUTHBEARER)", tokens::KEYS),
+    ("Schema registry", registry::KEYS),
 ];
 
 /// All keys, by subject.

@@ -41,8 +41,8 @@ pub(super) fn around(
 }
 
 /// The same settings for an HTTPS client.
-#[cfg(feature = "oidc")]
-pub(super) fn client_config(
+#[cfg(any(feature = "oidc", feature = "schema-registry"))]
+pub(crate) fn client_config(
     config: &ConsumerConfig,
 ) -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
     Settings::open(config)?.build(TlsConnectBuilder::client_config)

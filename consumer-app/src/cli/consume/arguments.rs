@@ -166,6 +166,9 @@ impl Arguments {
             // Any key of librdkafka selects its defaults: read_committed, and port 9092 for a bare host.
             own.weak.push(("fetch.wait.max.ms", "500"));
         }
+        if let Some(url) = &self.format.registry {
+            own.strong.push(("schema.registry.url", url));
+        }
         if let Some(level) = &self.isolation_level {
             own.strong.push(("isolation.level", level));
         }

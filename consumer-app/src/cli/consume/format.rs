@@ -1,5 +1,6 @@
 //! The options that select what is printed of each record.
 
+use std::convert::Infallible;
 use std::str::FromStr;
 
 use consumer_app::Field;
@@ -36,10 +37,13 @@ pub(super) struct Format {
     /// Print a null key or value as NULL.
     #[arg(short = 'Z', long)]
     mark_nulls: bool,
-    /// Decode keys, values or both with a pack string: b h i q (signed integers of 1, 2, 4 and 8 bytes), B H I Q (unsigned),
-    /// < > (byte order), c (character), s (the rest), $ (the end).
+    /// Decode keys, values or both. avro, protobuf and json print JSON through the schema registry. Otherwise a pack string: b h i q
+    /// (signed integers of 1, 2, 4 and 8 bytes), B H I Q (unsigned), < > (byte order), c (character), s (the rest), $ (the end).
     #[arg(short = 's', long, value_name = "[key=|value=]FORMAT")]
     deserializer: Vec<Selection>,
+    /// Sets schema.registry.url, and decodes values through it unless -s selects otherwise.
+    #[arg(short, long, value_name = "URL", value_parser = with_scheme)]
+    pub(super) registry: Option<String>,
     /// Flush records at once instead of within 100 ms.
     #[arg(short, long)]
     pub(super) unbuffered: bool,
@@ -60,7 +64,20 @@ enum Output {
 struct Selection {
     /// `None` selects both.
     field: Option<Field>,
-    pack: Pack,
+    deserializer: Deserializer,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Deserializer {
+    Pack(Pack),
+    /// The registry knows the format of each schema.
+    Registry,
+}
+
+/// Accepts `host:port`, as kcat does. It cannot fail, because clap would print the URL with its password.
+fn with_scheme(url: &str) -> Result<String, Infallible> {
+    let scheme = if url.contains("://") { "" } else { "http://" };
+    Ok(format!("{scheme}{url}"))
 }
 
 impl FromStr for Selection {
@@ -73,13 +90,27 @@ impl FromStr for Selection {
             Some(_) => return Err("expected key=FORMAT, value=FORMAT or FORMAT"),
             None => (None, text),
         };
-        let pack = Pack::parse(name).ok_or("expected a pack string of <>bBhHiIqQcs$")?;
-        Ok(Self { field, pack })
+        let deserializer = match name {
+            "avro" | "protobuf" | "json" => Deserializer::Registry,
+            _ => Deserializer::Pack(
+                Pack::parse(name)
+                    .ok_or("expected avro, protobuf, json or a pack string of <>bBhHiIqQcs$")?,
+            ),
+        };
+        Ok(Self {
+            field,
+            deserializer,
+        })
     }
 }
 
 impl Format {
     pub(super) fn layout(&self, dialect: Dialect) -> Result<Layout, WrongUsage> {
+        if !cfg!(feature = "schema-registry") && !self.registry_fields().is_empty() {
+            return Err(WrongUsage::new(
+                "this build cannot use a schema registry; install it with --features avro,protobuf,json-schema",
+            ));
+        }
         let template = self.template(dialect)?;
         let packs = || template.key_pack.iter().chain(&template.value_pack);
         if packs().next().is_some() && (self.envelope || matches!(self.output, Output::Json)) {
@@ -118,8 +149,26 @@ impl Format {
             .map_err(WrongUsage::new)
     }
 
+    /// The fields to decode through the schema registry.
+    pub(super) fn registry_fields(&self) -> Vec<Field> {
+        let mut fields = vec![Field::Key, Field::Value];
+        fields.retain(|&field| self.deserializer(field) == Some(&Deserializer::Registry));
+        if fields.is_empty() && self.registry.is_some() && self.deserializer(Field::Value).is_none()
+        {
+            fields.push(Field::Value);
+        }
+        fields
+    }
+
     fn pack(&self, field: Field) -> Option<Pack> {
+        match self.deserializer(field)? {
+            Deserializer::Pack(pack) => Some(pack.clone()),
+            Deserializer::Registry => None,
+        }
+    }
+
+    fn deserializer(&self, field: Field) -> Option<&Deserializer> {
         let applies = |selection: &&Selection| selection.field.is_none_or(|only| only == field);
-        Some(self.deserializer.iter().rfind(applies)?.pack.clone())
+        Some(&self.deserializer.iter().rfind(applies)?.deserializer)
     }
 }

@@ -8,8 +8,10 @@ use anyhow::Context;
 use consumer_app::{Consumer, Error, Record, Records, TopicPartition};
 
 use super::ends::Ends;
+#[cfg(feature = "schema-registry")]
+use super::registry::Decoder;
 use super::{Arguments, now};
-use crate::cli::output::{Header, Reader, RecordView, RecordWriter, Target};
+use crate::cli::output::{DecodedFields, Header, Reader, RecordView, RecordWriter, Target};
 use crate::cli::usage::WrongUsage;
 
 /// How long a partition's broker id is reused.
@@ -21,6 +23,8 @@ pub(super) struct Printer {
     pub(super) printed: BTreeMap<TopicPartition, Option<i64>>,
     /// Whether [`print`](Self::print) was cancelled or failed, so that the last poll must not count as processed.
     pub(super) is_incomplete: bool,
+    #[cfg(feature = "schema-registry")]
+    pub(super) decoder: Option<Decoder>,
     max_records: u64,
     stop_time: Option<i64>,
     /// Only `-J` prints broker ids.
@@ -34,6 +38,8 @@ impl Printer {
             writer: RecordWriter::new(io::stdout(), layout, Target::of_stdout()),
             printed: BTreeMap::new(),
             is_incomplete: false,
+            #[cfg(feature = "schema-registry")]
+            decoder: None,
             max_records: arguments.max_records().unwrap_or(u64::MAX),
             stop_time: arguments.stop_time(),
             brokers: arguments.format.envelope.then(BTreeMap::new),
@@ -69,7 +75,13 @@ impl Printer {
                     ends.finish(consumer, partition).await?;
                     break;
                 }
-                let written = self.writer.write(view(&record, broker));
+                let decoded = DecodedFields::NONE;
+                #[cfg(feature = "schema-registry")]
+                let decoded = match &self.decoder {
+                    Some(decoder) => &decoder.decode(&record, &mut self.writer).await?,
+                    None => decoded,
+                };
+                let written = self.writer.write(view(&record, broker, decoded));
                 let context = || format!("{partition} at offset {}", record.offset());
                 if written.with_context(context)? == Reader::Gone {
                     return Ok(Reader::Gone);
@@ -118,6 +130,7 @@ impl Printer {
 fn view<'a>(
     record: &Record<'a>,
     broker: Option<i32>,
+    decoded: &'a DecodedFields,
 ) -> RecordView<'a, impl Iterator<Item = Header<'a>> + Clone + use<'a>> {
     RecordView {
         topic: record.topic(),
@@ -126,6 +139,7 @@ fn view<'a>(
         timestamp: record.timestamp(),
         timestamp_type: record.timestamp_type(),
         broker,
+        decoded,
         key: record.key(),
         value: record.value(),
         headers: record

@@ -2,7 +2,7 @@
 
 use consumer_app::TimestampType;
 
-use super::{Dialect, Header, RecordView, append_integer};
+use super::{Decoded, Dialect, Header, RecordView, append_integer};
 
 pub(super) fn append<'a>(
     record: RecordView<'a, impl IntoIterator<Item = Header<'a>>>,
@@ -37,10 +37,27 @@ pub(super) fn append<'a>(
         line.push(b']');
     }
     line.extend_from_slice(b",\"key\":");
-    append_string(record.key, line);
+    match &record.decoded.key {
+        Some(decoded) => append_decoded(decoded, "key_schema_id", "key_error", line),
+        None => append_string(record.key, line),
+    }
     line.extend_from_slice(b",\"payload\":");
-    append_string(record.value, line);
+    match &record.decoded.value {
+        Some(decoded) => append_decoded(decoded, "value_schema_id", "payload_error", line),
+        None => append_string(record.value, line),
+    }
     line.push(b'}');
+}
+
+fn append_decoded(decoded: &Decoded, id_name: &str, error_name: &str, line: &mut Vec<u8>) {
+    line.extend_from_slice(decoded.bytes().unwrap_or(b"null"));
+    if let Some(id) = decoded.schema_id {
+        line.extend(format!(",\"{id_name}\":{id}").bytes());
+    }
+    if let Err(error) = &decoded.json {
+        line.extend(format!(",\"{error_name}\":").bytes());
+        append_string(Some(error.as_bytes()), line);
+    }
 }
 
 fn append_string(bytes: Option<&[u8]>, line: &mut Vec<u8>) {

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 
-use super::RecordView;
+use super::{Decoded, RecordView};
 
 /// The timestamp of a record that has none, as it is stored.
 const NO_TIMESTAMP: i64 = -1;
@@ -27,9 +27,9 @@ where
         timestamp => write!(line, "{timestamp}")?,
     }
     line.extend_from_slice(b",\"key\":");
-    append_bytes(record.key, line)?;
+    append_field(record.key, record.decoded.key.as_ref(), line)?;
     line.extend_from_slice(b",\"value\":");
-    append_bytes(record.value, line)?;
+    append_field(record.value, record.decoded.value.as_ref(), line)?;
     line.extend_from_slice(b",\"headers\":[");
     for (index, (name, value)) in record.headers.into_iter().enumerate() {
         line.extend_from_slice(if index == 0 {
@@ -44,6 +44,17 @@ where
     }
     line.extend_from_slice(b"]}");
     Ok(())
+}
+
+fn append_field(
+    raw: Option<&[u8]>,
+    decoded: Option<&Decoded>,
+    line: &mut Vec<u8>,
+) -> io::Result<()> {
+    match decoded.and_then(Decoded::bytes) {
+        Some(json) => line.write_all(json),
+        None => append_bytes(raw, line),
+    }
 }
 
 fn append_bytes(bytes: Option<&[u8]>, line: &mut Vec<u8>) -> io::Result<()> {

@@ -2,7 +2,7 @@
 
 use super::pack::{Pack, UnpackError};
 use super::separator::{SeparatorError, to_format, unescape};
-use super::{Dialect, Header, RecordView, Target, append_integer};
+use super::{Decoded, Dialect, Header, RecordView, Target, append_integer};
 
 /// The text to print for each record.
 #[derive(Debug, Clone)]
@@ -157,9 +157,25 @@ impl Template {
             Piece::Partition => append_integer(record.partition, output),
             Piece::Offset => append_integer(record.offset, output),
             Piece::Timestamp => append_integer(record.timestamp, output),
-            Piece::Key => self.append_field(record.key, self.key_pack.as_ref(), output)?,
+            Piece::Key => self.append_field(
+                record
+                    .decoded
+                    .key
+                    .as_ref()
+                    .map_or(record.key, Decoded::bytes),
+                self.key_pack.as_ref(),
+                output,
+            )?,
             Piece::KeyLength => append_integer(length(record.key), output),
-            Piece::Value => self.append_field(record.value, self.value_pack.as_ref(), output)?,
+            Piece::Value => self.append_field(
+                record
+                    .decoded
+                    .value
+                    .as_ref()
+                    .map_or(record.value, Decoded::bytes),
+                self.value_pack.as_ref(),
+                output,
+            )?,
             Piece::ValueLength => append_integer(length(record.value), output),
             Piece::BinaryValueLength => output.extend(length(record.value).to_be_bytes()),
             Piece::Headers => {

@@ -27,6 +27,7 @@ fn record<'a>(
         timestamp: 1_700_000_000_000,
         timestamp_type: TimestampType::CreateTime,
         broker: Some(1),
+        decoded: DecodedFields::NONE,
         key,
         value,
         headers: headers.to_vec(),
@@ -449,7 +450,7 @@ proptest! {
     ) {
         let headers_view: Vec<Header<'_>> = headers.iter().map(|(name, value)| (name.as_slice(), value.as_deref())).collect();
         let view = RecordView {
-timestamp_type: TimestampType::CreateTime, broker: Some(1),
+timestamp_type: TimestampType::CreateTime, broker: Some(1), decoded: DecodedFields::NONE,
             topic: &topic, partition, offset, timestamp, key: key.as_deref(), value: value.as_deref(), headers: headers_view,
         };
         let lines = json_lines(vec![view]);

@@ -1,40 +1,57 @@
 //! Keys of schema registry clients, serializers and deserializers. None affects broker connections.
 
-use super::skipped;
+use super::{alias, skipped};
 use crate::config::key::ConfigKey;
 
 const REGISTRY: &str = "configures a schema registry client";
 const SERDE: &str = "configures a serializer or deserializer";
 
 pub(in crate::config) static KEYS: &[ConfigKey] = &[
-    skipped("schema.registry.url", REGISTRY),
     skipped("schema.registry.url.randomize", REGISTRY),
     skipped("schema.registry.proxy", REGISTRY),
     skipped("schema.registry.timeout", REGISTRY),
     skipped("schema.registry.validate", REGISTRY),
     skipped("schema.registry.max.cache.size", REGISTRY),
     skipped("schema.registry.max.cached.schemas", REGISTRY),
-    skipped("basic.auth.credentials.source", REGISTRY),
-    skipped("basic.auth.user.info", REGISTRY).typed("password"),
+    alias(
+        "schema.registry.basic.auth.credentials.source",
+        "basic.auth.credentials.source",
+    ),
+    alias(
+        "schema.registry.basic.auth.user.info",
+        "basic.auth.user.info",
+    ),
     skipped("bearer.auth.cache.expiry.buffer.seconds", REGISTRY),
     skipped("bearer.auth.client.id", REGISTRY),
     skipped("bearer.auth.client.secret", REGISTRY).typed("password"),
-    skipped("bearer.auth.credentials.source", REGISTRY),
+    alias(
+        "schema.registry.bearer.auth.credentials.source",
+        "bearer.auth.credentials.source",
+    ),
     skipped("bearer.auth.custom.provider.class", REGISTRY),
     skipped("bearer.auth.custom.provider.config", REGISTRY).typed("password"),
     skipped("bearer.auth.custom.provider.function", REGISTRY),
-    skipped("bearer.auth.identity.pool.id", REGISTRY),
+    alias(
+        "schema.registry.bearer.auth.identity.pool.id",
+        "bearer.auth.identity.pool.id",
+    ),
     skipped("bearer.auth.issuer.endpoint.query", REGISTRY),
     skipped("bearer.auth.issuer.endpoint.url", REGISTRY),
-    skipped("bearer.auth.logical.cluster", REGISTRY),
+    alias(
+        "schema.registry.bearer.auth.logical.cluster",
+        "bearer.auth.logical.cluster",
+    ),
     skipped("bearer.auth.scope", REGISTRY),
     skipped("bearer.auth.scope.claim.name", REGISTRY),
     skipped("bearer.auth.sub.claim.name", REGISTRY),
-    skipped("bearer.auth.token", REGISTRY).typed("password"),
+    alias("schema.registry.bearer.auth.token", "bearer.auth.token"),
     skipped("cache.capacity", REGISTRY),
     skipped("cache.latest.ttl.sec", REGISTRY),
     skipped("http.connect.timeout.ms", REGISTRY),
-    skipped("http.read.timeout.ms", REGISTRY),
+    alias(
+        "schema.registry.http.read.timeout.ms",
+        "http.read.timeout.ms",
+    ),
     skipped("latest.cache.size", REGISTRY),
     skipped("latest.cache.ttl.sec", REGISTRY),
     skipped("max.retries", REGISTRY),

@@ -10,6 +10,23 @@ use crate::config::*;
 /// key | default | taken | refused; `~` between values, `->` before what a value becomes, `∅` for an empty one.
 const SUPPORTED: &str = "
 bootstrap.servers | | a:9092 ~ a:9092, b:9093 -> a:9092,b:9093 | a ~ ∅ ~ ,
+schema.registry.url | | x -> [hidden] |
+basic.auth.credentials.source | | x |
+basic.auth.user.info | | x -> [hidden] |
+bearer.auth.credentials.source | | x |
+bearer.auth.token | | x -> [hidden] |
+bearer.auth.logical.cluster | | x |
+bearer.auth.identity.pool.id | | x |
+schema.registry.ssl.truststore.location | | x |
+schema.registry.ssl.truststore.password | | x -> [hidden] |
+schema.registry.ssl.truststore.certificates | | x -> [hidden] |
+schema.registry.ssl.keystore.location | | x |
+schema.registry.ssl.keystore.password | | x -> [hidden] |
+schema.registry.ssl.key.password | | x -> [hidden] |
+schema.registry.ssl.ca.location | | x |
+schema.registry.ssl.certificate.location | | x |
+schema.registry.ssl.key.location | | x |
+http.read.timeout.ms | | 0 ~ 60000 | -1
 client.id | ∅ | billing-1 ~ a b ~ ∅ |
 client.rack | ∅ | eu-1a ~ ∅ |
 security.protocol | PLAINTEXT | SSL ~ sasl_ssl -> SASL_SSL ~ Plaintext -> PLAINTEXT ~ SASL_PLAINTEXT | TLS ~ ∅

@@ -16,10 +16,7 @@ use crate::broker::Broker;
 const READABLE: &[(&str, &[&str])] = &[
     ("aiven-java.properties", &[]),
     ("aiven-kcat.conf", &[]),
-    (
-        "confluent-java.properties",
-        &[": acks, basic.auth.credentials.source, basic.auth.user.info, schema.registry.url"],
-    ),
+    ("confluent-java.properties", &[": acks"]),
     ("confluent-librdkafka.properties", &[]),
     ("confluent-python.ini", &[NO_GROUP]),
     ("domain-user-kcat.conf", &[]),

@@ -1,0 +1,189 @@
+//! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Enable the features `avro`, `protobuf` or
+//! `json-schema`; `docs/guide/schema-registry.md` has the type mappings and limits.
+//!
+//! ```
+//! # use consumer_app::{Records, schema::{DecodeError, SchemaRegistry}};
+//! #[derive(serde::Deserialize)]
+//! struct Payment {
+//!     id: i64,
+//! }
+//!
+//! async fn print(registry: &SchemaRegistry, records: &Records) -> Result<(), DecodeError> {
+//!     for record in records {
+//!         if let Some(Payment { id }) = registry.value(&record).await? {
+//!             println!("{id}");
+//!         }
+//!     }
+//!     Ok(())
+//! }
+//! ```
+
+mod error;
+mod settings;
+
+#[cfg(feature = "avro")]
+pub use schema_registry::avro;
+#[cfg(feature = "protobuf")]
+pub use schema_registry::prost;
+pub use schema_registry::{Client, ClientBuilder, Error, ErrorKind, Format, Payload, SchemaId};
+use schema_registry::{KEY_HEADER, VALUE_HEADER};
+use serde::de::DeserializeOwned;
+
+pub use self::error::DecodeError;
+use crate::config::{ConfigError, ConsumerConfig};
+use crate::processor::Delivery;
+use crate::{Field, Headers, Record, TopicPartition};
+
+/// Decodes the keys and values of a [`Record`] or a [`Delivery`]; `None` is a null. Clones share the schema cache.
+#[derive(Debug, Clone)]
+pub struct SchemaRegistry(Client);
+
+impl From<Client> for SchemaRegistry {
+    fn from(client: Client) -> Self {
+        Self(client)
+    }
+}
+
+impl SchemaRegistry {
+    /// Uses `schema.registry.url` and the related keys. Does not contact the registry.
+    ///
+    /// # Errors
+    /// The URL is missing, or a registry setting is invalid.
+    pub fn from_config(config: &ConsumerConfig) -> Result<Self, ConfigError> {
+        let client = Self::builder(config)?.build();
+        client
+            .map(Self)
+            .map_err(|error| settings::unusable(settings::URL, error))
+    }
+
+    /// Like [`from_config`](Self::from_config), for changing the limits. Convert the built [`Client`] with `into`.
+    ///
+    /// # Errors
+    /// As [`from_config`](Self::from_config).
+    pub fn builder(config: &ConsumerConfig) -> Result<ClientBuilder, ConfigError> {
+        settings::builder(config)
+    }
+
+    /// Decodes the key, in any enabled format, into a serde type.
+    ///
+    /// # Errors
+    /// See [`DecodeError`].
+    pub async fn key<T: DeserializeOwned>(
+        &self,
+        record: &impl Decodable,
+    ) -> Result<Option<T>, DecodeError> {
+        self.decode(record, Field::Key, |payload| payload.deserialize())
+            .await
+    }
+
+    /// Decodes the value, in any enabled format, into a serde type.
+    ///
+    /// # Errors
+    /// See [`DecodeError`].
+    pub async fn value<T: DeserializeOwned>(
+        &self,
+        record: &impl Decodable,
+    ) -> Result<Option<T>, DecodeError> {
+        self.decode(record, Field::Value, |payload| payload.deserialize())
+            .await
+    }
+
+    /// Decodes an Avro value through a reader schema.
+    ///
+    /// # Errors
+    /// See [`DecodeError`].
+    #[cfg(feature = "avro")]
+    pub async fn value_avro<T: DeserializeOwned>(
+        &self,
+        record: &impl Decodable,
+        reader: &avro::Schema,
+    ) -> Result<Option<T>, DecodeError> {
+        self.decode(record, Field::Value, |payload| payload.avro(reader))
+            .await
+    }
+
+    /// Decodes a Protobuf value into a prost type, whose name must match the writer's.
+    ///
+    /// # Errors
+    /// See [`DecodeError`].
+    #[cfg(feature = "protobuf")]
+    pub async fn value_protobuf<M: prost::Name + Default>(
+        &self,
+        record: &impl Decodable,
+    ) -> Result<Option<M>, DecodeError> {
+        self.decode(record, Field::Value, |payload| payload.protobuf())
+            .await
+    }
+
+    /// Looks up a field's schema and applies `decoder`, which can choose a type by [`Payload::type_name`]. Cancel-safe.
+    ///
+    /// # Errors
+    /// See [`DecodeError`].
+    pub async fn decode<T>(
+        &self,
+        record: &impl Decodable,
+        field: Field,
+        decoder: impl FnOnce(Payload<'_>) -> Result<T, Error>,
+    ) -> Result<Option<T>, DecodeError> {
+        let parts = record.parts();
+        let (bytes, name) = match field {
+            Field::Key => (parts.key, KEY_HEADER),
+            Field::Value => (parts.value, VALUE_HEADER),
+        };
+        let Some(bytes) = bytes else {
+            return Ok(None);
+        };
+        let header = parts
+            .headers
+            .iter()
+            .filter(|header| header.key() == name.as_bytes())
+            .last();
+        let payload = self
+            .0
+            .payload(bytes, header.and_then(|header| header.value()))
+            .await;
+        payload
+            .and_then(decoder)
+            .map(Some)
+            .map_err(|error| DecodeError::new(parts.partition, parts.offset, field, error))
+    }
+}
+
+/// A [`Record`] or a [`Delivery`].
+pub trait Decodable {
+    #[doc(hidden)]
+    fn parts(&self) -> Parts<'_>;
+}
+
+#[doc(hidden)]
+pub struct Parts<'a> {
+    partition: &'a TopicPartition,
+    offset: i64,
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: Headers<'a>,
+}
+
+macro_rules! decodable {
+    ($record:ty) => {
+        impl Decodable for $record {
+            fn parts(&self) -> Parts<'_> {
+                Parts {
+                    partition: self.topic_partition(),
+                    offset: self.offset(),
+                    key: self.key(),
+                    value: self.value(),
+                    headers: self.headers(),
+                }
+            }
+        }
+    };
+}
+
+decodable!(Record<'_>);
+decodable!(Delivery);
+
+/// The guide's examples, as doctests.
+#[cfg(all(doctest, feature = "avro", feature = "protobuf"))]
+#[doc = include_str!("../../docs/guide/schema-registry.md")]
+struct Guide;

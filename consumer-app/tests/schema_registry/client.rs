@@ -1,0 +1,221 @@
+//! Lookups, credentials and the classes of failure.
+
+use std::io::{BufRead, BufReader, Write};
+use std::sync::Arc;
+use std::time::Duration;
+
+use consumer_app::ConsumerConfig;
+use consumer_app::schema::{Client, ErrorKind, SchemaRegistry};
+use futures_util::future::try_join_all;
+
+use crate::support::{ID_ONLY, Registry, SEVEN, framed, to_json, with_guid};
+
+async fn failure(client: &Client, bytes: &[u8]) -> ErrorKind {
+    to_json(client, bytes).await.unwrap_err().kind()
+}
+
+fn configured(properties: &str) -> Client {
+    let config = ConsumerConfig::from_properties(properties).unwrap();
+    assert!(!format!("{config:?}").contains("secret"), "{config:?}");
+    SchemaRegistry::builder(&config).unwrap().build().unwrap()
+}
+
+#[tokio::test]
+async fn each_schema_and_reference_is_requested_once_until_evicted() {
+    let registry = Registry::start().await;
+    for id in 2..=4 {
+        registry.add(id, "AVRO", r#"["R"]"#, &[("R", 1)]);
+    }
+    let client = Client::builder(&registry.url)
+        .cache_capacity(2)
+        .build()
+        .unwrap();
+    for (id, requests) in [(2, 2), (3, 3), (2, 3), (4, 4), (2, 4), (3, 5)] {
+        let bytes = framed(id, b"\0\x0e");
+        try_join_all((0..50).map(|_| to_json(&client, &bytes)))
+            .await
+            .unwrap();
+        assert_eq!(registry.state().requests.len(), requests);
+    }
+}
+
+#[tokio::test]
+async fn only_the_registrys_own_404_means_an_unknown_schema() {
+    let registry = Registry::start().await;
+    assert_eq!(
+        failure(&registry.client(), &framed(9, b"")).await,
+        ErrorKind::UnknownSchema
+    );
+    for status in [200, 302, 401, 403, 404, 429, 500, 503] {
+        for body in ["<html>", r#"{"error_code":404}"#] {
+            for bytes in [SEVEN, &with_guid(1, b"\x0e")] {
+                registry.state().failures = vec![(status, body); 2];
+                assert_eq!(
+                    failure(&registry.client(), bytes).await,
+                    ErrorKind::Unavailable,
+                    "{status} {body}"
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_registry_is_an_outage() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let client = configured(&format!(
+        "schema.registry.url=http://u:secret@{}\nhttp.read.timeout.ms=60000",
+        silent.local_addr().unwrap()
+    ));
+    let start = tokio::time::Instant::now();
+    let error = to_json(&client, SEVEN).await.unwrap_err();
+    assert_eq!(
+        (error.kind(), start.elapsed()),
+        (ErrorKind::Unavailable, Duration::from_secs(60))
+    );
+    assert!(!format!("{error:?}").contains("secret"));
+}
+
+#[tokio::test]
+async fn the_client_fails_over_and_stays_with_the_working_url() {
+    let (first, second) = (Registry::start().await, Registry::start().await);
+    first.state().failures.push((503, ""));
+    let client = Client::builder(&format!("{}, {}/", first.url, second.url))
+        .build()
+        .unwrap();
+    for bytes in [SEVEN, &with_guid(1, b"\x0e")] {
+        to_json(&client, bytes).await.unwrap();
+    }
+    assert_eq!(
+        (first.state().requests.len(), second.state().requests.len()),
+        (1, 2)
+    );
+}
+
+#[tokio::test]
+async fn credentials_come_from_the_usual_keys() {
+    let registry = Registry::start().await;
+    let url = registry.url.replace("//", "//url:secret%2F@");
+    // Encoded by coreutils' base64.
+    for (settings, expected) in [
+        ("", "Basic dXJsOnNlY3JldC8="),
+        (
+            "basic.auth.credentials.source=USER_INFO\nbasic.auth.user.info=u:secret",
+            "Basic dTpzZWNyZXQ=",
+        ),
+        (
+            "schema.registry.basic.auth.user.info=u:secret",
+            "Basic dTpzZWNyZXQ=",
+        ),
+        ("bearer.auth.token=secret", "Bearer secret"),
+    ] {
+        to_json(
+            &configured(&format!("schema.registry.url={url}\n{settings}")),
+            SEVEN,
+        )
+        .await
+        .unwrap();
+        let request = registry.state().requests.pop().unwrap();
+        assert_eq!(Vec::from_iter(request.get_all("authorization")), [expected]);
+    }
+}
+
+#[test]
+fn invalid_settings_are_named_without_their_values() {
+    for (key, value) in [
+        ("schema.registry.url", ""),
+        ("schema.registry.url", "u:secret@localhost"),
+        ("schema.registry.url", "http://u:1/secret@localhost"),
+        ("basic.auth.user.info", "secret"),
+        ("bearer.auth.credentials.source", "CUSTOM"),
+    ] {
+        let config =
+            ConsumerConfig::from_pairs([("schema.registry.url", "http://localhost"), (key, value)])
+                .unwrap();
+        let error = SchemaRegistry::from_config(&config)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains(key) && !error.contains("secret"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn https_uses_the_registrys_own_ca() {
+    let [identity, other] =
+        [(); 2].map(|()| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap());
+    let key = identity.signing_key.serialize_der().try_into().unwrap();
+    let server = rustls::ServerConfig::builder_with_provider(
+        rustls::crypto::aws_lc_rs::default_provider().into(),
+    )
+    .with_safe_default_protocol_versions()
+    .unwrap()
+    .with_no_client_auth()
+    .with_single_cert(vec![identity.cert.der().clone()], key);
+    let (server, listener) = (
+        Arc::new(server.unwrap()),
+        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
+    );
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        let body = serde_json::json!({"schema": ID_ONLY}).to_string();
+        for socket in listener.incoming().take(2) {
+            let mut stream = rustls::StreamOwned::new(
+                rustls::ServerConnection::new(Arc::clone(&server)).unwrap(),
+                socket.unwrap(),
+            );
+            if BufReader::new(&mut stream)
+                .lines()
+                .map_while(Result::ok)
+                .any(|line| line.is_empty())
+            {
+                write!(
+                    stream,
+                    "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
+                    body.len()
+                )
+                .unwrap();
+            }
+        }
+    });
+    for (ca, expected) in [(other, Some(ErrorKind::Unavailable)), (identity, None)] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, ca.cert.pem()).unwrap();
+        let client = configured(&format!(
+            "schema.registry.url=https://{address}\nschema.registry.ssl.truststore.location={}",
+            file.path().display()
+        ));
+        assert_eq!(
+            to_json(&client, SEVEN)
+                .await
+                .err()
+                .map(|error| error.kind()),
+            expected
+        );
+    }
+}
+
+#[tokio::test]
+async fn invalid_and_oversized_schemas_are_unusable() {
+    let registry = Registry::start().await;
+    let names = Vec::from_iter((0..257).map(|index| index.to_string()));
+    let many = Vec::from_iter(names.iter().map(|name| (name.as_str(), 1)));
+    let remote = format!(r#"{{"$ref":"{}/schemas/ids/1"}}"#, registry.url);
+    for (format, schema, references) in [
+        ("AVRO", "{", [].as_slice()),
+        ("AVRO", ID_ONLY, &[("missing", 9)]),
+        ("AVRO", ID_ONLY, &many),
+        ("AVRO", &(" ".repeat(8 << 20) + ID_ONLY), &[]),
+        ("AVRO", &"[".repeat(10_000), &[]),
+        ("PROTOBUF", &"message A {".repeat(10_000), &[]),
+        ("PROTOBUF", "import \"cycle\";", &[("cycle", 2)]),
+        ("JSON", &remote, &[]),
+        ("XML", "", &[]),
+    ] {
+        registry.add(2, format, schema, references);
+        assert_eq!(
+            failure(&registry.client(), &framed(2, b"0")).await,
+            ErrorKind::UnusableSchema,
+            "{schema:.40}"
+        );
+    }
+}
