@@ -68,7 +68,8 @@ impl ConsumerConfig {
         Ok(())
     }
 
-    /// A near miss of a librdkafka key is only a warning: `KAFKA_SSL_PASSWORD` is one letter from `sasl.password`.
+    /// A near miss of a librdkafka key is only a warning (`KAFKA_SSL_PASSWORD` is one letter from `sasl.password`), except for a
+    /// typo within the security keys.
     fn check_spelling(&mut self, variable: &str, name: &str) -> Result<(), ConfigError> {
         let did_you_mean = key::nearest(name, key::all().filter(|key| is_consumer_key(key)));
         if did_you_mean.is_some() {
@@ -78,6 +79,16 @@ impl ConsumerConfig {
             });
         }
         if let Some(did_you_mean) = key::nearest(name, key::all().filter(|key| has_effect(key))) {
+            let shares =
+                |prefix: &&str| name.starts_with(prefix) && did_you_mean.starts_with(prefix);
+            if ["ssl.", "sasl.", "https."].iter().any(shares)
+                && strsim::osa_distance(name, did_you_mean) == 1
+            {
+                return Err(ConfigError::UnknownKey {
+                    key: excerpt(variable),
+                    did_you_mean: Some(did_you_mean),
+                });
+            }
             let warning = ConfigWarning::IgnoredVariable {
                 name: excerpt(variable),
                 did_you_mean,

@@ -159,6 +159,13 @@ impl Providers {
         for (literal, placeholder) in pieces(template) {
             value += literal;
             match placeholder {
+                // Not quoted, because the default may be a secret.
+                Some(found)
+                    if self.is_enabled(found.provider)
+                        && self.has_default(found.provider, found.reference) =>
+                {
+                    return Err("a placeholder cannot have a default value".to_owned());
+                }
                 Some(found) if self.is_enabled(found.provider) => {
                     value += &self
                         .read(found.provider, found.reference)
@@ -173,10 +180,19 @@ impl Providers {
         Ok(value)
     }
 
+    fn provider(&self, name: &str) -> Option<Provider> {
+        self.option(name, CLASS)
+            .map_or_else(|| Provider::of_name(name), Provider::of_class)
+    }
+
+    /// The shell's `${env:NAME:-default}`, or Spring's without the dash.
+    fn has_default(&self, name: &str, reference: &str) -> bool {
+        let is_env = matches!(self.provider(name), Some(Provider::Env));
+        reference.contains(":-") || (is_env && reference.trim_start_matches(':').contains(':'))
+    }
+
     fn read(&self, name: &str, reference: &str) -> Result<String, String> {
-        let provider = self
-            .option(name, CLASS)
-            .map_or_else(|| Provider::of_name(name), Provider::of_class);
+        let provider = self.provider(name);
         // The last colon, because a Windows path contains one.
         let path_and_key = reference.rsplit_once(':');
         match provider.ok_or_else(|| format!("{KEY}.{}.{CLASS} is not set", excerpt(name)))? {

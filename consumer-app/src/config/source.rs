@@ -50,6 +50,28 @@ pub(super) enum Finding {
     Error(ConfigError),
 }
 
+/// Alternative keys for the trusted certificates, the client key and its chain. A later source replaces each as a whole.
+const STORE_KEYS: [&[&str]; 3] = [
+    &[
+        "ssl.truststore.location",
+        "ssl.truststore.certificates",
+        "ssl.ca.location",
+        "ssl.ca.pem",
+    ],
+    &[
+        "ssl.keystore.location",
+        "ssl.keystore.key",
+        "ssl.key.location",
+        "ssl.key.pem",
+    ],
+    &[
+        "ssl.keystore.location",
+        "ssl.keystore.certificate.chain",
+        "ssl.certificate.location",
+        "ssl.certificate.pem",
+    ],
+];
+
 /// Java's `String.trim`.
 fn trim(value: &str) -> &str {
     value.trim_matches(|character| character <= ' ')
@@ -253,6 +275,19 @@ impl ConsumerConfig {
     #[must_use]
     pub fn overridden_by(mut self, later: &Self) -> Self {
         self.source.end();
+        let replaced = STORE_KEYS
+            .iter()
+            .filter(|names| names.iter().any(|name| later.has_value(name)));
+        for key in replaced
+            .copied()
+            .flatten()
+            .filter_map(|name| key::named(name))
+        {
+            if let Slot::Field(field) = &key.slot {
+                (field.copy)(&Self::default(), &mut self);
+                self.forget(key.name);
+            }
+        }
         for key in key::all().filter(|key| later.is_given(key.name)) {
             if let Slot::Field(field) = &key.slot {
                 (field.copy)(later, &mut self);
@@ -260,12 +295,26 @@ impl ConsumerConfig {
                 self.findings.remove(key.name);
             }
         }
-        self.findings.extend(later.findings.clone());
+        for (name, finding) in &later.findings {
+            // An error that remains here belongs to a value that `later` did not replace.
+            if !matches!(self.findings.get(name), Some(Finding::Error(_))) {
+                self.findings.insert(name, finding.clone());
+            }
+        }
         self.skipped.extend(later.skipped.iter().cloned());
         self.source.providers.override_with(&later.source.providers);
         self.source.is_librdkafka |= later.source.is_librdkafka;
         self.apply_dialect();
         self
+    }
+
+    /// Whether a field differs from its default. A blank in a deployment template does not.
+    fn has_value(&self, name: &str) -> bool {
+        let mut probe = Self::default();
+        if let Some(Slot::Field(field)) = key::named(name).map(|key| &key.slot) {
+            (field.copy)(self, &mut probe);
+        }
+        probe != Self::default()
     }
 
     pub(super) fn source_errors(&self) -> impl Iterator<Item = ConfigError> {

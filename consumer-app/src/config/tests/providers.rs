@@ -58,6 +58,8 @@ fn a_placeholder_that_fails_is_an_error_without_the_value() {
             "client.id=${env:NO_SUCH_VARIABLE}",
             "${env:NO_SUCH_VARIABLE}: the variable is not set",
         ),
+        ("client.id=${env:UNSET:-hunter2}", "default value"),
+        ("client.id=${env:UNSET:hunter2}", "default value"),
         ("client.id=${file:DIR/all:other}", "no such key"),
         ("client.id=${file:DIR/absent:other}", "No such file"),
         ("client.id=${file:DIR/all}", "PATH:KEY"),
@@ -109,4 +111,19 @@ fn a_placeholder_that_fails_is_an_error_without_the_value() {
             .to_string()
             .contains("NO_SUCH_VARIABLE")
     );
+}
+
+#[test]
+fn a_later_warning_does_not_hide_a_failed_placeholder() {
+    let mut config = parse("bootstrap.servers=a:1\nconfig.providers=env");
+    config
+        .set("isolation.level", "${env:NO_SUCH_VARIABLE}")
+        .unwrap();
+    let later = ConsumerConfig::from_env("KAFKA_", [("KAFKA_FETCH_WAIT_MAX_MS", "1")]).unwrap();
+    let error = config
+        .overridden_by(&later)
+        .validate()
+        .unwrap_err()
+        .to_string();
+    assert!(error.contains("NO_SUCH_VARIABLE"), "{error}");
 }

@@ -53,3 +53,25 @@ pub(super) const STRICTER: &[(&str, &str)] = &[
 
 /// Keys that accept a value which it rejects, and why.
 pub(super) const LAXER: &[(&str, &str)] = &[];
+
+#[test]
+fn a_later_source_replaces_a_store_under_any_name() {
+    let file = super::parse("ssl.truststore.location=old.jks\nssl.key.location=client.key");
+    let later = super::parse("ssl.ca.location=new.pem\nssl.keystore.location=");
+    let config = file.overridden_by(&later);
+    assert_eq!(config.ssl_truststore_location(), None);
+    assert_eq!(config.ssl_ca_location(), Some("new.pem"));
+    assert_eq!(config.ssl_key_location(), Some("client.key"));
+}
+
+#[test]
+fn a_misspelt_security_variable_is_an_error() {
+    let from_env = |name| crate::ConsumerConfig::from_env("KAFKA_", [(name, "x")]);
+    assert!(
+        from_env("KAFKA_SSL_CRL_LOCATON")
+            .unwrap_err()
+            .to_string()
+            .contains("ssl.crl.location")
+    );
+    assert!(from_env("KAFKA_SSL_PASSWORD").is_ok());
+}
