@@ -137,8 +137,8 @@ impl Consumer {
     /// `enable.partition.eof`, an item may hold only [`partition_eofs`](Records::partition_eofs).
     ///
     /// Requesting an item marks the previous one as processed, so **automatic commits can lose records that are processed
-    /// concurrently** (`buffer_unordered`, spawned tasks). In that case set `enable.auto.commit=false` and commit each item's
-    /// [`Records::next_offsets`] in stream order.
+    /// concurrently** (`buffer_unordered`, spawned tasks). In that case use the [`processor`](crate::processor), or set
+    /// `enable.auto.commit=false` and commit each item's [`Records::next_offsets`] in stream order.
     ///
     /// ```no_run
     /// use consumer_app::Consumer;
