@@ -93,8 +93,14 @@ pub(crate) fn main() -> ExitCode {
 
 /// The command lines of kcat and the console consumer have no subcommand.
 fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
-    const TOP_LEVEL: [&str; 5] = ["-h", "--help", "-V", "--version", "--log-format"];
-    if let Some(first) = words.get(1).and_then(|word| word.to_str())
+    const TOP_LEVEL: [&str; 4] = ["-h", "--help", "-V", "--version"];
+    // The global option may precede a subcommand, so the word after it decides.
+    let index = match words.get(1).and_then(|word| word.to_str()) {
+        Some("--log-format") => 3,
+        Some(word) if word.starts_with("--log-format=") => 2,
+        _ => 1,
+    };
+    if let Some(first) = words.get(index).and_then(|word| word.to_str())
         && first.starts_with('-')
         && !TOP_LEVEL.iter().any(|option| first.starts_with(option))
     {

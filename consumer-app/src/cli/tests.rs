@@ -23,6 +23,19 @@ fn the_definition_holds_together() {
 }
 
 #[test]
+fn consume_is_implied_after_the_log_format() {
+    for option in ["--log-format json", "--log-format=json"] {
+        let with = |rest: &str| parse(&format!("consumer-app {option} {rest}"));
+        let implied = with("-C -b a:1 -t x").unwrap();
+        assert!(matches!(implied.command, Command::Consume(_)));
+        assert!(matches!(implied.log_format, log::Format::Json));
+        let named = with("topics -b a:1").unwrap();
+        assert!(matches!(named.command, Command::Topics(_)));
+        assert_eq!(with("-V").unwrap_err().kind(), ErrorKind::DisplayVersion);
+    }
+}
+
+#[test]
 fn f076_wrong_usage_has_an_exit_code_of_its_own() {
     for line in [
         "consumer-app consum",
