@@ -15,7 +15,7 @@ use kafka_wire::sasl::TokenSource;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
-use crate::config::{ConfigError, ConfigErrors, ConsumerConfig, OffsetReset};
+use crate::config::{ConfigError, ConfigErrors, ConfigWarning, ConsumerConfig, OffsetReset};
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 use crate::facade;
@@ -195,12 +195,16 @@ impl ConsumerBuilder {
     }
 
     pub(crate) fn check(self) -> Result<Plan> {
-        self.plan(|custom, options| custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options))))
+        self.plan(
+            |warning| warn!("{warning}"),
+            |custom, options| custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options))),
+        )
     }
 
     /// `transport` receives the custom connector, if any, and returns the connector below TLS and SASL.
     pub(crate) fn plan(
         mut self,
+        on_warning: impl FnMut(ConfigWarning),
         transport: impl FnOnce(Option<Arc<dyn Connect>>, TcpOptions) -> Arc<dyn Connect>,
     ) -> Result<Plan> {
         let warnings = match self.config.validate() {
@@ -216,9 +220,7 @@ impl ConsumerBuilder {
         };
         let mut config = self.errors.into_result(self.config)?;
         config.ensure_client_id();
-        for warning in warnings {
-            warn!("{warning}");
-        }
+        warnings.into_iter().for_each(on_warning);
         let options = TcpOptions {
             send_buffer_bytes: config.send_buffer_bytes(),
             receive_buffer_bytes: config.receive_buffer_bytes(),

@@ -36,6 +36,7 @@ use self::{
     probe::Prober,
     trace::{TracedResolver, TracedTransport},
 };
+use crate::config::ConfigWarning;
 use crate::{ConsumerBuilder, Error, Result};
 
 /// Checks every bootstrap server and advertised broker, the given topics, and the group if `group.id` is set.
@@ -108,7 +109,11 @@ impl Check {
     /// Like [`run`](Self::run), but in the current tokio task, for paused-clock tests.
     pub async fn run_local(self) -> Report {
         let mut resolves = false;
-        let plan = self.builder.plan(|custom, options| {
+        let mut warnings = Vec::new();
+        let on_warning = |warning: ConfigWarning| {
+            warnings.push(Subject::Client.finding(Step::Config, Status::Warning, warning));
+        };
+        let plan = self.builder.plan(on_warning, |custom, options| {
             resolves = custom.is_none();
             let resolver = Box::new(TracedResolver(self.resolver));
             let transport =
@@ -117,11 +122,19 @@ impl Check {
         });
         let plan = match plan {
             Ok(plan) => plan,
-            Err(Error::Config(errors)) => return Report::invalid_config(errors),
-            Err(error) => return Report::invalid_config(error),
+            Err(error) => {
+                let mut report = match error {
+                    Error::Config(errors) => Report::invalid_config(errors),
+                    error => Report::invalid_config(error),
+                };
+                // A warning may be the cause, such as a backslash dropped from a key store's password.
+                report.findings.extend(warnings);
+                return report;
+            }
         };
         let protocol = format!("security.protocol={}", plan.config.security_protocol());
         let mut findings = vec![Subject::Client.passed(Step::Config, protocol)];
+        findings.extend(warnings);
         let prober = Prober {
             config: plan.config,
             connector: plan.connector,

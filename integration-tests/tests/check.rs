@@ -54,17 +54,16 @@ fn tool(kafka: &Cluster, class: &str, line: &str) -> Result<String> {
     Ok(kafka.tool(&format!("org.apache.kafka.tools.{class}"), &arguments)?)
 }
 
-/// The first failure or warning.
+/// The first failure, or else the first warning.
 async fn problem(builder: ConsumerBuilder, topic: &str) -> Result<Option<Finding>> {
     let report = Check::new(builder)
         .topics([topic])
         .timeout(LIMIT)
         .run()
         .await?;
-    let problem = report
-        .findings
-        .into_iter()
-        .find(|finding| finding.status != Status::Passed);
+    let mut findings = report.findings.iter();
+    let warning = findings.find(|finding| finding.status == Status::Warning);
+    let problem = report.first_failure().or(warning).cloned();
     Ok(problem.inspect(|problem| println!("{problem}")))
 }
 

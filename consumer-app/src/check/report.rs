@@ -8,7 +8,7 @@ use kafka_types::Peer;
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Report {
-    /// One finding for each step of each subject.
+    /// One finding for each step of each subject, and one for each configuration warning.
     pub findings: Vec<Finding>,
 }
 

@@ -138,6 +138,22 @@ fn a_check_with_the_settings_of_a_running_static_member_leaves_its_group_unchang
 }
 
 #[test]
+fn configuration_warnings_are_findings_even_if_a_trust_store_is_unusable() {
+    run(async {
+        let broker = broker(1);
+        let warned = || builder(&broker).set("retry.backoff.ms", "2000");
+        let expected = "client: config warning: retry.backoff.ms exceeds retry.backoff.max.ms, which is used instead";
+        assert_eq!(warnings(warned()).await, expected);
+
+        let unusable = warned()
+            .set("security.protocol", "SSL")
+            .set("ssl.truststore.location", "missing.pem");
+        let report = fails(check(unusable), Step::Config, "ssl.truststore.location").await;
+        assert_eq!(report.findings[1].to_string(), expected);
+    });
+}
+
+#[test]
 fn an_invalid_configuration_opens_no_connection() {
     run(async {
         let broker = broker(1);
@@ -296,7 +312,7 @@ fn a_wrong_password_is_tried_once_and_not_reported() {
 fn kerberos_keys_are_harmless_with_another_mechanism() {
     run(async {
         let broker = sasl_broker(false, |settings| settings);
-        let builder = alice(&broker, "SASL_PLAINTEXT", "PLAIN")
+        let builder = alice(&broker, "SASL_PLAINTEXT", "SCRAM-SHA-256")
             .set("sasl.kerberos.service.name", "kafka")
             .set("sasl.kerberos.keytab", "missing.keytab");
         assert_eq!(warnings(builder).await, "");
