@@ -242,10 +242,15 @@ impl Drop for Owner {
         }
         self.shared.wasted.fetch_sub(self.wasted, Ordering::Relaxed);
         self.shared.alive.fetch_sub(self.counted, Ordering::Relaxed);
-        self.shared
+        let released = self
+            .shared
             .released
-            .fetch_add(self.counted, Ordering::SeqCst);
-        if self.shared.wanted.swap(false, Ordering::SeqCst)
+            .fetch_add(self.counted, Ordering::SeqCst)
+            + self.counted;
+        // A batch that was decompressed and dropped since the buffer actor last looked leaves it no more memory than it saw.
+        let is_news = self.lent.is_none() || released > self.shared.charged.load(Ordering::SeqCst);
+        if is_news
+            && self.shared.wanted.swap(false, Ordering::SeqCst)
             && let Some(wake) = self.shared.wake.get()
         {
             wake.do_send(MemoryReleased);

@@ -7,7 +7,9 @@ use buffer_actor::{PartitionEof, PartitionState};
 use bytes::Bytes;
 use coordinator_actor::OffsetAndMetadata;
 use kafka_types::TopicPartition;
-use record_batch::{DecodedBatch, Headers, OwnedRecord, RecordCursor, TimestampType};
+use record_batch::{
+    BatchRun, DecodedBatch, Headers, OwnedRecord, RecordCursor, RunBatches, TimestampType,
+};
 
 use crate::reader::{HeldToken, Polled};
 
@@ -15,7 +17,7 @@ use crate::reader::{HeldToken, Polled};
 #[derive(Clone, Copy)]
 pub struct Record<'a> {
     state: &'a PartitionState,
-    batch: &'a DecodedBatch,
+    buffer: &'a Bytes,
     pub(crate) inner: record_batch::Record<'a>,
 }
 
@@ -83,7 +85,7 @@ impl<'a> Record<'a> {
     /// The value as shared bytes, without a copy. They retain the batch's buffer, which counts against `buffer.memory`; prefer
     /// [`to_owned`](Self::to_owned) for long-lived records.
     pub fn value_bytes(&self) -> Option<Bytes> {
-        self.batch.bytes_of(self.inner.value()?)
+        Some(self.buffer.slice_ref(self.inner.value()?))
     }
 }
 
@@ -98,23 +100,40 @@ impl std::fmt::Debug for Record<'_> {
     }
 }
 
-/// Some records of one batch.
+/// Consecutive records of one partition that share a buffer.
 #[derive(Debug, Clone)]
 pub(crate) struct Chunk {
     pub(crate) state: Arc<PartitionState>,
-    pub(crate) batch: DecodedBatch,
-    pub(crate) from: RecordCursor,
-    pub(crate) to: RecordCursor,
+    pub(crate) span: Span,
+}
+
+/// The records of a [`Chunk`].
+#[derive(Debug, Clone)]
+pub(crate) enum Span {
+    /// Some records of one batch.
+    Batch {
+        batch: DecodedBatch,
+        from: RecordCursor,
+        to: RecordCursor,
+    },
+    /// Whole small batches.
+    Run(BatchRun),
 }
 
 impl Chunk {
     pub(crate) fn len(&self) -> usize {
-        self.to.index().saturating_sub(self.from.index())
+        match &self.span {
+            Span::Batch { from, to, .. } => to.index().saturating_sub(from.index()),
+            Span::Run(run) => run.records,
+        }
     }
 
     /// Of these records, decompressed.
     fn bytes(&self) -> usize {
-        self.to.bytes().saturating_sub(self.from.bytes())
+        match &self.span {
+            Span::Batch { from, to, .. } => to.bytes().saturating_sub(from.bytes()),
+            Span::Run(run) => run.record_bytes,
+        }
     }
 }
 
@@ -170,8 +189,10 @@ impl Records {
 
     /// Leader epoch of the newest batch that was pushed since.
     pub(crate) fn leader_epoch_since(&self, mark: Mark) -> Option<i32> {
-        let chunk = self.chunks.get(mark.chunks..)?.last()?;
-        chunk.batch.header().partition_leader_epoch()
+        match &self.chunks.get(mark.chunks..)?.last()?.span {
+            Span::Batch { batch, .. } => batch.header().partition_leader_epoch(),
+            Span::Run(run) => run.leader_epoch,
+        }
     }
 
     /// This poll moved the position of a partition to `next`, behind a record of `leader_epoch`. Each has one turn in a poll.
@@ -291,13 +312,15 @@ impl Records {
 #[derive(Debug, Clone)]
 pub struct RecordsIter<'a> {
     chunks: std::slice::Iter<'a, Chunk>,
+    /// The remaining batches of the current chunk.
+    run: RunBatches<'a>,
     current: Option<Current<'a>>,
 }
 
 #[derive(Debug, Clone)]
 struct Current<'a> {
     state: &'a PartitionState,
-    batch: &'a DecodedBatch,
+    buffer: &'a Bytes,
     records: record_batch::Records<'a>,
 }
 
@@ -305,18 +328,32 @@ impl<'a> RecordsIter<'a> {
     fn over(chunks: &'a [Chunk]) -> Self {
         Self {
             chunks: chunks.iter(),
+            run: RunBatches::default(),
             current: None,
         }
     }
 
-    /// Goes on to the next chunk. Out of line, so that the walk over its records becomes part of the caller's loop.
+    /// Goes on to the next batch. Out of line, so that the walk over its records becomes part of the caller's loop.
     #[inline(never)]
     fn advance(&mut self) -> Option<()> {
+        if let Some(current) = &mut self.current
+            && let Some(records) = self.run.next()
+        {
+            current.records = records;
+            return Some(());
+        }
         let chunk = self.chunks.next()?;
+        let (buffer, records) = match &chunk.span {
+            Span::Batch { batch, from, to } => (batch.bytes(), batch.records_between(*from, *to)),
+            Span::Run(run) => {
+                self.run = run.batches();
+                (run.bytes(), self.run.next()?)
+            }
+        };
         self.current = Some(Current {
             state: &chunk.state,
-            batch: &chunk.batch,
-            records: chunk.batch.records_between(chunk.from, chunk.to),
+            buffer,
+            records,
         });
         Some(())
     }
@@ -334,7 +371,7 @@ impl<'a> Iterator for RecordsIter<'a> {
             {
                 return Some(Record {
                     state: current.state,
-                    batch: current.batch,
+                    buffer: current.buffer,
                     inner,
                 });
             }

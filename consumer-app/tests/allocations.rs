@@ -112,3 +112,30 @@ fn polls_and_iteration_allocate_no_more_for_more_records() {
         assert!(counts[0] <= 8, "{codec}, {protocol:?}: {counts:?}");
     }
 }
+
+/// A pooled buffer is also the only cause of a lock or a message while decoding, and sealing one allocates.
+#[test]
+fn batches_of_one_record_allocate_nothing_each() {
+    for codec in (0..5).filter_map(Compression::from_id) {
+        let count = |records: usize| {
+            testing::run(async {
+                let broker = testing::broker("t", 1);
+                for _ in 0..3 * records {
+                    let record = ProducerRecord::new("value").key("key").timestamp(1);
+                    broker.produce_compressed("t", 0, codec, [record]).unwrap();
+                }
+                let mut consumer = testing::builder(&broker)
+                    .set("max.poll.records", &records.to_string())
+                    .spawn_local()
+                    .unwrap();
+                consumer
+                    .assign([TopicPartition::new("t", 0)])
+                    .await
+                    .unwrap();
+                consumer.poll(Duration::from_secs(5)).await.unwrap();
+                measure(|| assert_eq!(read(&poll_ready(&mut consumer)), 8 * records)).count_total
+            })
+        };
+        assert_eq!(count(500), count(1), "{codec}");
+    }
+}

@@ -170,22 +170,40 @@ impl BatchHeader {
         })
     }
 
-    /// Reads the [`V2_HEADER`] bytes of a header.
+    /// If `bytes` starts with a whole v2 batch: its header, its bytes, and the bytes after it.
+    #[inline(always)]
+    pub(crate) fn split_v2(bytes: &[u8]) -> Option<(Self, &[u8], &[u8])> {
+        let header = Self::v2(bytes.get(..V2_HEADER)?);
+        let (batch, rest) = bytes.split_at_checked(header.size())?;
+        (header.magic == 2 && batch.len() >= V2_HEADER).then_some((header, batch, rest))
+    }
+
+    /// Reads the [`V2_HEADER`] bytes of a header. Inlined, so that a caller loads only the fields that it uses.
+    #[inline(always)]
     fn v2(mut fields: &[u8]) -> Self {
+        #[inline(always)]
+        fn next<const N: usize>(fields: &mut &[u8]) -> [u8; N] {
+            let Some((field, rest)) = fields.split_first_chunk() else {
+                return [0; N];
+            };
+            *fields = rest;
+            *field
+        }
+        let fields = &mut fields;
         Self {
-            base_offset: fields.get_i64(),
-            length: fields.get_i32(),
-            partition_leader_epoch: fields.get_i32(),
-            magic: fields.get_u8(),
-            crc: fields.get_u32(),
-            attributes: fields.get_u16().to_be_bytes()[1],
-            last_offset_delta: fields.get_i32(),
-            base_timestamp: fields.get_i64(),
-            max_timestamp: fields.get_i64(),
-            producer_id: fields.get_i64(),
-            producer_epoch: fields.get_i16(),
-            base_sequence: fields.get_i32(),
-            record_count: fields.get_i32(),
+            base_offset: i64::from_be_bytes(next(fields)),
+            length: i32::from_be_bytes(next(fields)),
+            partition_leader_epoch: i32::from_be_bytes(next(fields)),
+            magic: u8::from_be_bytes(next(fields)),
+            crc: u32::from_be_bytes(next(fields)),
+            attributes: next::<2>(fields)[1],
+            last_offset_delta: i32::from_be_bytes(next(fields)),
+            base_timestamp: i64::from_be_bytes(next(fields)),
+            max_timestamp: i64::from_be_bytes(next(fields)),
+            producer_id: i64::from_be_bytes(next(fields)),
+            producer_epoch: i16::from_be_bytes(next(fields)),
+            base_sequence: i32::from_be_bytes(next(fields)),
+            record_count: i32::from_be_bytes(next(fields)),
         }
     }
 
@@ -248,11 +266,13 @@ impl BatchHeader {
     }
 
     /// Size of the whole entry in bytes, its offset and length fields included.
+    #[inline]
     pub fn size(&self) -> usize {
         usize::try_from(self.length).map_or(LOG_OVERHEAD, |length| LOG_OVERHEAD + length)
     }
 
     /// Leader epoch under which a broker appended the batch; `None` if there is none (magic 0 and 1, or -1).
+    #[inline]
     pub fn partition_leader_epoch(&self) -> Option<i32> {
         (self.partition_leader_epoch >= 0).then_some(self.partition_leader_epoch)
     }
@@ -281,6 +301,7 @@ impl BatchHeader {
     }
 
     /// Whose clock the timestamps are from.
+    #[inline]
     pub fn timestamp_type(&self) -> TimestampType {
         if self.magic == 0 {
             TimestampType::NoTimestamp
@@ -314,6 +335,7 @@ impl BatchHeader {
     }
 
     /// Whether the batch carries a control record, such as the end of a transaction; never given to an application.
+    #[inline]
     pub fn is_control(&self) -> bool {
         self.magic == 2 && self.attributes & CONTROL != 0
     }
@@ -335,6 +357,7 @@ impl BatchHeader {
 
     /// The record count as it is stored: unverified, may be negative. `None` for magic 0 and 1, where a compressed
     /// message does not say how many are in it.
+    #[inline]
     pub fn record_count(&self) -> Option<i32> {
         (self.magic == 2).then_some(self.record_count)
     }

@@ -116,21 +116,12 @@ impl DecodedBatch {
     /// Iterates over the records from the cursor `from` on and before the cursor `to`; see
     /// [`records_from`](Self::records_from).
     pub fn records_between(&self, from: RecordCursor, to: RecordCursor) -> Records<'_> {
-        let appended = match self.header.timestamp_type() {
-            TimestampType::LogAppendTime => Some(self.header.max_timestamp()),
-            _ => None,
-        };
         Records {
-            bytes: &self.bytes,
             at: from.at as usize,
             index: from.index,
             end: to.index,
             base: self.base,
-            base_timestamp: self.header.base_timestamp(),
-            appended,
-            timestamp_type: self.header.timestamp_type(),
-            leader_epoch: self.header.partition_leader_epoch().unwrap_or(-1),
-            magic: self.header.magic(),
+            ..Records::new(&self.header, &self.bytes)
         }
     }
 
@@ -213,6 +204,25 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
+    /// The validated records in `bytes`, with the count and base offset that a v2 `header` states.
+    #[inline]
+    pub(crate) fn new(header: &BatchHeader, bytes: &'a [u8]) -> Self {
+        let timestamp_type = header.timestamp_type();
+        Self {
+            bytes,
+            at: 0,
+            index: 0,
+            end: header.record_count().unwrap_or(0).cast_unsigned(),
+            base: header.base_offset(),
+            base_timestamp: header.base_timestamp(),
+            appended: (timestamp_type == TimestampType::LogAppendTime)
+                .then_some(header.max_timestamp()),
+            timestamp_type,
+            leader_epoch: header.partition_leader_epoch().unwrap_or(-1),
+            magic: header.magic(),
+        }
+    }
+
     /// The next record of magic 0 or 1, and where the one after it begins. Out of line, so that the walk over magic 2
     /// stays small enough to become part of the caller's loop.
     #[inline(never)]

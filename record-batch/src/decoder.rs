@@ -1,3 +1,5 @@
+mod run;
+
 use std::fmt;
 
 use bytes::Bytes;
@@ -37,6 +39,8 @@ impl Default for DecodeOptions {
 pub struct Decoder {
     options: DecodeOptions,
     codecs: Codecs,
+    /// One decompressed batch on its way into a run.
+    scratch: Vec<u8>,
 }
 
 impl fmt::Debug for Decoder {
@@ -53,6 +57,7 @@ impl Decoder {
         Self {
             options,
             codecs: Codecs::new(),
+            scratch: Vec::new(),
         }
     }
 

@@ -105,6 +105,11 @@ impl Iterator for Entries<'_> {
         if self.ended {
             return None;
         }
+        let start = self.at;
+        if let Some((header, ..)) = self.records.get(start..).and_then(BatchHeader::split_v2) {
+            self.at += header.size();
+            return Some(Ok(Entry { start, header }));
+        }
         let entry = self.advance().transpose();
         self.ended = !matches!(entry, Some(Ok(_)));
         entry

@@ -1,4 +1,4 @@
-use crate::{BatchError, Tail, entries};
+use crate::{BatchError, BatchHeader, Tail, entries};
 
 /// What the headers of a `records` field tell; see [`scan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +28,14 @@ impl Scan {
     pub fn progressed(&self) -> bool {
         self.next_offset > self.fetch_offset
     }
+
+    #[inline(always)]
+    fn add(&mut self, header: &BatchHeader) {
+        self.next_offset = self.next_offset.max(header.next_offset());
+        self.entries += 1;
+        self.largest_entry = self.largest_entry.max(header.size());
+        self.last_leader_epoch = header.partition_leader_epoch();
+    }
 }
 
 /// Goes over the headers of a `records` field once: no CRC, no decompression, no record looked at.
@@ -53,20 +61,20 @@ pub fn scan(records: &[u8], fetch_offset: i64) -> Scan {
         corrupt: None,
         fetch_offset,
     };
-    let mut walk = entries(records);
+    // Whole v2 batches are the common case, and need no error handling.
+    let mut rest = records;
+    while let Some((header, _, after)) = BatchHeader::split_v2(rest) {
+        scan.add(&header);
+        rest = after;
+    }
+    let mut walk = entries(rest);
     for entry in walk.by_ref() {
         match entry {
-            Ok(entry) => {
-                let header = entry.header();
-                scan.next_offset = scan.next_offset.max(header.next_offset());
-                scan.entries += 1;
-                scan.largest_entry = scan.largest_entry.max(header.size());
-                scan.last_leader_epoch = header.partition_leader_epoch();
-            }
+            Ok(entry) => scan.add(entry.header()),
             Err(error) => scan.corrupt = Some(error),
         }
     }
-    scan.whole_bytes = walk.position();
+    scan.whole_bytes = records.len() - rest.len() + walk.position();
     scan.tail = walk.tail();
     scan
 }

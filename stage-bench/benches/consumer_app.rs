@@ -12,6 +12,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use consumer_app::{Consumer, Records, TopicPartition, testing};
+use record_batch::Compression;
 use stage_bench::{Per, Stages};
 use test_broker::{ProducerRecord, TestBroker};
 use tokio::runtime::Runtime;
@@ -76,6 +77,10 @@ impl World {
                     .expect("appended");
             }
         }
+        self.settle();
+    }
+
+    fn settle(&self) {
         let moment = async { tokio::time::sleep(Duration::from_secs(2)).await };
         self.local.block_on(&self.runtime, moment);
     }
@@ -140,9 +145,41 @@ fn polling(stages: &mut Stages) {
     stages.add("iterate", Per::record(RECORDS), || (), |()| read(&records));
 }
 
+/// A poll of batches that hold one 200-byte record each, with reading and dropping them.
+fn small_batches(stages: &mut Stages, codec: Compression) {
+    const POLLS: u64 = 4;
+    let world = RefCell::new(World::new(1, RECORDS));
+    let left = Cell::new(0);
+    let fetch = || {
+        if left.get() == 0 {
+            let mut world = world.borrow_mut();
+            for n in 0..POLLS * RECORDS {
+                let record = ProducerRecord::new(format!("value {n:>14}").repeat(10))
+                    .key("key")
+                    .timestamp(1_700_000_000_000);
+                let produced = world.broker.produce_compressed("t", 0, codec, [record]);
+                produced.expect("appended");
+            }
+            world.settle();
+            // takes the lease
+            world.poll();
+            left.set(POLLS - 1);
+        }
+        left.set(left.get() - 1);
+    };
+    let name = format!("one-record batches, {codec}");
+    stages.add(&name, Per::record(RECORDS), fetch, |()| {
+        let records = world.borrow_mut().poll();
+        assert_eq!(records.len() as u64, RECORDS);
+        read(&records)
+    });
+}
+
 fn main() {
     stage_bench::run("consumer-app", |stages| {
         handing_over(stages);
         polling(stages);
+        small_batches(stages, Compression::None);
+        small_batches(stages, Compression::Lz4);
     });
 }

@@ -96,6 +96,21 @@ mod tests {
         assert_eq!((memory.drain(), state.lent()), ((0, counted), 0));
     }
 
+    #[test]
+    fn a_dropped_batch_wakes_the_buffer_only_if_that_has_seen_it() {
+        let memory = Memory::new(1 << 20);
+        let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
+        let batch = || BatchBuffers::new(&memory, &state).copy(&[7; 100]);
+        let is_waiting = || memory.0.wanted.load(std::sync::atomic::Ordering::SeqCst);
+        let seen = batch();
+        memory.drain();
+        memory.want(true);
+        drop(batch());
+        assert!(is_waiting());
+        drop(seen);
+        assert!(!is_waiting());
+    }
+
     /// What a batch will give is guessed, and a batch that is kept must not keep what was guessed too much.
     #[test]
     fn f014_a_buffer_much_larger_than_its_batch_is_cut() {

@@ -12,12 +12,15 @@ use buffer_actor::{
 use bytes::Bytes;
 use kafka_wire::fetch::IsolationLevel;
 use record_batch::{
-    BatchError, Compression, DecodedBatch, Decoder, RecordCursor, TransactionFilter, Verdict,
-    entries,
+    BatchError, BatchRun, Compression, DecodedBatch, Decoder, RecordCursor, RunLimits,
+    TransactionFilter, Verdict, entries,
 };
 
 use crate::error::Error;
-use crate::records::{Chunk, Mark, Records};
+use crate::records::{Chunk, Mark, Records, Span};
+
+/// The most decompressed bytes that small batches share while the application holds many records.
+const HELD_RUN_BYTES: usize = 16 << 10;
 
 /// A completed fetch as the buffer leases it.
 pub(super) type Completed = buffer_actor::Completed<FetchedRecords>;
@@ -268,6 +271,16 @@ impl Part {
                         self.records_end = Some(self.position);
                     }
                 }
+                Ok(Found::Run(run)) => {
+                    allowance.records -= run.records;
+                    self.at += run.fetched_bytes;
+                    self.position = run.next_offset;
+                    self.records_end = Some(run.records_end);
+                    records.push(Chunk {
+                        state: Arc::clone(&self.state),
+                        span: Span::Run(run),
+                    });
+                }
                 Ok(Found::NoMemory) => return Step::More,
                 Ok(Found::End) => {
                     self.position = self.position.max(self.completed.next);
@@ -390,6 +403,9 @@ impl Part {
             return Ok(Found::Batch);
         }
         loop {
+            if self.bytes_left() == 0 {
+                return Ok(Found::End);
+            }
             let mut rest = self.bytes.slice(self.at..);
             let Some(mut entry) = entries(&rest).next().transpose()? else {
                 return Ok(Found::End);
@@ -417,6 +433,17 @@ impl Part {
                         if let Some(Ok(copied)) = entries(&own).next() {
                             entry = copied;
                             rest = own;
+                        }
+                    } else {
+                        let mut limits = RunLimits::new(self.position, allowance.records);
+                        if allowance.copies {
+                            limits.buffer_bytes = HELD_RUN_BYTES;
+                        }
+                        let filter = &mut self.filter;
+                        if let Some(run) =
+                            decoder.decode_run(&rest, 0, limits, filter, &mut buffers)
+                        {
+                            return Ok(Found::Run(run));
                         }
                     }
                     let batch = decoder.decode(&rest, &entry, &mut buffers)?;
@@ -453,13 +480,8 @@ impl Part {
             cursor,
             claim,
         } = self.batch.take()?;
-        let mut chunk = Chunk {
-            state: Arc::clone(&self.state),
-            batch: batch.clone(),
-            from: cursor,
-            to: batch.end(),
-        };
-        if chunk.len() <= room {
+        let mut to = batch.end();
+        if batch.len() - cursor.index() <= room {
             self.position = self.position.max(batch.next_offset());
         } else {
             let before_last = batch.cursor_after(cursor, room.saturating_sub(1));
@@ -467,20 +489,29 @@ impl Part {
             if let Some(last) = records.next() {
                 self.position = self.position.max(last.offset().saturating_add(1));
             }
-            chunk.to = records.cursor();
+            to = records.cursor();
             self.batch = Some(Opened {
-                batch,
-                cursor: chunk.to,
+                batch: batch.clone(),
+                cursor: to,
                 claim,
             });
         }
-        Some(chunk)
+        Some(Chunk {
+            state: Arc::clone(&self.state),
+            span: Span::Batch {
+                batch,
+                from: cursor,
+                to,
+            },
+        })
     }
 }
 
 /// What [`Part::next_batch`] found.
 enum Found {
     Batch,
+    /// Small batches, all of which the allowance covers.
+    Run(BatchRun),
     /// Decompressing another batch would overdraw the budget.
     NoMemory,
     End,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use consumer_app::{Consumer, Metrics};
+use record_batch::Compression;
 use test_broker::ApiKey;
 
 use crate::support::delivered::Delivered;
@@ -90,6 +91,41 @@ fn polls_cost_no_message_while_a_lease_lasts() {
         assert_eq!(after.messages, before.messages);
         assert_eq!(after.fetch_requests, before.fetch_requests);
     });
+}
+
+#[test]
+fn compressed_batches_of_one_record_cost_no_message_under_a_full_budget() {
+    for max_poll_records in ["500", "1"] {
+        run(async {
+            let broker = broker(4);
+            let mut random = fastrand::Rng::with_seed(1);
+            for index in 0..4000 {
+                let value: Vec<u8> = (0..600).map(|_| random.u8(..)).collect();
+                broker
+                    .produce_compressed("t", index % 4, Compression::Lz4, [value])
+                    .unwrap();
+            }
+            let settings = [
+                ("buffer.memory", "1048576"),
+                ("max.poll.records", max_poll_records),
+            ];
+            let mut consumer = reader_of(&broker, 4, &settings).await;
+            let mut delivered = Delivered::default();
+            while delivered.records < 4000 {
+                delivered.take(&poll(&mut consumer).await);
+                // The actors run between polls, as they do on their own thread.
+                settle().await;
+            }
+            let counts = metrics(&consumer).await;
+            assert!(!counts.budget_depleted.is_zero());
+            let (messages, responses) = (counts.messages, counts.fetch_responses);
+            // Six as in any backlog; a release, a take of new partitions and two timers; the startup.
+            assert!(
+                messages <= 10 * responses + 20,
+                "{max_poll_records}: {messages} for {responses}"
+            );
+        });
+    }
 }
 
 #[test]

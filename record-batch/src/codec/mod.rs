@@ -63,6 +63,11 @@ impl Codecs {
         )
     }
 
+    /// The likely output for `input` bytes, judged by the previous batches alone.
+    pub(crate) fn expected(&self, codec: Compression, input: usize) -> usize {
+        self.expansion[codec as usize].of(input).max(input)
+    }
+
     /// Decompresses `input` into `output`, whose present contents do not matter, and which holds the result and nothing
     /// else afterwards. Grows it up to `cap` bytes as the output requires; no claim in the input makes it larger.
     pub(crate) fn decompress(

@@ -6,7 +6,7 @@ use record_batch::{
     entries, scan,
 };
 
-use crate::support::consume::consume;
+use crate::support::consume::{consume, consume_committed};
 use crate::support::encoder::{Codec, LOG_APPEND_TIME, TestBatch, TestMessage, TestRecord};
 
 fn bytes() -> impl Strategy<Value = Option<Vec<u8>>> {
@@ -138,6 +138,35 @@ fn read_all(bytes: &Bytes, options: DecodeOptions) -> usize {
 }
 
 proptest! {
+    /// `consume_committed` compares runs with single batches, also after the damage.
+    #[test]
+    fn small_transactions_of_mixed_codecs_deliver_the_committed_records(
+        transactions in prop::collection::vec(
+            (1..4i32, prop::option::of(prop::sample::select(&Codec::ALL[..])), prop::bool::weighted(0.8)),
+            1..20,
+        ),
+        position in 0..6i64,
+        damage in any::<(prop::sample::Index, u8)>(),
+    ) {
+        let (mut log, mut aborted, mut committed, mut next) = (vec![], vec![], vec![], 0);
+        for (count, codec, commits) in transactions {
+            let end = next + i64::from(count);
+            let batch = TestBatch::run(next, count).of_producer(7);
+            log.extend(batch.codec(codec.unwrap_or(Codec::None)).encode());
+            log.extend(TestBatch::marker(end, 7, commits.into()).encode());
+            if commits {
+                committed.extend(next.max(position)..end);
+            } else {
+                aborted.push((7, next));
+            }
+            next = end + 1;
+        }
+        let read = consume_committed(&log, position, &aborted);
+        prop_assert_eq!(read.sound(), (committed, next.max(position)));
+        *damage.0.get_mut(&mut log) ^= damage.1;
+        consume_committed(&log, position, &aborted);
+    }
+
     #[test]
     fn b076_what_was_encoded_is_decoded((batch, records) in batch()) {
         let encoded = batch.encode();

@@ -1,11 +1,11 @@
 use bytes::Bytes;
 use record_batch::{
-    AbortedTransaction, BatchError, DecodeOptions, Decoder, FreshBuffers, OwnedRecord,
+    AbortedTransaction, BatchError, DecodeOptions, Decoder, FreshBuffers, OwnedRecord, RunLimits,
     TransactionFilter, Verdict, entries,
 };
 
 /// What a consumer got from one `records` field.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Consumed {
     pub(crate) records: Vec<OwnedRecord>,
     /// Where it goes on: unmoved by an error and by what stands behind it.
@@ -52,11 +52,27 @@ pub(crate) fn consume_committed(records: &[u8], position: i64, aborted: &[(i64, 
     run(records, position, DecodeOptions::default(), filter)
 }
 
+/// Reads batch by batch, and checks that reading in runs has the same result.
 fn run(
     records: &[u8],
     position: i64,
     options: DecodeOptions,
+    filter: TransactionFilter,
+) -> Consumed {
+    let read = |run_records| read(records, position, options, filter.clone(), run_records);
+    let consumed = read(0);
+    for run_records in [3, usize::MAX] {
+        assert_eq!(read(run_records), consumed, "runs of {run_records}");
+    }
+    consumed
+}
+
+fn read(
+    records: &[u8],
+    position: i64,
+    options: DecodeOptions,
     mut filter: TransactionFilter,
+    run_records: usize,
 ) -> Consumed {
     let records = Bytes::copy_from_slice(records);
     let mut decoder = Decoder::new(options);
@@ -67,8 +83,25 @@ fn run(
     };
     let read = &mut consumed;
     let result = (|| {
+        let mut run_end = 0;
         for entry in entries(&records) {
             let entry = entry?;
+            let at = entry.range().start;
+            if at < run_end {
+                continue;
+            }
+            let limits = RunLimits::new(read.next, run_records);
+            if let Some(run) =
+                decoder.decode_run(&records, at, limits, &mut filter, &mut FreshBuffers)
+            {
+                assert!(run.records <= run_records);
+                assert_eq!(run.batches().flatten().count(), run.records);
+                read.records
+                    .extend(run.batches().flatten().map(OwnedRecord::from));
+                read.next = run.next_offset;
+                run_end = at + run.fetched_bytes;
+                continue;
+            }
             let header = entry.header();
             let verdict = filter.judge(header);
             match verdict {

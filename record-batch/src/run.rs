@@ -1,0 +1,81 @@
+//! Consecutive small batches that share one buffer and one reference count.
+
+use bytes::Bytes;
+
+use crate::batch_header::V2_HEADER;
+use crate::{BatchHeader, Records};
+
+/// Consecutive validated v2 batches; see [`Decoder::decode_run`](crate::Decoder::decode_run). Cloning it copies no record.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BatchRun {
+    /// Batches in the log's layout, but never compressed, whatever their attributes say. Control batches are not validated.
+    pub(crate) bytes: Bytes,
+    /// The number of records, at least 1.
+    pub records: usize,
+    /// Their decompressed size, without batch headers.
+    pub record_bytes: usize,
+    /// The bytes of the `records` field that it covers.
+    pub fetched_bytes: usize,
+    /// The offset after its last batch with records.
+    pub records_end: i64,
+    /// The position after it, which also passes the skipped batches at its end.
+    pub next_offset: i64,
+    /// The leader epoch of its last record.
+    pub leader_epoch: Option<i32>,
+}
+
+impl BatchRun {
+    /// The bytes that its records borrow: a slice of the response, or a buffer of decompressed batches.
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    /// The records, batch by batch.
+    #[inline]
+    pub fn batches(&self) -> RunBatches<'_> {
+        RunBatches(&self.bytes)
+    }
+}
+
+/// Iterates over the batches of a [`BatchRun`]. The default is empty.
+#[derive(Clone, Debug, Default)]
+pub struct RunBatches<'a>(&'a [u8]);
+
+impl<'a> Iterator for RunBatches<'a> {
+    type Item = Records<'a>;
+
+    #[inline]
+    fn next(&mut self) -> Option<Records<'a>> {
+        loop {
+            let (header, batch, rest) = BatchHeader::split_v2(self.0)?;
+            self.0 = rest;
+            if !header.is_control() {
+                return Some(Records::new(&header, batch.get(V2_HEADER..)?));
+            }
+        }
+    }
+}
+
+/// The bounds of a [`BatchRun`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RunLimits {
+    /// No record has a lower offset.
+    pub position: i64,
+    /// The maximum number of records.
+    pub records: usize,
+    /// The maximum size of the buffer for decompressed batches.
+    pub buffer_bytes: usize,
+}
+
+impl RunLimits {
+    /// Up to `records` records from `position` on, in a buffer of up to 64 KiB.
+    pub const fn new(position: i64, records: usize) -> Self {
+        Self {
+            position,
+            records,
+            buffer_bytes: 64 << 10,
+        }
+    }
+}
