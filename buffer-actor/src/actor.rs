@@ -23,7 +23,7 @@ use crate::memory::Memory;
 use crate::messages::{
     Abandoned, Assign, AssignmentChanged, Block, FetchDone, Granted, LookUp, LookUpCommitted,
     MemoryDecision, MemoryReleased, MetadataStale, NeedMemory, Pause, ReadFrom, ReaderGone,
-    Reserve, Seek, SeekTo, Take, Withdraw,
+    Reserve, Take, Withdraw,
 };
 use crate::model::{BufferConfig, Effect, Item, Lookup, LookupCommitted, Outcome, TakeRequest};
 use crate::records::{FetchedRecords, LeasedError, LeasedItem};
@@ -541,31 +541,6 @@ impl Handler<Assign> for BufferActor {
         Self::handle(self, ctx, |machine, now, effects| {
             machine.assign(now, message.0, effects);
         });
-    }
-}
-
-impl Handler<Seek> for BufferActor {
-    type Result = Result<(), NotAssigned>;
-
-    fn handle(&mut self, message: Seek, ctx: &mut Context<Self>) -> Result<(), NotAssigned> {
-        let name = message.partition;
-        let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
-            SeekTo::Offset(offset) => machine.seek(now, &name, offset, effects),
-            SeekTo::Behind(offset, leader_epoch) => {
-                machine.seek_behind(now, &name, offset, leader_epoch, effects)
-            }
-            SeekTo::End(end) => machine.seek_to(now, &name, end, effects),
-        });
-        // The next commit still covers a partition that is being revoked, and must not pass the records that this seek wants again.
-        let (offset, leader_epoch) = match message.to {
-            SeekTo::Offset(offset) => (Some(offset), None),
-            SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
-            SeekTo::End(_) => (None, None),
-        };
-        match sought {
-            Err(_) if self.shared.seek_revoked(&name, offset, leader_epoch) => Ok(()),
-            sought => sought,
-        }
     }
 }
 

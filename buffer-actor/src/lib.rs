@@ -43,6 +43,8 @@ pub use memory::{Claim, Memory};
 pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
+#[doc(hidden)]
+pub use shared::SharedLease;
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
 #[doc(hidden)]
 pub use take_slot::TakeSlot;

@@ -33,6 +33,7 @@ mod report;
 mod reserve;
 mod room;
 mod session_view;
+mod skip;
 mod take;
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,7 @@
 //! For observation, and for the reader to judge what it holds; never for a decision about a fetch.
 
 mod end;
+mod lease;
 mod progress;
 
 mod notices;
@@ -18,9 +19,12 @@ pub use self::end::{EndWatch, PartitionEof, ReadLimit};
 use actor_kit::{Commands, Sampled, Samples};
 use kafka_types::NodeId;
 
+pub use self::lease::SharedLease;
 use self::progress::Progress;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
 use crate::ids::FetchEpoch;
+use crate::model::Completed;
+use crate::records::FetchedRecords;
 use crate::take_slot::TakeSlot;
 
 /// In place of a node's id: no follower, as in the protocol.
@@ -79,6 +83,7 @@ pub struct PartitionState {
     lags: Mutex<LagSamples>,
     /// Bytes of it that the reader or the application has.
     lent: AtomicU64,
+    lease: Mutex<Option<Completed<FetchedRecords>>>,
 }
 
 impl PartitionState {
@@ -87,6 +92,7 @@ impl PartitionState {
             name,
             consumed,
             lags: Mutex::default(),
+            lease: Mutex::default(),
             lent: AtomicU64::new(0),
             data_epoch: AtomicU64::new(0),
             paused: AtomicBool::new(false),

@@ -30,7 +30,8 @@ impl ConsumerHandle {
     }
 
     /// Whether the position has reached the [`known_end`](Self::known_end). `None` if the partition is not assigned, or until a Fetch
-    /// response reports its end after the last assignment, seek or reset. Does not wait, and does not need `enable.partition.eof`;
+    /// response reports its end after the last assignment, reset or seek (except a forward seek within the buffered records).
+    /// Does not wait, and does not need `enable.partition.eof`;
     /// [`Records::partition_eofs`](crate::Records::partition_eofs) reports the same condition as an event.
     pub fn is_at_end(&self, partition: &TopicPartition) -> Option<bool> {
         self.ports

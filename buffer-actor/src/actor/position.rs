@@ -1,4 +1,4 @@
-//! Where a partition stands, to whoever has waited for it to be found out.
+//! Seeks, and the callers that wait for a position.
 
 use std::future::ready;
 
@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 use super::BufferActor;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::machine::NotAssigned;
-use crate::messages::{AwaitPosition, NoPosition};
+use crate::messages::{AwaitPosition, NoPosition, Seek, SeekTo};
 
 impl BufferActor {
     pub(super) fn position(
@@ -54,5 +54,40 @@ impl Handler<AwaitPosition> for BufferActor {
                 Err(_) => Err(NoPosition::TimedOut(name)),
             }
         })
+    }
+}
+
+impl Handler<Seek> for BufferActor {
+    type Result = Result<(), NotAssigned>;
+
+    fn handle(&mut self, message: Seek, ctx: &mut Context<Self>) -> Result<(), NotAssigned> {
+        let name = message.partition;
+        let state = self.shared.get(&name);
+        let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
+            SeekTo::Offset(offset) => {
+                // After a change of the topic id, the buffered records may be the old topic's.
+                if let Some(state) = state.filter(|state| !state.has_foreign_epochs())
+                    && state.offsets().given < Some(offset)
+                    && machine.skip_to(&name, offset, state.take_lease(), effects)
+                {
+                    return Ok(());
+                }
+                machine.seek(now, &name, offset, effects)
+            }
+            SeekTo::Behind(offset, leader_epoch) => {
+                machine.seek_behind(now, &name, offset, leader_epoch, effects)
+            }
+            SeekTo::End(end) => machine.seek_to(now, &name, end, effects),
+        });
+        // The next commit still covers a partition that is being revoked, and must not pass the records that this seek wants again.
+        let (offset, leader_epoch) = match message.to {
+            SeekTo::Offset(offset) => (Some(offset), None),
+            SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),
+            SeekTo::End(_) => (None, None),
+        };
+        match sought {
+            Err(_) if self.shared.seek_revoked(&name, offset, leader_epoch) => Ok(()),
+            sought => sought,
+        }
     }
 }

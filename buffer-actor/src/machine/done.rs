@@ -160,15 +160,7 @@ impl<D> BufferMachine<D> {
             if partition.replica.is_none() && partition.home == Some(live.node) {
                 partition.leader_end = None;
             }
-            let (high, stable) = partition
-                .leader_end
-                .map_or((-1, -1), |end| (end.high_watermark, end.last_stable_offset));
-            effects.push(Effect::Watermarks {
-                partition: id,
-                high_watermark: reply.high_watermark.max(high),
-                last_stable_offset: reply.last_stable_offset.max(stable),
-                log_start_offset: reply.log_start_offset,
-            });
+            effects.push(partition.watermarks(id));
         }
         match reply.fetched {
             Some(fetched) if fetched.bytes > 0 => {
@@ -232,7 +224,8 @@ impl<D> BufferMachine<D> {
         let bytes = fetched.bytes;
         let completed = Completed {
             partition: id,
-            epoch: partition.epoch,
+            // A seek within the buffer raises only the data epoch.
+            epoch: partition.epoch.max(partition.data_epoch),
             from: offset,
             from_epoch,
             next: fetched.next_offset.max(offset),

@@ -6,8 +6,8 @@ use std::time::Instant;
 use actor_kit::Derived;
 use kafka_types::{NodeId, TopicPartition};
 
-use crate::ids::{FetchEpoch, TicketId};
-use crate::model::{EpochEnd, Item, Origin, ResetTo};
+use crate::ids::{FetchEpoch, PartitionId, TicketId};
+use crate::model::{Effect, EpochEnd, Item, Origin, ResetTo};
 
 /// Where the partition is fetched next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -218,6 +218,19 @@ impl<D> Partition<D> {
             Item::Data(completed) => Some(completed.origin),
             Item::Error(_) => None,
         })
+    }
+
+    /// Publishes the ends of the log, which are at least the leader's.
+    pub(super) fn watermarks(&self, id: PartitionId) -> Effect<D> {
+        let (high, stable) = self
+            .leader_end
+            .map_or((-1, -1), |end| (end.high_watermark, end.last_stable_offset));
+        Effect::Watermarks {
+            partition: id,
+            high_watermark: self.high_watermark.max(high),
+            last_stable_offset: self.last_stable_offset.max(stable),
+            log_start_offset: self.log_start_offset,
+        }
     }
 
     /// Nobody has custody any more.

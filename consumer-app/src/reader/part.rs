@@ -7,7 +7,7 @@ use actor_kit::Backoff;
 use buffer_actor::messages::Block;
 use buffer_actor::{
     BatchBuffers, Claim, FetchEpoch, FetchedRecords, Memory, PartitionId, PartitionState, Portion,
-    lend,
+    SharedLease, lend,
 };
 use bytes::Bytes;
 use kafka_wire::fetch::IsolationLevel;
@@ -29,6 +29,8 @@ pub(super) type Completed = buffer_actor::Completed<FetchedRecords>;
 pub(super) struct Part {
     state: Arc<PartitionState>,
     completed: Completed,
+    /// Lets a forward seek reuse it.
+    shared: Option<SharedLease>,
     /// Its records field, as it is lent to the application.
     bytes: Bytes,
     isolation: IsolationLevel,
@@ -123,6 +125,7 @@ impl Part {
             IsolationLevel::ReadUncommitted => TransactionFilter::read_uncommitted(),
         };
         Self {
+            shared: Some(state.share_lease(&completed)),
             bytes: lend(completed.data.bytes.clone(), &state),
             state,
             isolation,
@@ -309,6 +312,7 @@ impl Part {
 
     /// The application has all of it from now on, undecoded.
     pub(super) fn hand_over(&mut self) -> Undecoded {
+        self.shared = None;
         self.completed.data.claim = None;
         if let Some(opened) = &mut self.batch {
             opened.claim = None;
@@ -324,6 +328,7 @@ impl Part {
 
     /// What cannot be read on takes no memory: it may be long until the application seeks.
     fn forget_bytes(&mut self) {
+        self.shared = None;
         self.completed.data = FetchedRecords {
             bytes: Bytes::new(),
             aborted: Vec::new(),

@@ -98,6 +98,7 @@ impl World {
                     self.table.entries[partition] = Some(Entry {
                         id: *id,
                         data_epoch: buffer_actor::FetchEpoch(0),
+                        fetched_since: buffer_actor::FetchEpoch(0),
                         given: None,
                         paused: false,
                     });
@@ -142,6 +143,7 @@ impl World {
                 }
                 if let Some(entry) = self.table.entry_mut(partition) {
                     entry.data_epoch = data_epoch;
+                    entry.fetched_since = data_epoch;
                     entry.given = offset;
                 }
             }

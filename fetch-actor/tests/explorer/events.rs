@@ -5,6 +5,7 @@ use buffer_actor::{CommittedOffset, EpochAnswer, EpochEnd, ResetTo, Sought, Star
 use crate::broker::{NODES, PARTITIONS};
 use crate::data;
 use crate::lane::{Wire, lane_of};
+use crate::notes::Seen;
 use crate::world::{World, node_id};
 
 /// The partition of which the group committed something, by its slot, and where; of the other one it committed nothing.
@@ -65,6 +66,8 @@ pub(crate) enum Target {
     Begin,
     /// Where the application is anyhow.
     Here,
+    /// So many records ahead, which may be buffered.
+    Ahead(u8),
     /// Looked up.
     Earliest,
 }
@@ -83,6 +86,7 @@ pub(crate) enum Allowance {
     Cancel,
     Wake,
     Seek,
+    Skip,
     LookUp,
     Pause,
     Resume,
@@ -99,7 +103,7 @@ pub(crate) enum Allowance {
     Fire,
 }
 
-const KINDS: usize = 18;
+const KINDS: usize = 19;
 
 /// How much of each is left.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
@@ -171,6 +175,7 @@ impl Event {
             Self::Cancel => Allowance::Cancel,
             Self::Wake => Allowance::Wake,
             Self::Seek(_, Target::Earliest) => Allowance::LookUp,
+            Self::Seek(_, Target::Ahead(_)) => Allowance::Skip,
             Self::Seek(..) => Allowance::Seek,
             Self::Pause(_) => Allowance::Pause,
             Self::Resume(_) => Allowance::Resume,
@@ -278,6 +283,12 @@ impl World {
                     if entry.given.is_some_and(|given| given != 0) {
                         events.push(Event::Seek(p, Target::Here));
                     }
+                }
+                if left.has(Allowance::Skip)
+                    && let Some(given) = entry.given
+                {
+                    let steps = (1..=2).filter(|&step| given + i64::from(step) < self.logs.end(p));
+                    events.extend(steps.map(|step| Event::Seek(p, Target::Ahead(step))));
                 }
                 if left.has(Allowance::LookUp) {
                     events.push(Event::Seek(p, Target::Earliest));
@@ -466,11 +477,43 @@ impl World {
     fn seek(&mut self, p: usize, target: Target) {
         let name = self.frame.name(p).clone();
         let here = self.table.entries[p].and_then(|entry| entry.given);
+        let leased = match target {
+            Target::Ahead(_) => self.reader.lease_of(p).cloned(),
+            _ => None,
+        };
+        // The copy is one more slice of its response.
+        if let Some(leased) = &leased
+            && let Some(held) = self
+                .held
+                .iter_mut()
+                .find(|held| held.reply == leased.data.reply)
+        {
+            held.parts += 1;
+            self.alive[p] += u64::from(leased.data.bytes);
+        }
+        let fetch_state = (self.owed[p], self.troubled[p]);
+        let fetched_since = self.table.entries[p].map(|entry| entry.fetched_since);
+        let mut skipped = false;
         let sought = self.buffer(|machine, now, effects| match target {
+            Target::Ahead(step) => {
+                let offset = here.unwrap_or(0) + i64::from(step);
+                skipped = machine.skip_to(&name, offset, leased, effects);
+                if skipped {
+                    Ok(())
+                } else {
+                    machine.seek(now, &name, offset, effects)
+                }
+            }
             Target::Begin => machine.seek(now, &name, 0, effects),
             Target::Here => machine.seek(now, &name, here.unwrap_or(0), effects),
             Target::Earliest => machine.seek_to(now, &name, ResetTo::Earliest, effects),
         });
+        if skipped && let Some((entry, since)) = self.table.entries[p].as_mut().zip(fetched_since) {
+            // Fetching continues as if there had been no seek.
+            self.notes.see(Seen::Skipped);
+            (self.owed[p], self.troubled[p]) = fetch_state;
+            entry.fetched_since = since;
+        }
         if let Err(error) = sought {
             self.violated(error.to_string());
         }

@@ -38,10 +38,12 @@ pub(crate) enum Seen {
     Ahead,
     /// Records of a parked partition, which nobody wants.
     Stray,
+    /// A seek that kept buffered records.
+    Skipped,
 }
 
 impl Seen {
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::Overdrawn,
         Self::Discarded,
         Self::StaleReply,
@@ -62,6 +64,7 @@ impl Seen {
         Self::PartitionError,
         Self::Ahead,
         Self::Stray,
+        Self::Skipped,
     ];
 }
 

@@ -17,6 +17,8 @@ pub(crate) struct Entry {
     pub(crate) id: PartitionId,
     /// Records of an older epoch are void.
     pub(crate) data_epoch: FetchEpoch,
+    /// The data epoch of the last seek or reset that moved the fetch position.
+    pub(crate) fetched_since: FetchEpoch,
     /// The next offset that the application must be given; `None` while it is looked up.
     pub(crate) given: Option<i64>,
     pub(crate) paused: bool,
@@ -303,6 +305,13 @@ impl Reader {
         Ok(Some(count))
     }
 
+    /// The completed fetch that a seek may reuse.
+    pub(crate) fn lease_of(&self, partition: usize) -> Option<&Completed<Data>> {
+        self.lease
+            .iter()
+            .find(|part| part.data.partition == partition)
+    }
+
     /// Records that the reader has of a partition, bytes.
     pub(crate) fn bytes_of(&self, partition: usize) -> u64 {
         let answered = self
@@ -329,7 +338,13 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
     let data = &completed.data;
     let p = data.partition;
     let offset = completed.from;
-    if completed.epoch != data.epoch {
+    // Only a seek within the buffer carries records into a later epoch.
+    let is_carried =
+        |entry: &Entry| data.epoch >= entry.fetched_since && completed.epoch == entry.data_epoch;
+    if completed.epoch != data.epoch
+        && table.is_valid(completed)
+        && !table.entries[p].as_ref().is_some_and(is_carried)
+    {
         return Err(format!(
             "I3: records of partition {p} that were asked for under {:?} are used under {:?}",
             data.epoch, completed.epoch

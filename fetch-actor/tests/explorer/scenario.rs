@@ -72,6 +72,7 @@ pub(crate) const WIDE: Scenario = Scenario {
         (A::Cancel, 1),
         (A::Wake, 1),
         (A::Seek, 2),
+        (A::Skip, 2),
         (A::LookUp, 1),
         (A::Pause, 2),
         (A::Resume, 2),
@@ -97,7 +98,7 @@ pub(crate) fn named(name: &str) -> Scenario {
 }
 
 /// Everything that is searched.
-pub(crate) const ALL: [Scenario; 20] = [
+pub(crate) const ALL: [Scenario; 21] = [
     Scenario {
         name: "startup",
         warm: false,
@@ -108,6 +109,13 @@ pub(crate) const ALL: [Scenario; 20] = [
     Scenario {
         name: "seek",
         allowances: Allowances::of([(A::Poll, 2), (A::Seek, 1)]),
+        ..PLAIN
+    },
+    Scenario {
+        name: "forward seeks",
+        assigned: [true, false],
+        batches: [3, 0],
+        allowances: Allowances::of([(A::Poll, 2), (A::Skip, 2)]),
         ..PLAIN
     },
     Scenario {
