@@ -22,6 +22,7 @@ mod assign;
 mod budget;
 mod cluster;
 mod done;
+mod fetch_limit;
 mod invariants;
 mod memory;
 #[cfg(feature = "mutants")]
@@ -121,6 +122,8 @@ pub struct BufferMachine<D> {
     config: BufferConfig,
     partitions: Partitions<D>,
     nodes: BTreeMap<NodeId, Node>,
+    /// Scratch: the reservations to examine, the oldest last. Empty between events.
+    due: Vec<(u64, NodeId)>,
     tickets: BTreeMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
@@ -157,6 +160,7 @@ impl<D> BufferMachine<D> {
             config,
             partitions: Partitions::new(),
             nodes: BTreeMap::new(),
+            due: Vec::new(),
             tickets: BTreeMap::new(),
             memory_queue: MemoryQueue::default(),
             rooms: Vec::new(),
@@ -383,6 +387,7 @@ impl<D> BufferMachine<D> {
                 continue;
             }
             partition.paused = paused;
+            partition.fetch_limit.paused();
             partition.withdraw_transient_error();
             tells_again |= partition.blocked && !paused;
             partition.eager = !paused && !mutated!(self, ResumeIsNoEvent);

@@ -4,6 +4,7 @@ use std::time::Instant;
 
 use kafka_types::ErrorCode;
 
+use super::fetch_limit::FetchLimit;
 use super::partition::{Custody, LeaderEnd, Partition, Position};
 use super::{BufferMachine, Effects, Pause, Ticket};
 use crate::error::PartitionError;
@@ -193,6 +194,7 @@ impl<D> BufferMachine<D> {
             Flaw::None | Flaw::Corrupt => None,
         };
         if let Some(needed) = needed {
+            partition.fetch_limit = FetchLimit::NONE;
             // Lane 2 asks for it alone, where the first-batch rule (KIP-74) brings it whole if the broker knows that rule.
             if partition.failures + 1 >= TRIES_WITHOUT_PROGRESS {
                 let partition = partition.name.clone();

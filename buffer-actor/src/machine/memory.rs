@@ -157,6 +157,9 @@ impl<D> BufferMachine<D> {
                 made += origin.bytes;
             }
         }
+        if expected > 0 {
+            self.limit_paused();
+        }
         made
     }
 

@@ -6,6 +6,7 @@ use std::time::Instant;
 use actor_kit::Derived;
 use kafka_types::{NodeId, TopicPartition};
 
+use super::fetch_limit::FetchLimit;
 use crate::ids::{FetchEpoch, PartitionId, TicketId};
 use crate::model::{Effect, EpochEnd, Item, Origin, ResetTo};
 
@@ -84,6 +85,7 @@ pub(super) struct Partition<D> {
     pub(super) offset_epoch: Option<i32>,
     pub(super) validity: Validity,
     pub(super) paused: bool,
+    pub(super) fetch_limit: FetchLimit,
     /// In the current epoch.
     pub(super) custody: Custody,
     /// Became fetchable, or gave data on lane 2, and was not asked for since: lane 2 asks at once, and wants no wait.
@@ -150,6 +152,7 @@ impl<D> Partition<D> {
             offset_epoch: None,
             validity: Validity::Valid,
             paused: false,
+            fetch_limit: FetchLimit::NONE,
             custody: Custody::Free,
             eager: true,
             quick_failed: false,
@@ -178,12 +181,12 @@ impl<D> Partition<D> {
     }
 
     /// Whether its credit is too small for one more fetch: two full ones are read ahead, and no part of a third.
-    pub(super) const fn is_at_credit(&self, full_fetch: u64) -> bool {
-        self.queued_bytes > full_fetch
+    pub(super) fn is_at_credit(&self, full_fetch: u64) -> bool {
+        self.queued_bytes > self.fetch_limit.cap(full_fetch)
     }
 
     /// Whether a request may name it, given the most bytes that it may bring and who has custody.
-    pub(super) const fn readiness(&self, full_fetch: u64, holder: Option<TicketId>) -> Readiness {
+    pub(super) fn readiness(&self, full_fetch: u64, holder: Option<TicketId>) -> Readiness {
         if self.paused || self.blocked || self.backoff_until.is_some() {
             return Readiness::Excluded;
         }

@@ -229,18 +229,17 @@ impl<D> BufferMachine<D> {
     }
 
     fn settle_lane(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
-        let mut due: Vec<(u64, NodeId)> = Vec::new();
         for (&id, node) in &mut self.nodes {
             let book = node.lane(lane);
             let Some(standing) = &book.standing else {
                 continue;
             };
             if book.ticket.is_none() && (book.check || standing.wait == Wait::Budget) {
-                due.push((standing.order, id));
+                self.due.push((standing.order, id));
             }
         }
-        due.sort_unstable();
-        for (_, id) in due {
+        self.due.sort_unstable_by(|one, other| other.cmp(one));
+        while let Some((_, id)) = self.due.pop() {
             match self.consider(id, lane) {
                 Verdict::Wait(wait) => self.wait(id, lane, wait),
                 Verdict::Ask { asks, max_wait } => {
@@ -425,7 +424,7 @@ impl<D> BufferMachine<D> {
             in_use,
             partitions,
             self.config.fetch_max_bytes,
-            self.config.max_partition_fetch_bytes,
+            self.largest_fetch(asks),
             node.largest_batch
                 .max(u64::from(self.config.fetch_min_bytes)),
         );

@@ -373,7 +373,8 @@ impl<D> BufferMachine<D> {
             epoch: partition.epoch,
             offset,
             leader_epoch: partition.leader_epoch,
-            max_bytes: i32::try_from(self.config.max_partition_fetch_bytes).unwrap_or(i32::MAX),
+            max_bytes: i32::try_from(partition.fetch_limit.cap(self.full_fetch()))
+                .unwrap_or(i32::MAX),
             parked: false,
             served: partition.served,
         }

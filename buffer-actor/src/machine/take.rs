@@ -200,6 +200,7 @@ impl<D> BufferMachine<D> {
                 continue;
             };
             let was_at_credit = partition.is_at_credit(full_fetch);
+            partition.fetch_limit.leased();
             let bytes = super::completed_bytes(&item);
             partition.queued_bytes -= bytes;
             partition.leased_bytes += bytes;

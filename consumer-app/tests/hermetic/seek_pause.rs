@@ -1,5 +1,7 @@
 //! Seek, pause, resume and assign, from wherever they come, against what a naive reader would do.
 
+mod refetching;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 

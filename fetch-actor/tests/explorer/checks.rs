@@ -202,11 +202,16 @@ impl World {
 
     /// What is buffered and not leased leaves no room for one more full fetch below the limit of read-ahead.
     fn is_at_credit(&self, p: usize) -> bool {
-        if self.table.entries[p].is_none_or(|entry| entry.paused) {
+        let Some(entry) = self.table.entries[p].filter(|entry| !entry.paused) else {
             return false;
-        }
+        };
         let buffered = self.alive[p].saturating_sub(self.reader.bytes_of(p));
-        buffered > u64::from(self.frame.scenario.partition_max)
+        let buffer = self.buffer.get();
+        // Only an eviction may reduce the fetch size.
+        let reduced = buffer
+            .fetch_bytes(entry.id)
+            .filter(|_| buffer.counters().dropped_paused > 0);
+        buffered > reduced.unwrap_or(self.frame.scenario.partition_max.into())
     }
 
     /// Every record of the assigned partitions that are not paused was given to the application.
