@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use actix::Recipient;
 use bytes::Bytes;
 
-use self::idle::IdleBuffers;
+use self::idle::{IdleBuffers, MAPPED, deallocate};
 pub use self::kept::{Claim, lend};
 pub use self::opened::BatchBuffers;
 pub use self::reply::ReplyBuffer;
@@ -159,11 +159,20 @@ impl Shared {
             }
             return buffer;
         }
+        // The largest of the buffers that give way is resized rather than freed, which saves faulting its pages in again.
+        let mut buffer = Vec::new();
+        let mut retire = |mut other: Vec<u8>| {
+            self.resized(other.capacity(), 0);
+            if other.capacity().min(rounded) >= MAPPED && other.capacity() > buffer.capacity() {
+                std::mem::swap(&mut buffer, &mut other);
+            }
+            deallocate(other);
+        };
         // make room among what lies idle before more is taken from the system
         while self.allocated().saturating_add(rounded) > self.most_allocated()
-            && let Some(buffer) = idle.pop()
+            && let Some(oldest) = idle.pop()
         {
-            self.free(buffer);
+            retire(oldest);
         }
         // it takes the place of smaller ones that lie idle: batches grow in the log while a producer learns how well its records compress
         let mut room = 0;
@@ -171,12 +180,13 @@ impl Shared {
             && let Some(smaller) = idle.pop_smaller(rounded)
         {
             room += smaller.capacity();
-            self.free(smaller);
+            retire(smaller);
         }
         drop(idle);
-        let buffer = Vec::with_capacity(rounded);
-        self.allocated
-            .fetch_add(buffer.capacity() as u64, Ordering::Relaxed);
+        buffer.clear();
+        buffer.shrink_to(rounded);
+        buffer.reserve_exact(rounded);
+        self.resized(0, buffer.capacity());
         buffer
     }
 
@@ -205,7 +215,7 @@ impl Shared {
     fn free(&self, buffer: Vec<u8>) {
         self.allocated
             .fetch_sub(buffer.capacity() as u64, Ordering::Relaxed);
-        drop(buffer);
+        deallocate(buffer);
     }
 
     /// Beyond it nothing is kept for reuse.

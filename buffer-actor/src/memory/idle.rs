@@ -6,6 +6,22 @@ use std::collections::VecDeque;
 /// buffer of a reply is needed again after the batches of a few replies, of which there are some hundred.
 const STALE: u64 = 512;
 
+/// Buffers of this size should have a memory mapping of their own, which the allocator can resize and return to the system.
+pub(super) const MAPPED: usize = 2 << 20;
+
+/// Frees a buffer, shrinking a large one first.
+///
+/// When glibc frees a mapped block, it raises `M_MMAP_THRESHOLD` to that size. Later buffers would then come from the arena of their
+/// thread and stay resident after their consumer has closed. Shrinking does not move the threshold.
+pub(super) fn deallocate(mut buffer: Vec<u8>) {
+    if cfg!(target_env = "gnu") && buffer.capacity() >= MAPPED {
+        buffer.clear();
+        buffer.shrink_to(1);
+        // The optimizer would remove a reallocation that is only freed.
+        std::hint::black_box(&buffer);
+    }
+}
+
 /// Counted in takes, not in time, so that a consumer which waits keeps what it needs, and no clock is read.
 #[derive(Debug, Default)]
 pub(super) struct IdleBuffers {
@@ -52,5 +68,13 @@ impl IdleBuffers {
     pub(super) fn capacity(&self) -> usize {
         let buffers = self.buffers.iter();
         buffers.map(|(_, buffer)| buffer.capacity()).sum()
+    }
+}
+
+impl Drop for IdleBuffers {
+    fn drop(&mut self) {
+        while let Some(buffer) = self.pop() {
+            deallocate(buffer);
+        }
     }
 }

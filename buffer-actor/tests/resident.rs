@@ -1,0 +1,29 @@
+//! Resident memory under glibc's allocator. A target of its own, because it measures the whole process.
+
+#![cfg(all(target_os = "linux", target_env = "gnu"))]
+
+use buffer_actor::Memory;
+
+fn resident_kib() -> usize {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let line = status
+        .lines()
+        .find(|line| line.starts_with("VmRSS:"))
+        .unwrap();
+    line.split_whitespace().nth(1).unwrap().parse().unwrap()
+}
+
+#[test]
+fn successive_consumers_leave_no_response_buffer_resident() {
+    const RESPONSE: usize = 16 << 20;
+    let before = resident_kib();
+    for _ in 0..3 {
+        let mut buffer = Memory::new(64 << 20).reply(RESPONSE);
+        for _ in 0..RESPONSE / 4096 {
+            buffer.extend_from_slice(&[1; 4096]);
+        }
+        drop(std::hint::black_box(buffer.seal()));
+    }
+    let left = resident_kib().saturating_sub(before);
+    assert!(left < RESPONSE / 1024 / 2, "{left} KiB");
+}
