@@ -1,11 +1,18 @@
+//! gzip members (RFC 1952) around a raw inflater. In gzip mode, `flate2` allocates a new state at every reset.
+
+use crc_fast::crc32_iso_hdlc as crc32;
 use flate2::{Decompress, FlushDecompress, Status};
 
-use super::{CodecError, larger};
+use super::{CodecError, larger, take, take_slice};
 
-/// The largest window that deflate has, and the only one that Kafka's producers use.
-const WINDOW_BITS: u8 = 15;
 /// The magic number and the deflate method, which begin every member.
 const MEMBER_START: [u8; 3] = [0x1f, 0x8b, 8];
+const FHCRC: u8 = 0x02;
+const FEXTRA: u8 = 0x04;
+const FNAME: u8 = 0x08;
+const FCOMMENT: u8 = 0x10;
+const RESERVED: u8 = 0xe0;
+const EARLY: &str = "a member ends early";
 
 pub(super) struct Gzip {
     inflate: Decompress,
@@ -14,7 +21,7 @@ pub(super) struct Gzip {
 impl Gzip {
     pub(super) fn new() -> Self {
         Self {
-            inflate: Decompress::new_gzip(WINDOW_BITS),
+            inflate: Decompress::new(false),
         }
     }
 
@@ -28,8 +35,11 @@ impl Gzip {
         let mut rest = input;
         output.clear();
         while !rest.is_empty() {
-            self.inflate.reset(true);
+            skip_header(&mut rest)?;
+            let start = output.len();
+            self.inflate.reset(false);
             while !self.step(&mut rest, cap, output)? {}
+            check_trailer(&mut rest, output.get(start..).unwrap_or_default())?;
             if !rest.starts_with(&MEMBER_START) {
                 break;
             }
@@ -62,8 +72,39 @@ impl Gzip {
         *rest = rest.get(read..).unwrap_or_default();
         match status {
             Status::StreamEnd => Ok(true),
-            _ if read == 0 && output.len() == written => Err("a member ends early".into()),
+            _ if read == 0 && output.len() == written => Err(EARLY.into()),
             _ => Ok(false),
         }
     }
+}
+
+fn skip_header(rest: &mut &[u8]) -> Result<(), CodecError> {
+    let member = *rest;
+    let [id1, id2, method, flags, ..] = take::<10>(rest).ok_or(EARLY)?;
+    if [id1, id2, method] != MEMBER_START || flags & RESERVED != 0 {
+        return Err("invalid member header".into());
+    }
+    if flags & FEXTRA != 0 {
+        let length = u16::from_le_bytes(take(rest).ok_or(EARLY)?);
+        take_slice(rest, length.into()).ok_or(EARLY)?;
+    }
+    for text in [FNAME, FCOMMENT] {
+        while flags & text != 0 && take(rest).ok_or(EARLY)? != [0] {}
+    }
+    if flags & FHCRC != 0 {
+        let header = member.get(..member.len() - rest.len()).unwrap_or_default();
+        if u16::from_le_bytes(take(rest).ok_or(EARLY)?) != crc32(header) as u16 {
+            return Err("a member's header checksum is wrong".into());
+        }
+    }
+    Ok(())
+}
+
+fn check_trailer(rest: &mut &[u8], plain: &[u8]) -> Result<(), CodecError> {
+    let mut field = || take(rest).map(u32::from_le_bytes).ok_or(EARLY);
+    // The length is stored modulo 2^32.
+    if (field()?, field()?) != (crc32(plain), plain.len() as u32) {
+        return Err("a member's checksum or length is wrong".into());
+    }
+    Ok(())
 }

@@ -78,7 +78,7 @@ fn allocations(codec: Codec, count: i32) -> u64 {
 fn no_allocation_per_record() {
     for codec in Codec::ALL {
         let (few, many) = (allocations(codec, 100), allocations(codec, 10_000));
-        // what a batch costs (a shared count, the state of gzip) does not depend on its records
+        // what a batch costs (a shared count) does not depend on its records
         assert!(
             many <= few,
             "{codec:?}: {few} for 100 records, {many} for 10,000"

@@ -382,3 +382,30 @@ fn padding_after_the_last_gzip_member_or_lz4_frame_is_ignored() {
         garbage(Codec::Lz4, &lz4(&body[..10]));
     }
 }
+
+#[test]
+fn gzip_headers_and_trailers_are_checked_as_flate2_checks_them() {
+    use std::io::Read;
+
+    let body = three().body;
+    let plain = gzip(&body);
+    // Extra field, name, comment and header checksum.
+    let mut full = [&plain[..10], b"\x02\0xyname\0comment\0"].concat();
+    full[3] = 0x1e;
+    full.extend(&crc32fast::hash(&full).to_le_bytes()[..2]);
+    full.extend(&plain[10..]);
+    for member in [plain, full] {
+        assert_reads(Codec::Gzip, &member);
+        for bit in 0..8 * member.len() {
+            let mut damaged = member.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            match flate2::read::GzDecoder::new(&damaged[..]).read_to_end(&mut Vec::new()) {
+                Ok(_) => assert_reads(Codec::Gzip, &damaged),
+                Err(_) => assert_corrupt(Codec::Gzip, &damaged, ""),
+            }
+        }
+        for length in 1..member.len() {
+            assert_corrupt(Codec::Gzip, &member[..length], "ends early");
+        }
+    }
+}
