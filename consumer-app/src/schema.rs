@@ -21,6 +21,8 @@
 mod error;
 mod settings;
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 #[cfg(feature = "avro")]
 pub use schema_registry::avro;
 #[cfg(feature = "protobuf")]
@@ -138,6 +140,7 @@ impl SchemaRegistry {
             .iter()
             .filter(|header| header.key() == name.as_bytes())
             .last();
+        let _lookup = parts.lookups.map(Lookup::begin);
         let payload = self
             .0
             .payload(bytes, header.and_then(|header| header.value()))
@@ -146,6 +149,22 @@ impl SchemaRegistry {
             .and_then(decoder)
             .map(Some)
             .map_err(|error| DecodeError::new(parts.partition, parts.offset, field, error))
+    }
+}
+
+/// While it exists, the processor treats a handler timeout as a registry outage.
+struct Lookup<'a>(&'a AtomicU32);
+
+impl<'a> Lookup<'a> {
+    fn begin(count: &'a AtomicU32) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for Lookup<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -162,10 +181,11 @@ pub struct Parts<'a> {
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
     headers: Headers<'a>,
+    lookups: Option<&'a AtomicU32>,
 }
 
 macro_rules! decodable {
-    ($record:ty) => {
+    ($record:ty, $lookups:expr) => {
         impl Decodable for $record {
             fn parts(&self) -> Parts<'_> {
                 Parts {
@@ -174,14 +194,15 @@ macro_rules! decodable {
                     key: self.key(),
                     value: self.value(),
                     headers: self.headers(),
+                    lookups: Some(self).and_then($lookups),
                 }
             }
         }
     };
 }
 
-decodable!(Record<'_>);
-decodable!(Delivery);
+decodable!(Record<'_>, |_| None);
+decodable!(Delivery, |record| Some(record.lookups()));
 
 /// The guide's examples, as doctests.
 #[cfg(all(doctest, feature = "avro", feature = "protobuf"))]

@@ -85,7 +85,7 @@ impl Schema {
         data: &[u8],
         reader: &Self,
     ) -> Result<T, Error> {
-        T::deserialize(self.read(data, reader)?).map_err(Error::malformed)
+        T::deserialize(self.read(data, reader)?).map_err(Error::mismatch::<T>)
     }
 
     pub(crate) fn to_json(&self, data: &[u8]) -> Result<String, Error> {

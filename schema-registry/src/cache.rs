@@ -2,7 +2,7 @@
 
 use std::hash::Hash;
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use lru::LruCache;
@@ -17,14 +17,21 @@ const FAILURE_TTL: Duration = Duration::from_secs(1);
 /// A value, or a failure with its expiry.
 type Slot<V> = Arc<OnceCell<Result<Arc<V>, (Error, Instant)>>>;
 
-pub(crate) struct Cache<K, V>(Mutex<LruCache<K, Slot<V>>>);
+pub(crate) struct Cache<K, V>(Mutex<Entries<K, V>>);
 
-impl<K: Hash + Eq, V> Cache<K, V> {
+struct Entries<K, V> {
+    values: LruCache<K, Arc<V>>,
+    /// Running and failed lookups are kept apart, so that records with invalid ids evict no value.
+    lookups: LruCache<K, Slot<V>>,
+}
+
+impl<K: Hash + Eq + Clone, V> Cache<K, V> {
     pub(crate) fn new(capacity: NonZeroUsize) -> Self {
         // `LruCache::new` would allocate the whole capacity.
-        let mut slots = LruCache::unbounded();
-        slots.resize(capacity);
-        Self(Mutex::new(slots))
+        let (mut values, mut lookups) = (LruCache::unbounded(), LruCache::unbounded());
+        values.resize(capacity);
+        lookups.resize(capacity);
+        Self(Mutex::new(Entries { values, lookups }))
     }
 
     /// If the caller that runs `load` is cancelled, a waiting one takes over.
@@ -33,22 +40,37 @@ impl<K: Hash + Eq, V> Cache<K, V> {
         key: K,
         load: impl Future<Output = Result<V, Error>>,
     ) -> Result<Arc<V>, Error> {
+        let slot = {
+            let mut entries = self.lock();
+            if let Some(value) = entries.values.get(&key) {
+                return Ok(Arc::clone(value));
+            }
+            let slot = entries
+                .lookups
+                .get_or_insert_mut(key.clone(), Slot::default);
+            if matches!(slot.get(), Some(Err((_, expiry))) if *expiry <= Instant::now()) {
+                *slot = Slot::default();
+            }
+            Arc::clone(slot)
+        };
         let load = || async {
             load.await
                 .map(Arc::new)
                 .map_err(|error| (error, Instant::now() + FAILURE_TTL))
         };
-        let loaded = self.slot(key).get_or_init(load).await.clone();
-        loaded.map_err(|(error, _)| error)
+        let value = slot
+            .get_or_init(load)
+            .await
+            .clone()
+            .map_err(|(error, _)| error)?;
+        let mut entries = self.lock();
+        entries.lookups.pop(&key);
+        entries.values.put(key, Arc::clone(&value));
+        Ok(value)
     }
 
-    fn slot(&self, key: K) -> Slot<V> {
-        let mut slots = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let slot = slots.get_or_insert_mut(key, Slot::default);
-        if matches!(slot.get(), Some(Err((_, expiry))) if *expiry <= Instant::now()) {
-            *slot = Slot::default();
-        }
-        Arc::clone(slot)
+    fn lock(&self) -> MutexGuard<'_, Entries<K, V>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

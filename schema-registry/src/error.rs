@@ -46,6 +46,31 @@ impl Error {
         ErrorKind::Malformed.error(message)
     }
 
+    /// Keeps only the parts of a serde error that cannot quote the data, because handler errors are logged.
+    #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+    pub(crate) fn mismatch<T>(error: impl fmt::Display) -> Self {
+        const PROBLEMS: [&str; 5] = [
+            "invalid type",
+            "invalid value",
+            "invalid length",
+            "unknown variant",
+            "unknown field",
+        ];
+        let message = error.to_string();
+        let problem = PROBLEMS
+            .into_iter()
+            .find(|problem| message.starts_with(problem));
+        let detail = match problem.zip(message.rsplit_once(", expected ")) {
+            Some((problem, (_, expected))) => format!("{problem}, expected {expected}"),
+            None if message.starts_with("missing field") => message,
+            None => "it rejected a value".to_owned(),
+        };
+        Self::malformed(format_args!(
+            "cannot deserialize {}: {detail}",
+            std::any::type_name::<T>()
+        ))
+    }
+
     pub(crate) fn unusable(message: impl fmt::Display) -> Self {
         ErrorKind::UnusableSchema.error(message)
     }

@@ -130,9 +130,15 @@ impl Api {
         let first = self.preferred.load(Ordering::Relaxed);
         let mut failures = Vec::new();
         for index in (first..self.urls.len()).chain(0..first) {
-            self.preferred.store(index, Ordering::Relaxed);
+            // If the caller gives up on a silent registry, the next lookup starts elsewhere.
+            self.preferred
+                .store((index + 1) % self.urls.len(), Ordering::Relaxed);
             let url = &self.urls[index];
-            let failure = match lookup(url).await {
+            let response = lookup(url).await;
+            if matches!(response, Ok(_) | Err(Failure::NotFound | Failure::TooLarge)) {
+                self.preferred.store(index, Ordering::Relaxed);
+            }
+            let failure = match response {
                 Ok(document) => return Ok(document),
                 Err(failure) => failure,
             };

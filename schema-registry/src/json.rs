@@ -33,7 +33,7 @@ impl Schema {
 
     /// Parses the text again, so that `T` sees numbers that a `Value` would round.
     pub(crate) fn deserialize<T: DeserializeOwned>(&self, data: &[u8]) -> Result<T, Error> {
-        serde_json::from_str(self.validate(data)?).map_err(Error::malformed)
+        serde_json::from_str(self.validate(data)?).map_err(Error::mismatch::<T>)
     }
 
     pub(crate) fn to_json(&self, data: &[u8]) -> Result<String, Error> {

@@ -67,7 +67,7 @@ impl Schema {
             .use_proto_field_name(true)
             .stringify_64_bit_integers(false)
             .skip_default_fields(false);
-        serde_json::from_slice(&self.transcode(path, data, &options)?).map_err(Error::malformed)
+        serde_json::from_slice(&self.transcode(path, data, &options)?).map_err(Error::mismatch::<T>)
     }
 
     /// Protobuf's canonical JSON mapping.

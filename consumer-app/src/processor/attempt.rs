@@ -2,6 +2,7 @@
 
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -9,7 +10,7 @@ use tracing::{Instrument, Span, warn};
 
 use super::dead_letter::{AnySink, summary};
 use super::delivery::Received;
-use super::error::{Mark, Unavailable};
+use super::error::{Mark, Outage, Unavailable};
 use super::queue::Job;
 use super::scheduler::{Outcome, Work};
 use super::settings::LastResort;
@@ -87,14 +88,23 @@ impl Attempt {
         }
         let expired = async {
             tokio::time::sleep(timeout?).await;
-            timeout
+            // Checked here, because dropping the call ends its lookups.
+            if self
+                .deliveries()
+                .any(|record| record.lookups().load(Ordering::Relaxed) > 0)
+            {
+                let outage =
+                    Outage::new("handler_timeout expired while waiting for the schema registry");
+                return Some(Failure::Error(outage.into()));
+            }
+            timeout.map(Failure::TimedOut)
         };
         let raced = async {
             tokio::select! {
                 biased;
                 result = call => Some(result.map_err(Failure::Error)),
                 () = self.first.cancelled() => None,
-                Some(limit) = expired => Some(Err(Failure::TimedOut(limit))),
+                Some(failure) = expired => Some(Err(failure)),
             }
         };
         let caught = AssertUnwindSafe(raced.instrument(self.span.clone()))

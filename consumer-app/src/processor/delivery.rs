@@ -1,6 +1,7 @@
 //! The record that a handler receives.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
 
 use bytes::Bytes;
 use tokio::sync::SetOnce;
@@ -22,6 +23,8 @@ pub(super) struct Assignment {
 pub(super) struct Received {
     pub(super) assignment: Arc<Assignment>,
     pub(super) record: OwnedRecord,
+    /// The number of schema lookups that are running for it.
+    pub(super) lookups: AtomicU32,
 }
 
 /// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
@@ -35,6 +38,10 @@ impl Delivery {
     /// The attempt, from 1. The count restarts when the partition is assigned again.
     pub const fn attempt(&self) -> u32 {
         self.attempt
+    }
+
+    pub(crate) fn lookups(&self) -> &AtomicU32 {
+        &self.received.lookups
     }
 
     /// The topic.

@@ -147,6 +147,7 @@ impl<'a> Intake<'a> {
                 record: Arc::new(Received {
                     assignment: Arc::clone(assignment),
                     record,
+                    lookups: 0.into(),
                 }),
                 key,
                 bytes,

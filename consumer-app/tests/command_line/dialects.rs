@@ -5,10 +5,10 @@ use std::io::{BufRead, BufReader};
 use std::process::Command;
 use std::time::Duration;
 
-use test_broker::{BatchBuilder, ProducerRecord, TestBroker};
+use test_broker::{ApiKey, BatchBuilder, Fault, ProducerRecord, ResponseError, TestBroker};
 
 use crate::broker::Broker;
-use crate::process::{output, run, words};
+use crate::process::{Program, output, run, words};
 
 /// Topic `t` has the values `a` to `e`, with timestamps 1000 to 5000.
 fn filled() -> Broker {
@@ -193,4 +193,19 @@ fn bash_completes_an_option() {
         .output()
         .unwrap();
     assert_eq!(bash.stdout, b"--all-groups\n", "{bash:?}");
+}
+
+#[test]
+fn a_partition_that_returns_resumes_at_the_groups_offset() {
+    let broker = filled();
+    let line = "-G g -o beginning -X enable.auto.commit=false -X heartbeat.interval.ms=50 t";
+    let program = Program::start(&words(&broker, line));
+    program.wait_for_lines(5);
+    broker.set_committed("g", "t", 0, 3).unwrap();
+    broker.inject(
+        Fault::error(ResponseError::RebalanceInProgress)
+            .on(ApiKey::Heartbeat)
+            .times(1),
+    );
+    assert_eq!(program.wait_for_lines(7)[5..], ["d", "e"]);
 }

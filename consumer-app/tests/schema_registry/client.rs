@@ -208,6 +208,11 @@ async fn invalid_and_oversized_schemas_are_unusable() {
         ("AVRO", &"[".repeat(10_000), &[]),
         ("PROTOBUF", &"message A {".repeat(10_000), &[]),
         ("PROTOBUF", "import \"cycle\";", &[("cycle", 2)]),
+        (
+            "PROTOBUF",
+            &"message A { // }\n /* } **/ option a = '\\'}';".repeat(10_000),
+            &[],
+        ),
         ("JSON", &remote, &[]),
         ("XML", "", &[]),
     ] {
@@ -218,4 +223,17 @@ async fn invalid_and_oversized_schemas_are_unusable() {
             "{schema:.40}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_failed_lookup_evicts_no_schema() {
+    let registry = Registry::start().await;
+    let client = Client::builder(&registry.url)
+        .cache_capacity(1)
+        .build()
+        .unwrap();
+    for id in [1, 8, 9, 1] {
+        assert_eq!(to_json(&client, &framed(id, &[2])).await.is_ok(), id == 1);
+    }
+    assert_eq!(registry.state().requests.len(), 3);
 }

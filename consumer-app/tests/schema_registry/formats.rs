@@ -189,3 +189,24 @@ async fn json_numbers_keep_their_digits() {
         r#"{"amount":12345678901234567890.10}"#
     );
 }
+
+#[tokio::test]
+async fn a_type_mismatch_does_not_quote_the_record() {
+    let client = registry().await.client();
+    for bytes in [
+        framed(1, b"\x9e\x40"),
+        framed(2, br#"{"id":4111}"#),
+        framed(3, b"\0\x08\x8f\x20"),
+    ] {
+        let payload = client.payload(&bytes, None).await.unwrap();
+        assert_eq!(payload.deserialize::<Refund>().unwrap().id, 4111);
+        let error = payload
+            .deserialize::<std::collections::BTreeMap<String, u8>>()
+            .unwrap_err()
+            .to_string();
+        assert!(
+            error.contains("expected u8") && !error.contains("4111"),
+            "{error}"
+        );
+    }
+}

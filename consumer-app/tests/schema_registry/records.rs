@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use consumer_app::processor::{BoxError, Delivery};
-use consumer_app::schema::{DecodeError, SchemaRegistry};
+use consumer_app::schema::{Client, DecodeError, SchemaRegistry};
 use consumer_app::{OffsetReset, testing};
 use serde_json::{Value, json};
 use test_broker::{ProducerRecord, TestBroker};
@@ -111,9 +111,10 @@ async fn the_command_line_waits_out_an_outage_and_names_a_malformed_record() {
         Some(2)
     );
 
+    registry.state().failures.push((503, ""));
     let envelopes = consume(
         &broker,
-        &registry.url.replace("http://", ""),
+        &format!("{0},{0}", registry.url).replace("http://", ""),
         "-C -t t -e -J",
     )
     .await
@@ -135,5 +136,47 @@ async fn the_command_line_waits_out_an_outage_and_names_a_malformed_record() {
             .as_str()
             .unwrap()
             .contains("magic byte")
+    );
+
+    registry.state().routes.clear();
+    let unknown = consume(&broker, &registry.url, "-G other -o beginning -e -J t").await;
+    assert_eq!((unknown.status.code(), unknown.stdout.len()), (Some(1), 0));
+    assert!(broker.committed("other", "t", 0).is_none());
+}
+
+#[tokio::test]
+async fn a_handler_timeout_during_a_lookup_fails_over_without_using_an_attempt() {
+    let (server, broker) = (Registry::start().await, testing::broker("t", 1));
+    broker
+        .produce("t", 0, [ProducerRecord::new(SEVEN.to_vec())])
+        .unwrap();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let urls = format!("http://{},{}", silent.local_addr().unwrap(), server.url);
+    let registry = SchemaRegistry::from(Client::builder(&urls).build().unwrap());
+    let (sender, mut decoded) = tokio::sync::mpsc::unbounded_channel();
+    testing::builder(&broker)
+        .group_id("g")
+        .auto_offset_reset(OffsetReset::Earliest)
+        .processor(["t"])
+        .max_attempts(1)
+        .handler_timeout(Duration::from_millis(200))
+        .shutdown_on(tokio::time::timeout(
+            Duration::from_secs(60),
+            decoded.recv(),
+        ))
+        .run(move |record: Delivery| {
+            let (registry, sender) = (registry.clone(), sender.clone());
+            async move {
+                registry
+                    .value::<Refund>(&record)
+                    .await
+                    .map(|_| sender.send(()).unwrap())
+            }
+        })
+        .await
+        .unwrap();
+    assert_eq!(
+        broker.committed("g", "t", 0).map(|next| next.offset),
+        Some(1)
     );
 }

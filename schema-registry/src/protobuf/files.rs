@@ -42,20 +42,38 @@ fn parse(name: &str, text: &str) -> Result<File, Error> {
         return Ok(File::from_file_descriptor_proto(descriptor));
     }
     // The parser recurses without a limit.
-    let mut depth = 0_usize;
-    for byte in text.bytes() {
-        match byte {
-            b'{' if depth == MAX_NESTING => {
-                return Err(Error::unusable(format_args!(
-                    "{name} nests more than {MAX_NESTING} braces"
-                )));
-            }
-            b'{' => depth += 1,
-            b'}' => depth = depth.saturating_sub(1),
-            _ => {}
-        }
+    if nesting(text) > MAX_NESTING {
+        return Err(Error::unusable(format_args!(
+            "{name} nests more than {MAX_NESTING} braces"
+        )));
     }
     File::from_source(name, text).map_err(Error::unusable)
+}
+
+/// The greatest depth of braces outside comments and strings.
+fn nesting(text: &str) -> usize {
+    let (mut depth, mut deepest) = (0_usize, 0);
+    let mut bytes = text.bytes().peekable();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'{' => depth += 1,
+            b'}' => depth = depth.saturating_sub(1),
+            b'/' if bytes.next_if_eq(&b'*').is_some() => {
+                while bytes.any(|next| next == b'*') && bytes.next_if_eq(&b'/').is_none() {}
+            }
+            b'/' | b'#' if byte == b'#' || bytes.peek() == Some(&b'/') => {
+                while bytes.next_if(|&next| next != b'\n').is_some() {}
+            }
+            b'"' | b'\'' => {
+                while bytes.find(|next| [byte, b'\\', b'\n'].contains(next)) == Some(b'\\') {
+                    bytes.next();
+                }
+            }
+            _ => {}
+        }
+        deepest = deepest.max(depth);
+    }
+    deepest
 }
 
 struct Files(HashMap<String, File>);

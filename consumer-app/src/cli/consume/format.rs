@@ -75,9 +75,12 @@ enum Deserializer {
 }
 
 /// Accepts `host:port`, as kcat does. It cannot fail, because clap would print the URL with its password.
-fn with_scheme(url: &str) -> Result<String, Infallible> {
-    let scheme = if url.contains("://") { "" } else { "http://" };
-    Ok(format!("{scheme}{url}"))
+fn with_scheme(urls: &str) -> Result<String, Infallible> {
+    let complete = |url: &str| {
+        let scheme = if url.contains("://") { "" } else { "http://" };
+        format!("{scheme}{}", url.trim())
+    };
+    Ok(Vec::from_iter(urls.split(',').map(complete)).join(","))
 }
 
 impl FromStr for Selection {

@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use anyhow::bail;
-use consumer_app::schema::{Payload, SchemaId, SchemaRegistry};
+use consumer_app::schema::{ErrorKind, Payload, SchemaId, SchemaRegistry};
 use consumer_app::{ConsumerConfig, Field, Record};
 use tracing::warn;
 
@@ -18,7 +18,7 @@ const MAX_BACKOFF: Duration = Duration::from_secs(10);
 pub(super) struct Decoder {
     registry: SchemaRegistry,
     fields: Vec<Field>,
-    /// `-J` prints an error in place of the field.
+    /// `-J` prints an error in place of a malformed field.
     prints_errors: bool,
     /// How much backoff one record may take before the program fails.
     patience: Duration,
@@ -81,7 +81,7 @@ impl Decoder {
                 Err(error) if error.is_retriable() && waited < self.patience => {
                     warn!("{error}; retrying")
                 }
-                Err(error) if !error.is_retriable() && self.prints_errors => {
+                Err(error) if error.kind == ErrorKind::Malformed && self.prints_errors => {
                     return Ok(Some(Decoded {
                         json: Err(error.to_string()),
                         schema_id: None,

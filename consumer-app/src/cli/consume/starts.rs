@@ -97,6 +97,10 @@ impl SeekOnAssignment {
             if let Some(&offset) = starts.get(partition) {
                 context.seek(partition, offset).await?;
             }
+            if self.overrides_committed {
+                // A later assignment must not undo the progress that the group has made since.
+                starts.remove(partition);
+            }
         }
         Ok(())
     }
@@ -106,18 +110,6 @@ impl RebalanceListener for SeekOnAssignment {
     async fn assigned(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
         if let Err(error) = self.seek(context, partitions).await {
             warn!(%error, "cannot apply --from; starting at the committed offsets or by auto.offset.reset");
-        }
-    }
-
-    /// A partition that has advanced does not start over when it is assigned again.
-    async fn revoked(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
-        let mut starts = self.starts.lock().await;
-        for partition in partitions {
-            if let (Some(start), Some(position)) =
-                (starts.get_mut(partition), context.position(partition))
-            {
-                *start = position;
-            }
         }
     }
 }
