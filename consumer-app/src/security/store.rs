@@ -207,3 +207,11 @@ pub(super) fn private_key(
         key => key.map_err(unreadable),
     }
 }
+
+/// Whether PEM text, a Base64 key or a JWT was pasted in place of its path, so that no error may quote it.
+pub(crate) fn is_content(path: &str) -> bool {
+    let is_encoded = ["LS0tLS1CRUdJTi", "MII", "MIG", "eyJ"]
+        .iter()
+        .any(|prefix| path.starts_with(prefix));
+    path.contains("-----BEGIN") || (is_encoded && !std::path::Path::new(path).exists())
+}

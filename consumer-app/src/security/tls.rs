@@ -41,11 +41,32 @@ pub(super) fn around(
 }
 
 /// The same settings for an HTTPS client.
-#[cfg(any(feature = "oidc", feature = "schema-registry"))]
+#[cfg(feature = "schema-registry")]
 pub(crate) fn client_config(
     config: &ConsumerConfig,
 ) -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
     Settings::open(config)?.build(TlsConnectBuilder::client_config)
+}
+
+/// The same settings for an HTTPS client that is rebuilt for each request. Each call reads the files again, but not the pipes.
+#[cfg(feature = "oidc")]
+pub(super) fn reloading_client_config(
+    config: ConsumerConfig,
+) -> impl Fn() -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
+    let opened = std::sync::Mutex::new(None);
+    move || {
+        let mut opened = opened
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let settings = match &mut *opened {
+            Some(settings) => settings,
+            empty => empty.insert(Settings::open(&config)?),
+        };
+        for source in settings.sources() {
+            source.reload()?;
+        }
+        settings.build(TlsConnectBuilder::client_config)
+    }
 }
 
 /// Everything that a connector is built from, with the files' contents as last read.

@@ -42,6 +42,10 @@ impl Endpoint {
         request: TokenRequest,
         tls: Loader<ClientConfig>,
     ) -> Result<Self, String> {
+        // A stray line continuation appends the next setting, which may be a secret.
+        if url.trim().contains(char::is_whitespace) {
+            return Err("the URL must not contain whitespace".to_owned());
+        }
         let url = Url::parse(url).map_err(|error| format!("invalid URL: {error}"))?;
         if !matches!(url.scheme(), "http" | "https") {
             return Err("the URL must start with https:// or http://".to_owned());

@@ -4,8 +4,8 @@ use super::{NONE, alias, refused, row};
 use crate::config::key::{ConfigKey, KeyStatus};
 
 const BROKER_CHECK: &str = "only brokers validate tokens; set it on the broker";
-const BROKER_TIMING: KeyStatus = KeyStatus::Skipped("only brokers validate tokens");
-const UNSIGNED: &str = "unsigned tokens and token callbacks are not built in; use sasl.oauthbearer.method=oidc or ConsumerBuilder::token_source";
+const BROKER_ONLY: KeyStatus = KeyStatus::Skipped("only brokers validate tokens");
+const UNSIGNED: &str = "unsigned tokens and token callbacks are not built in; remove this key, and use sasl.oauthbearer.method=oidc or ConsumerBuilder::token_source";
 
 pub(in crate::config) static KEYS: &[ConfigKey] = &[
     alias("sasl.mechanisms", "sasl.mechanism"),
@@ -44,8 +44,20 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
         BROKER_CHECK,
     )
     .typed("class"),
-    refused("sasl.oauthbearer.expected.audience", NONE, BROKER_CHECK).typed("list"),
-    refused("sasl.oauthbearer.expected.issuer", NONE, BROKER_CHECK),
+    row(
+        "sasl.oauthbearer.expected.audience",
+        "list",
+        NONE,
+        BROKER_ONLY,
+        "",
+    ),
+    row(
+        "sasl.oauthbearer.expected.issuer",
+        "string",
+        NONE,
+        BROKER_ONLY,
+        "",
+    ),
     refused(
         "sasl.oauthbearer.allow.unverified.audience",
         &["false"],
@@ -59,26 +71,32 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
     )
     .typed("boolean"),
     refused("sasl.oauthbearer.clock.skew.seconds", &["30"], BROKER_CHECK).typed("int"),
-    refused("sasl.oauthbearer.jwks.endpoint.url", NONE, BROKER_CHECK),
+    row(
+        "sasl.oauthbearer.jwks.endpoint.url",
+        "string",
+        NONE,
+        BROKER_ONLY,
+        "",
+    ),
     row(
         "sasl.oauthbearer.jwks.endpoint.refresh.ms",
         "long",
         &["3600000"],
-        BROKER_TIMING,
+        BROKER_ONLY,
         "",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
         "long",
         &["100"],
-        BROKER_TIMING,
+        BROKER_ONLY,
         "",
     ),
     row(
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
         "long",
         &["10000"],
-        BROKER_TIMING,
+        BROKER_ONLY,
         "",
     ),
 ];

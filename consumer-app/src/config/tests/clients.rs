@@ -83,9 +83,12 @@ fn skipped_keys_that_mention_security_or_delivery_affect_neither() {
             "sasl.kerberos.min.time.before.relogin",
             "sasl.kerberos.ticket.renew.jitter",
             "sasl.kerberos.ticket.renew.window.factor",
+            "sasl.oauthbearer.expected.audience",
+            "sasl.oauthbearer.expected.issuer",
             "sasl.oauthbearer.jwks.endpoint.refresh.ms",
             "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms",
             "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms",
+            "sasl.oauthbearer.jwks.endpoint.url",
             "schema.group",
             "transaction.two.phase.commit.enable"
         ]

@@ -53,12 +53,12 @@ enable.sasl.oauthbearer.unsecure.jwt | false | true
 sasl.oauthbearer.metadata.authentication.type | none | azure_imds ~ aws_iam
 sasl.login.class | ∅ | com.example.Login
 sasl.oauthbearer.jwt.validator.class | org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator | x
-sasl.oauthbearer.expected.audience | ∅ | x
-sasl.oauthbearer.expected.issuer | ∅ | x
+sasl.oauthbearer.expected.audience | ∅ |
+sasl.oauthbearer.expected.issuer | ∅ |
 sasl.oauthbearer.allow.unverified.audience | false | true
 sasl.oauthbearer.allow.unverified.issuer | false | true
 sasl.oauthbearer.clock.skew.seconds | 30 | 1
-sasl.oauthbearer.jwks.endpoint.url | ∅ | x
+sasl.oauthbearer.jwks.endpoint.url | ∅ |
 sasl.oauthbearer.jwks.endpoint.refresh.ms | 3600000 |
 sasl.oauthbearer.jwks.endpoint.retry.backoff.ms | 100 |
 sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms | 10000 |

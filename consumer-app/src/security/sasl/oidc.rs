@@ -146,8 +146,9 @@ pub(super) fn endpoint(
             settings.set(key, value)?;
         }
     }
+    let load = tls::reloading_client_config(settings);
     let tls = Arc::new(move || {
-        tls::client_config(&settings).map_err(|error| {
+        load().map_err(|error| {
             format!("TLS settings of the token endpoint: {error}").replace("ssl.ca.", "https.ca.")
         })
     });
@@ -176,13 +177,17 @@ pub(super) fn checked(
 pub(super) fn read_text(key: &'static str, path: impl AsRef<Path>) -> Result<String, ConfigError> {
     let failed = |reason: &str| {
         let path = path.as_ref().to_string_lossy();
-        // A private key or a JWT may have been pasted in place of its path.
-        if path.contains("-----BEGIN") || path.starts_with("eyJ") {
+        if store::is_content(&path) {
             unusable(key, "expected the path of a file, not its content")
         } else {
             unusable(key, format!("{path}: {reason}"))
         }
     };
+    if path.as_ref().exists() && !path.as_ref().is_file() {
+        return Err(failed(
+            "expected a regular file, since it is read again for each token",
+        ));
+    }
     let bytes = store::read(&path).map_err(|reason| failed(&reason))?;
     match str::from_utf8(&bytes).map(str::trim) {
         Ok("") => Err(failed("the file is empty")),

@@ -63,6 +63,13 @@ pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCa
             .options
             .into_cache(config, SuppliedToken::new(token));
     }
+    if let (Some(own), Some(other)) = (&url, config.sasl_oauthbearer_token_endpoint_url())
+        && own != other
+    {
+        tracing::warn!(
+            "sasl.oauthbearer.token.endpoint.url has no effect, since oauth.token.endpoint.uri is set"
+        );
+    }
     let url = url
         .as_deref()
         .or(config.sasl_oauthbearer_token_endpoint_url())

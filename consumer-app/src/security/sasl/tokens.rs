@@ -67,6 +67,9 @@ pub(super) fn source(
             config.sasl_mechanism()
         );
     }
+    if handler != Handler::Oidc {
+        warn_of_unused_credentials(config);
+    }
     if let Some(custom) = custom {
         if handler != Handler::Default {
             return Err(unusable(
@@ -110,6 +113,19 @@ pub(super) fn source(
         }
     };
     Err(unusable(key, reason))
+}
+
+fn warn_of_unused_credentials(config: &ConsumerConfig) {
+    let prefixes = ["client.credentials.", "assertion.", "scope"];
+    let is_credential = |name: &str| {
+        name.strip_prefix("sasl.oauthbearer.")
+            .is_some_and(|rest| prefixes.iter().any(|prefix| rest.starts_with(prefix)))
+    };
+    for name in ConsumerConfig::keys().map(|key| key.name()) {
+        if is_credential(name) && config.is_given(name) {
+            warn!("{name} has no effect on the selected token provider");
+        }
+    }
 }
 
 fn check_module(module: &LoginModule, handler: Handler) -> Result<(), ConfigError> {

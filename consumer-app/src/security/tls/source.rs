@@ -33,9 +33,7 @@ impl Source {
             return Ok(None);
         };
         // The errors below quote the path, which would expose a private key.
-        let is_base64 =
-            path.starts_with("LS0tLS1CRUdJTi") || (path.starts_with("MI") && path.len() > 120);
-        if is_base64 || path.contains("-----BEGIN") {
+        if store::is_content(path) {
             return Err(unusable(
                 key,
                 "expected a path; PEM text belongs in ssl.ca.pem, ssl.certificate.pem or ssl.key.pem",

@@ -344,6 +344,15 @@ fn invalid_settings_are_reported_before_any_request() {
             keys("~assertion.private.key.pem=hunter2"),
             "private.key.pem",
         ),
+        (
+            keys("~assertion.file=LS0tLS1CRUdJTihunter2"),
+            "not its content",
+        ),
+        (keys("~assertion.file=/dev/null"), "regular file"),
+        (
+            valid.replace("$URL", "http://localhost/ secret=hunter2"),
+            "whitespace",
+        ),
         (strimzi(""), "oauth.client.secret"),
         (
             strimzi("oauth.read.timeout.seconds=hunter2"),
