@@ -145,7 +145,7 @@ impl ConsumerConfig {
         key::all()
     }
 
-    fn is_given(&self, key: &str) -> bool {
+    pub(crate) fn is_given(&self, key: &str) -> bool {
         self.given.contains(key)
     }
 
