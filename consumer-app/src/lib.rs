@@ -31,10 +31,12 @@
 //! }
 //! ```
 //!
-//! - [`ConsumerBuilder`] takes the Java client's [configuration keys](config).
+//! - [`ConsumerBuilder`] takes the [configuration keys](config) of the Java client and librdkafka.
 //! - [`Consumer`] polls for [`Records`] on any async runtime. Its actors run on a [dedicated thread](ConsumerBuilder::build), in
 //!   an [actix arbiter](ConsumerBuilder::spawn_in) or in a [`LocalSet`](ConsumerBuilder::spawn_local).
 //! - [`ConsumerHandle`] subscribes, commits, seeks, pauses and reads [`Metrics`] from any task.
+//! - The [`processor`] runs concurrent handlers, with per-key order, retries and dead letters.
+//! - [`health`] reports liveness, readiness and why a partition is not advancing.
 //! - [`RebalanceListener`] reacts to assignment changes.
 //! - [`Error::is_retriable`] identifies failures that a retry may resolve.
 //!
@@ -42,17 +44,24 @@
 //!
 //! # Features
 //!
-//! Features are on by default unless marked opt-in. A service should set `default-features = false` and omit `cli`.
+//! A service should set `default-features = false` and omit `cli`.
 //!
-//! | feature | adds |
-//! |---|---|
-//! | `tls` | `security.protocol=SSL` and `SASL_SSL` |
-//! | `oidc` | OAUTHBEARER tokens from an OIDC provider |
-//! | `aws-msk-iam`, `google` (opt-in) | authentication to Amazon MSK and Google Cloud |
-//! | `json` | `Record::key_json` and `Record::value_json` |
-//! | `metrics` | `MetricsExporter`, for the `metrics` crate |
-//! | `inspector` | a status page, health routes and Prometheus metrics; `cli` includes it |
-//! | `cli` | the command-line tool, which depends on clap and the test broker |
+//! | Cargo feature | default | adds |
+//! |---|---|---|
+//! | `tls` | on | `security.protocol=SSL` and `SASL_SSL` |
+//! | `oidc` | on | OAUTHBEARER tokens from an OIDC provider |
+//! | `json` | on | `key_json` and `value_json` |
+//! | `metrics` | on | export through the `metrics` crate |
+//! | `cli` | on | the command line, with clap and the embedded broker |
+//! | `inspector` | with `cli` | a status page, probes and Prometheus metrics |
+//! | `tls-openssl` | off | X.509 v1 and `CA:TRUE` broker certificates; links OpenSSL |
+//! | `aws-msk-iam`, `google` | off | authentication to those clouds |
+//! | `kerberos` | off | GSSAPI; links MIT Kerberos |
+//! | `avro`, `protobuf`, `json-schema` | off | that format's decoder, and `schema-registry` |
+//! | `schema-registry` | off | the registry client |
+//! | `tower` | off | a `Service` as the processor's handler |
+//! | `opentelemetry` | off | links from the processor's spans to `traceparent` |
+//! | `test-util` | off | the module `testing` |
 
 pub mod check;
 pub mod config;
