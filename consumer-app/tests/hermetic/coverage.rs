@@ -43,7 +43,7 @@ fn numbers_of(name: &str) -> impl Iterator<Item = String> {
     name.split('_').take_while(is_number).map(str::to_uppercase)
 }
 
-/// The files that test each number.
+/// The crates that test each number.
 fn tested() -> BTreeMap<String, BTreeSet<String>> {
     let mut all = Vec::new();
     files(&workspace(), ".rs", &mut all);
@@ -54,7 +54,10 @@ fn tested() -> BTreeMap<String, BTreeSet<String>> {
                 continue;
             };
             for number in numbers_of(name) {
-                tested.entry(number).or_default().insert(file.clone());
+                tested
+                    .entry(number)
+                    .or_default()
+                    .extend(file.split('/').next().map(str::to_owned));
             }
         }
     }
@@ -89,9 +92,9 @@ fn every_number_is_tested_or_listed_with_a_reason() {
     if std::env::var_os("UPDATE_DOCS").is_some() {
         let lines = text.lines().map(|line| match row(line).as_deref() {
             Some([number, what, _]) => {
-                let files = tested.get(*number).into_iter().flatten();
-                let files: Vec<String> = files.map(|file| format!("`{file}`")).collect();
-                format!("| {number} | {what} | {} |", files.join(", "))
+                let crates = tested.get(*number).into_iter().flatten();
+                let crates: Vec<String> = crates.map(|name| format!("`{name}`")).collect();
+                format!("| {number} | {what} | {} |", crates.join(", "))
             }
             _ => line.to_owned(),
         });
@@ -101,13 +104,15 @@ fn every_number_is_tested_or_listed_with_a_reason() {
     let mut listed: BTreeSet<String> = BTreeSet::new();
     for cells in text.lines().filter_map(row) {
         match cells[..] {
-            [number, _, files] => {
+            [number, _, crates] => {
                 assert!(listed.insert(number.to_owned()), "{number} is listed twice");
-                for file in files.split(", ").map(|file| file.trim_matches('`')) {
-                    let there = tested.get(number).is_some_and(|files| files.contains(file));
+                for name in crates.split(", ").map(|name| name.trim_matches('`')) {
+                    let there = tested
+                        .get(number)
+                        .is_some_and(|crates| crates.contains(name));
                     assert!(
                         there,
-                        "{number} is not tested in {file}; run with UPDATE_DOCS=1"
+                        "{number} is not tested in {name}; run with UPDATE_DOCS=1"
                     );
                 }
             }
