@@ -83,6 +83,8 @@ impl ConsumerConfig {
                 |prefix: &&str| name.starts_with(prefix) && did_you_mean.starts_with(prefix);
             if ["ssl.", "sasl.", "https."].iter().any(shares)
                 && strsim::osa_distance(name, did_you_mean) == 1
+// A common name for an application's own certificate, one letter from `ssl.crl.location`.
+&& name != "ssl.crt.location"
             {
                 return Err(ConfigError::UnknownKey {
                     key: excerpt(variable),

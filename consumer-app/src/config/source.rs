@@ -277,7 +277,7 @@ impl ConsumerConfig {
         self.source.end();
         let replaced = STORE_KEYS
             .iter()
-            .filter(|names| names.iter().any(|name| later.has_value(name)));
+            .filter(|names| names.iter().any(|name| later.is_given(name)));
         for key in replaced
             .copied()
             .flatten()
@@ -306,15 +306,6 @@ impl ConsumerConfig {
         self.source.is_librdkafka |= later.source.is_librdkafka;
         self.apply_dialect();
         self
-    }
-
-    /// Whether a field differs from its default. A blank in a deployment template does not.
-    fn has_value(&self, name: &str) -> bool {
-        let mut probe = Self::default();
-        if let Some(Slot::Field(field)) = key::named(name).map(|key| &key.slot) {
-            (field.copy)(self, &mut probe);
-        }
-        probe != Self::default()
     }
 
     pub(super) fn source_errors(&self) -> impl Iterator<Item = ConfigError> {

@@ -325,7 +325,7 @@ fn everything_that_is_wrong_with_a_configuration_is_said_at_once() {
             .set("max.poll.records", "0")
             .set("isolation.level", "read_everything")
             .set("buffer.memory", "1000")
-            .set("key.deserializer", "org.example.Mine")
+            .set("interceptor.classes", "org.example.Mine")
             .set("bootstrap.servers", "no port:at all")
             .spawn_local()
             .expect_err("refused");
@@ -338,7 +338,7 @@ fn everything_that_is_wrong_with_a_configuration_is_said_at_once() {
             "read_everything",
             "read_committed",
             "buffer.memory",
-            "key.deserializer",
+            "interceptor.classes",
             "no port",
         ] {
             assert!(text.contains(said), "{said} in {text}");

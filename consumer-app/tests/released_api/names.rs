@@ -41,6 +41,7 @@ fn features(names: &mut BTreeSet<String>) {
 
 /// Reads the generated reference pages, which the `documentation` tests compare with the code.
 fn keys_and_metrics(names: &mut BTreeSet<String>) {
+    names.extend(consumer_app::ConsumerConfig::keys().map(|key| format!("key {}", key.name())));
     for page in ["../docs/configuration.md", "../docs/metrics.md"] {
         let mut group = "";
         for line in fs::read_to_string(page).unwrap().lines() {
@@ -55,10 +56,9 @@ fn keys_and_metrics(names: &mut BTreeSet<String>) {
                 .map(|cell| cell.trim_matches('`'))
                 .collect();
             match cells[..] {
-                [key, _, default, _, "supported", _] => {
-                    names.extend([format!("key {key}"), format!("key {key} = {default}")])
+                [key, _, default, _, _] if page.ends_with("configuration.md") => {
+                    names.extend([format!("key {key} = {default}")])
                 }
-                [key, _, _, _, _, _] => names.extend([format!("key {key}")]),
                 [name, tags, kind, _, _] => {
                     names.extend([format!("metric {group} {name} {kind} ({tags})")])
                 }
@@ -72,6 +72,8 @@ fn options(names: &mut BTreeSet<String>) {
     for command in ["", "quickstart", "broker", "consume", "perf", "lag"] {
         let arguments: Vec<_> = command.split_whitespace().chain(["-h"]).collect();
         let help = stdout(env!("CARGO_BIN_EXE_consumer-app"), &arguments);
+        // With long option names, clap puts each description on the next line.
+        let help = help.replace("\n          ", "  ");
         for line in help
             .lines()
             .map(str::trim)

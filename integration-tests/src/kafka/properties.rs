@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn only_the_first_node_is_a_controller() {
-        let (first, second) = (text(1, &[]), text(2, &[]));
+        let [first, second] = [1, 2].map(|id| format!("\n{}", text(id, &[])));
         assert!(first.contains("process.roles=broker,controller\n"));
         assert!(first.contains(
             "\nlisteners=PLAINTEXT://127.0.0.1:9092,SECURE://127.0.0.1:9094,CONTROLLER://127.0.0.1:9093\n"

@@ -57,7 +57,7 @@ pub(super) const LAXER: &[(&str, &str)] = &[];
 #[test]
 fn a_later_source_replaces_a_store_under_any_name() {
     let file = super::parse("ssl.truststore.location=old.jks\nssl.key.location=client.key");
-    let later = super::parse("ssl.ca.location=new.pem\nssl.keystore.location=");
+    let later = super::parse("ssl.ca.location=new.pem");
     let config = file.overridden_by(&later);
     assert_eq!(config.ssl_truststore_location(), None);
     assert_eq!(config.ssl_ca_location(), Some("new.pem"));
