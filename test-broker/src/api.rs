@@ -20,6 +20,7 @@ mod offset_commit;
 mod offset_fetch;
 mod offset_for_leader_epoch;
 mod produce;
+mod share;
 mod sync_group;
 mod versions;
 
@@ -31,6 +32,7 @@ use kafka_protocol::protocol::{Encodable, HeaderVersion, StrBytes};
 
 pub(crate) use delayed_group::DelayedGroup;
 pub(crate) use fetch::DelayedFetch;
+pub(crate) use share::fetch::DelayedShareFetch;
 pub(crate) use versions::Versions;
 
 use crate::cluster::Cluster;
@@ -50,6 +52,7 @@ const CLIENT_HOST: &str = "/127.0.0.1";
 #[derive(Clone, Debug)]
 pub(crate) struct RequestContext {
     pub(crate) node: i32,
+    pub(crate) connection: u64,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
     /// What the client calls itself.
@@ -94,6 +97,8 @@ pub(crate) enum Step {
     Wait(Box<DelayedFetch>),
     /// It waits for others of its group.
     WaitForGroup(DelayedGroup),
+    /// It waits for records to acquire.
+    WaitForShare(Box<DelayedShareFetch>),
 }
 
 /// Takes a request in.
@@ -160,6 +165,16 @@ pub(crate) fn handle(
             context,
             &consumer_group_describe::handle(cluster, context, &request),
         ),
+        Request::ShareGroupHeartbeat(request) => answer(
+            context,
+            &share::heartbeat::handle(cluster, context, &request),
+        ),
+        Request::ShareFetch(request, options) => {
+            share::fetch::handle(cluster, context, &request, options)
+        }
+        Request::ShareAcknowledge(request) => {
+            share::acknowledge::handle(cluster, context, &request)
+        }
         Request::ListGroups(request) => {
             answer(context, &list_groups::handle(cluster, context, &request))
         }

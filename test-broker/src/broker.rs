@@ -6,6 +6,7 @@ mod groups;
 mod nodes;
 mod observe;
 mod partitions;
+mod share;
 mod topics;
 
 use std::net::SocketAddr;
@@ -25,6 +26,7 @@ use crate::shared::{Phase, Shared};
 
 pub use groups::CommittedOffset;
 pub use partitions::PartitionOffsets;
+pub use share::{ShareProgress, ShareSession};
 
 /// Bytes that an in-memory connection holds in each direction before the writer waits.
 const PIPE: usize = 64 * 1024;

@@ -22,6 +22,7 @@ use crate::groups::Groups;
 use crate::request_log::RequestLog;
 use crate::sasl::Credentials;
 use crate::settings::Settings;
+use crate::share::Shares;
 
 #[derive(Debug)]
 pub(crate) struct Cluster {
@@ -30,6 +31,7 @@ pub(crate) struct Cluster {
     pub(crate) nodes: BTreeMap<i32, Node>,
     pub(crate) topics: Topics,
     pub(crate) groups: Groups,
+    pub(crate) shares: Shares,
     pub(crate) purgatory: Purgatory,
     pub(crate) faults: Faults,
     pub(crate) requests: RequestLog,
@@ -54,6 +56,7 @@ impl Cluster {
                 .to_string(),
             topics: Topics::default(),
             groups: Groups::new(&ids, settings.groups.clone(), rng.fork()),
+            shares: Shares::default(),
             purgatory: Purgatory::default(),
             faults: Faults::default(),
             requests: RequestLog::new(settings.request_log_capacity),
@@ -63,6 +66,20 @@ impl Cluster {
             rng,
             settings,
         }
+    }
+
+    /// Expires group members and record locks.
+    pub(crate) fn advance(&mut self, now: Duration) {
+        self.groups.advance(now);
+        self.shares.advance(&self.topics, now);
+    }
+
+    pub(crate) fn connection_closed(&mut self, node: i32, connection: u64, now: Duration) {
+        if let Some(node) = self.nodes.get_mut(&node) {
+            node.counters.connections_open -= 1;
+        }
+        self.shares
+            .disconnected(connection, &self.topics, &mut self.purgatory, now);
     }
 
     /// The controller, as far as clients know: with KRaft any live broker passes requests on to it.

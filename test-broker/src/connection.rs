@@ -133,6 +133,7 @@ where
         } else {
             let context = RequestContext {
                 node: self.dispatcher.node,
+                connection: self.dispatcher.connection,
                 version,
                 correlation_id,
                 client_id,
@@ -187,10 +188,14 @@ where
 
 impl<S> Drop for Connection<S> {
     fn drop(&mut self) {
-        let mut cluster = self.dispatcher.shared.cluster();
-        if let Some(node) = cluster.nodes.get_mut(&self.dispatcher.node) {
-            node.counters.connections_open -= 1;
-        }
+        let Dispatcher {
+            shared,
+            node,
+            connection,
+        } = &self.dispatcher;
+        shared
+            .cluster()
+            .connection_closed(*node, *connection, shared.now());
     }
 }
 

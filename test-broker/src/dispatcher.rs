@@ -6,8 +6,8 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use tokio::time::sleep_until;
 
-use crate::api::{self, DelayedFetch, DelayedGroup, RequestContext, Step};
-use crate::cluster::{Cluster, Waiter};
+use crate::api::{self, DelayedFetch, DelayedGroup, DelayedShareFetch, RequestContext, Step};
+use crate::cluster::{Cluster, PartitionId, Waiter};
 use crate::fault::{FaultId, Plan};
 use crate::request::Request;
 use crate::request_log::{RequestRecord, RequestSummary};
@@ -142,16 +142,20 @@ impl Dispatcher {
                 Step::Close => return Err(Refused::Unanswerable),
                 // under the same lock, so that nothing comes between the look and the wait
                 Step::Wait(delayed) => {
-                    let waiter = cluster.purgatory.enter(delayed.partitions());
-                    let shared = Arc::clone(&self.shared);
-                    Ok((delayed, Waiting { shared, waiter }))
+                    Pending::Fetch(self.watch(&mut cluster, delayed.partitions()), delayed)
                 }
-                Step::WaitForGroup(delayed) => Err(delayed),
+                Step::WaitForShare(delayed) => {
+                    Pending::ShareFetch(self.watch(&mut cluster, delayed.partitions()), delayed)
+                }
+                Step::WaitForGroup(delayed) => Pending::Group(delayed),
             }
         };
         match step {
-            Ok((delayed, waiting)) => Ok(Some(self.wait(*delayed, waiting).await)),
-            Err(delayed) => match self.wait_for_group(delayed, context).await {
+            Pending::Fetch(waiting, delayed) => Ok(Some(self.wait(*delayed, waiting).await)),
+            Pending::ShareFetch(waiting, delayed) => {
+                Ok(Some(self.wait_for_share(*delayed, waiting).await))
+            }
+            Pending::Group(delayed) => match self.wait_for_group(delayed, context).await {
                 Step::Answer(answer) => Ok(Some(answer)),
                 _ => Err(Refused::Unanswerable),
             },
@@ -191,6 +195,31 @@ impl Dispatcher {
         }
     }
 
+    async fn wait_for_share(&self, delayed: DelayedShareFetch, waiting: Waiting) -> Payload {
+        loop {
+            let until = {
+                let (mut cluster, now) = (self.shared.cluster(), self.shared.now());
+                match delayed.waits_until(&mut cluster, now) {
+                    Some(until) => self.shared.instant(until),
+                    None => return delayed.respond(&mut cluster, now),
+                }
+            };
+            tokio::select! {
+                biased;
+                () = waiting.waiter.woken.notified() => {}
+                () = sleep_until(until) => {}
+            }
+            self.thawed().await;
+        }
+    }
+
+    fn watch(&self, cluster: &mut Cluster, partitions: Vec<PartitionId>) -> Waiting {
+        Waiting {
+            shared: Arc::clone(&self.shared),
+            waiter: cluster.purgatory.enter(partitions),
+        }
+    }
+
     /// Waits while the node is frozen.
     pub(crate) async fn thawed(&self) {
         if let Some(tasks) = self.shared.node(self.node) {
@@ -207,6 +236,13 @@ impl Dispatcher {
         let (bytes, close) = cluster.faults.touch_bytes(faults, answer.join());
         (Payload::from(bytes), close)
     }
+}
+
+/// A request whose response is not due yet.
+enum Pending {
+    Fetch(Waiting, Box<DelayedFetch>),
+    ShareFetch(Waiting, Box<DelayedShareFetch>),
+    Group(DelayedGroup),
 }
 
 /// Leaves the purgatory when the wait is over, also when the connection is cut in the middle of it.

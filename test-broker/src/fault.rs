@@ -60,6 +60,7 @@ enum Action {
     Silence,
     Close,
     Error(ResponseError),
+    AcknowledgeError(ResponseError),
     Throttle(Duration),
     Truncate(usize),
     Flip { at: usize, mask: u8 },
@@ -101,9 +102,16 @@ impl Fault {
     /// Returns an error code; use [`ResponseError::Unknown`] for unnamed codes.
     ///
     /// If restricted to a topic or partition, only that entry fails. Otherwise it sets the top-level error code where one exists
-    /// (Fetch v7+, ApiVersions, InitProducerId, Metadata v13+), or else that of every topic or partition.
+    /// (Fetch v7+, ApiVersions, InitProducerId, Metadata v13+, the share APIs), or else that of every topic or partition. For a
+    /// partition of a ShareFetch it sets the fetch error; the acknowledgements are still applied.
     pub fn error(error: ResponseError) -> Self {
         Self::new(Action::Error(error))
+    }
+
+    /// Fails a partition's acknowledgements in a ShareFetch or ShareAcknowledge. Each partition that carries acknowledgements
+    /// counts as one hit.
+    pub fn acknowledge_error(error: ResponseError) -> Self {
+        Self::new(Action::AcknowledgeError(error))
     }
 
     /// Sets `throttle_time_ms` and mutes the connection for that long (KIP-219). A Fetch response is empty, as in Kafka.
@@ -124,12 +132,13 @@ impl Fault {
     }
 
     /// XORs byte `at` of a partition's records in a Fetch response with `mask`. A v2 batch's first record starts at byte 61,
-    /// covered by the CRC. Shorter data is unaffected and does not count as a hit.
+    /// covered by the CRC. Shorter data is unaffected and does not count as a hit. Also works [`on`](Self::on) ShareFetch.
     pub fn flip_records(at: usize, mask: u8) -> Self {
         Self::new(Action::FlipRecords { at, mask }).on(ApiKey::Fetch)
     }
 
-    /// Responds to a Fetch immediately, with arbitrary bytes as the partition's records.
+    /// Responds to a Fetch immediately, with arbitrary bytes as the partition's records. [`on`](Self::on) ShareFetch, they
+    /// replace the batches of the records that are acquired.
     pub fn records(records: impl Into<Bytes>) -> Self {
         Self::new(Action::Records(records.into())).on(ApiKey::Fetch)
     }
@@ -156,7 +165,7 @@ impl Fault {
         self
     }
 
-    /// Only requests for this topic. A Fetch covers all partitions of its session, listed or not.
+    /// Only requests for this topic. A Fetch or ShareFetch covers all partitions of its session, listed or not.
     pub fn topic(mut self, topic: &str) -> Self {
         self.topic = Some(Arc::from(topic));
         self

@@ -9,6 +9,7 @@ pub(crate) mod consumer;
 mod coordinators;
 mod describe;
 mod offsets;
+pub(crate) mod share;
 mod timers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,9 @@ pub(crate) use coordinators::Coordinators;
 pub use describe::{GroupDescription, GroupMember, GroupProtocol, GroupState};
 use kafka_protocol::ResponseError;
 pub(crate) use offsets::{Committed, Offsets};
+use share::ShareGroup;
 
+use crate::cluster::Topics;
 use crate::settings::GroupSettings;
 
 /// All groups of the cluster. They are not the nodes' own, as they are not in Kafka, where a topic keeps them.
@@ -52,11 +55,12 @@ pub(crate) struct Group {
     membership: Membership,
 }
 
-/// Which protocol the members use. A group without members can change it.
+/// Which protocol the members use. An empty group can change it, except to or from a share group.
 #[derive(Debug)]
 enum Membership {
     Classic(Box<ClassicGroup>),
     Consumer(Box<ConsumerGroup>),
+    Share(Box<ShareGroup>),
 }
 
 impl Default for Membership {
@@ -66,18 +70,22 @@ impl Default for Membership {
 }
 
 impl Group {
+    pub(crate) fn is_share(&self) -> bool {
+        matches!(self.membership, Membership::Share(_))
+    }
+
     /// The classic group that this is.
     pub(crate) fn classic(&self) -> Option<&ClassicGroup> {
         match &self.membership {
             Membership::Classic(group) => Some(group),
-            Membership::Consumer(_) => None,
+            Membership::Consumer(_) | Membership::Share(_) => None,
         }
     }
 
     /// The group of KIP-848 that this is.
     pub(crate) fn consumer(&self) -> Option<&ConsumerGroup> {
         match &self.membership {
-            Membership::Classic(_) => None,
+            Membership::Classic(_) | Membership::Share(_) => None,
             Membership::Consumer(group) => Some(group),
         }
     }
@@ -86,7 +94,7 @@ impl Group {
     pub(crate) fn classic_member(&mut self) -> Result<&mut ClassicGroup, ResponseError> {
         match &mut self.membership {
             Membership::Classic(group) => Ok(group),
-            Membership::Consumer(_) => Err(ResponseError::UnknownMemberId),
+            Membership::Consumer(_) | Membership::Share(_) => Err(ResponseError::UnknownMemberId),
         }
     }
 
@@ -100,6 +108,7 @@ impl Group {
         match &mut self.membership {
             Membership::Classic(group) => group.leave(members, now, initial_delay),
             Membership::Consumer(group) => group.remove(members),
+            Membership::Share(_) => vec![Err(ResponseError::UnknownMemberId); members.len()],
         }
     }
 
@@ -113,7 +122,9 @@ impl Group {
         }
         match &mut self.membership {
             Membership::Classic(group) => Ok(group),
-            Membership::Consumer(_) => Err(ResponseError::InconsistentGroupProtocol),
+            Membership::Consumer(_) | Membership::Share(_) => {
+                Err(ResponseError::InconsistentGroupProtocol)
+            }
         }
     }
 
@@ -128,7 +139,7 @@ impl Group {
             self.membership = Membership::Consumer(Box::new(ConsumerGroup::new(session_timeout)));
         }
         match &mut self.membership {
-            Membership::Classic(_) => Err(ResponseError::GroupIdNotFound),
+            Membership::Classic(_) | Membership::Share(_) => Err(ResponseError::GroupIdNotFound),
             Membership::Consumer(group) => Ok(group),
         }
     }
@@ -137,6 +148,7 @@ impl Group {
         match &self.membership {
             Membership::Classic(group) => group.first_deadline(),
             Membership::Consumer(group) => group.first_deadline(),
+            Membership::Share(group) => group.first_deadline(),
         }
     }
 
@@ -144,6 +156,7 @@ impl Group {
         match &mut self.membership {
             Membership::Classic(group) => group.advance(now, initial_delay),
             Membership::Consumer(group) => group.advance(now),
+            Membership::Share(group) => group.advance(now),
         }
     }
 
@@ -151,6 +164,7 @@ impl Group {
         match &mut self.membership {
             Membership::Classic(group) => group.reload(now),
             Membership::Consumer(group) => group.reload(now),
+            Membership::Share(group) => group.reload(now),
         }
     }
 
@@ -159,6 +173,7 @@ impl Group {
         match &mut self.membership {
             Membership::Classic(group) => group.stand_still(),
             Membership::Consumer(group) => group.stand_still(),
+            Membership::Share(group) => group.stand_still(),
         }
     }
 
@@ -166,6 +181,7 @@ impl Group {
         match &mut self.membership {
             Membership::Classic(group) => group.expel(member, now, initial_delay),
             Membership::Consumer(group) => group.fence(member),
+            Membership::Share(group) => group.remove(member),
         }
     }
 }
@@ -244,6 +260,27 @@ impl Groups {
             self.by_id.insert(Arc::from(id), Group::default());
         }
         self.change(id, change)
+    }
+
+    /// Applies a ShareGroupHeartbeat. A joining member creates the group, unless another type of group has the id.
+    pub(crate) fn share_heartbeat(
+        &mut self,
+        id: &str,
+        heartbeat: share::Heartbeat<'_>,
+        topics: &Topics,
+        now: Duration,
+    ) -> Result<share::MemberUpdate, ResponseError> {
+        if heartbeat.epoch == share::JOIN {
+            self.by_id.entry(Arc::from(id)).or_insert_with(|| Group {
+                offsets: Offsets::default(),
+                membership: Membership::Share(Box::default()),
+            });
+        }
+        let update = self.change(id, |group| match &mut group.membership {
+            Membership::Share(group) => Some(group.heartbeat(heartbeat, topics, now)),
+            Membership::Classic(_) | Membership::Consumer(_) => None,
+        });
+        update.flatten().ok_or(ResponseError::GroupIdNotFound)?
     }
 
     fn tell_next(&mut self) {

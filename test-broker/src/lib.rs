@@ -31,6 +31,8 @@
 //! [`TestBroker::group`] and [`TestBroker::committed`] show members and commits. The transaction APIs are neither supported nor
 //! advertised, but [`TestBroker::append_raw`] can write transactional batches to a log.
 //!
+//! For share groups (KIP-932), start at [`TestBroker::configure_share_group`].
+//!
 //! # In-memory connections and paused time
 //!
 //! The broker runs on the current tokio runtime, which may be single-threaded. It uses only tokio's timers and
@@ -90,13 +92,14 @@ mod sasl;
 mod server;
 mod session_cache;
 mod settings;
+mod share;
 mod shared;
 #[cfg(feature = "tls")]
 pub mod tls;
 mod topic_config;
 mod wire;
 
-pub use broker::{CommittedOffset, PartitionOffsets, TestBroker};
+pub use broker::{CommittedOffset, PartitionOffsets, ShareProgress, ShareSession, TestBroker};
 pub use builder::Builder;
 pub use clock::Clock;
 pub use counters::NodeCounters;
@@ -108,5 +111,11 @@ pub use kafka_protocol::messages::ApiKey;
 pub use listener::Listener;
 pub use record_batch::{Compression, TopicPartition};
 pub use records::{BatchBuilder, IntoBytes, ProducerRecord};
-pub use request_log::{FetchPartitionSummary, FetchSummary, RequestRecord, RequestSummary};
+pub use request_log::{
+    FetchPartitionSummary, FetchSummary, RequestRecord, RequestSummary, ShareSummary,
+};
 pub use session_cache::SessionCacheConfig;
+pub use share::{
+    AcknowledgeType, AcknowledgementBatch, ShareAcquireMode, ShareGroupConfig, ShareOffsetReset,
+    ShareRecord, ShareRecordState,
+};

@@ -22,7 +22,7 @@ use record_batch::{AbortedTransaction, BatchHeader};
 pub(crate) use append::{AppendError, ProduceLimits, is_transactional, is_zstd};
 pub(crate) use epochs::EpochEndOffset;
 pub(crate) use lookup::FoundOffset;
-pub(crate) use read::{Isolation, OutOfRange, ReadData, ReadLimits};
+pub(crate) use read::{Isolation, OutOfRange, ReadData, ReadLimits, WholeBatch};
 
 use epochs::LeaderEpochs;
 use index::OffsetIndex;

@@ -1,5 +1,6 @@
 //! Requests, decoded behind the guard.
 
+mod share;
 mod summary;
 
 use bytes::Bytes;
@@ -9,11 +10,13 @@ use kafka_protocol::messages::{
     FindCoordinatorRequest, HeartbeatRequest, InitProducerIdRequest, JoinGroupRequest,
     LeaveGroupRequest, ListGroupsRequest, ListOffsetsRequest, MetadataRequest, OffsetCommitRequest,
     OffsetFetchRequest, OffsetForLeaderEpochRequest, ProduceRequest, SaslAuthenticateRequest,
-    SaslHandshakeRequest, SyncGroupRequest,
+    SaslHandshakeRequest, ShareGroupHeartbeatRequest, SyncGroupRequest,
 };
 use kafka_protocol::protocol::Decodable;
 
-use crate::cluster::Cluster;
+pub(crate) use share::{ShareFetchOptions, ShareRequest};
+
+use crate::cluster::{Cluster, PartitionId};
 use crate::wire::{Malformed, check};
 
 /// A request that the broker answers.
@@ -37,6 +40,9 @@ pub(crate) enum Request {
     DescribeGroups(DescribeGroupsRequest),
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
+    ShareFetch(ShareRequest, ShareFetchOptions),
+    ShareAcknowledge(ShareRequest),
     OffsetCommit(OffsetCommitRequest),
     OffsetFetch(OffsetFetchRequest),
     SaslHandshake(SaslHandshakeRequest),
@@ -70,6 +76,14 @@ impl Request {
             ApiKey::DescribeGroups => Self::DescribeGroups(decoded(body, version)?),
             ApiKey::ConsumerGroupHeartbeat => Self::ConsumerGroupHeartbeat(decoded(body, version)?),
             ApiKey::ConsumerGroupDescribe => Self::ConsumerGroupDescribe(decoded(body, version)?),
+            ApiKey::ShareGroupHeartbeat => Self::ShareGroupHeartbeat(decoded(body, version)?),
+            ApiKey::ShareFetch => {
+                let (request, options) = ShareRequest::decode_fetch(body, version)?;
+                Self::ShareFetch(request, options)
+            }
+            ApiKey::ShareAcknowledge => {
+                Self::ShareAcknowledge(ShareRequest::decode_acknowledge(body, version)?)
+            }
             ApiKey::OffsetCommit => Self::OffsetCommit(decoded(body, version)?),
             ApiKey::OffsetFetch => Self::OffsetFetch(decoded(body, version)?),
             ApiKey::SaslHandshake => Self::SaslHandshake(decoded(body, version)?),
@@ -88,6 +102,7 @@ impl Request {
     ) -> bool {
         let is = |own: i32| partition.is_none_or(|partition| own == partition);
         let id = cluster.topics.get(topic).map(|topic| topic.id);
+        let is_id = |(topic, index): PartitionId| Some(topic) == id && is(index);
         match self {
             Self::ApiVersions(_)
             | Self::InitProducerId(_)
@@ -96,6 +111,7 @@ impl Request {
             | Self::DescribeGroups(_)
             | Self::ConsumerGroupHeartbeat(_)
             | Self::ConsumerGroupDescribe(_)
+            | Self::ShareGroupHeartbeat(_)
             | Self::JoinGroup(_)
             | Self::SyncGroup(_)
             | Self::Heartbeat(_)
@@ -154,6 +170,17 @@ impl Request {
                                 .any(|own| named(&own.name, &own.partition_indexes))
                         })
                     })
+            }
+            Self::ShareAcknowledge(request) => request.named().any(is_id),
+            Self::ShareFetch(request, options) => {
+                let session = cluster
+                    .shares
+                    .sessions
+                    .get(&request.session(node))
+                    .filter(|_| request.epoch > 0);
+                let kept = session.into_iter().flat_map(|session| session.partitions());
+                let kept = kept.filter(|id| !options.forgotten.contains(id));
+                request.named().chain(kept).any(is_id)
             }
             Self::Fetch(request) => {
                 let named = request.topics.iter().any(|own| {

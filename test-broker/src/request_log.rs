@@ -6,6 +6,8 @@ use std::time::Duration;
 use kafka_protocol::messages::ApiKey;
 use record_batch::TopicPartition;
 
+use crate::share::{AcknowledgementBatch, ShareAcquireMode};
+
 /// A request that a node received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -29,6 +31,14 @@ pub struct RequestRecord {
 }
 
 impl RequestRecord {
+    /// The summary, if this is a ShareFetch or ShareAcknowledge.
+    pub fn share(&self) -> Option<&ShareSummary> {
+        match &self.summary {
+            RequestSummary::Share(share) => Some(share),
+            _ => None,
+        }
+    }
+
     /// The summary, if this is a Fetch.
     pub fn fetch(&self) -> Option<&FetchSummary> {
         match &self.summary {
@@ -154,6 +164,20 @@ pub enum RequestSummary {
         /// Whether to wait for pending transactional commits (KIP-447).
         require_stable: bool,
     },
+    /// ShareGroupHeartbeat (KIP-932).
+    #[non_exhaustive]
+    ShareGroupHeartbeat {
+        /// The group.
+        group: String,
+        /// The member's id.
+        member: String,
+        /// The member epoch: 0 joins, -1 leaves.
+        epoch: i32,
+        /// The subscribed topics; `None` means unchanged.
+        topics: Option<Vec<String>>,
+    },
+    /// ShareFetch or ShareAcknowledge (KIP-932).
+    Share(ShareSummary),
     /// Another API.
     Other,
 }
@@ -194,6 +218,38 @@ pub struct FetchPartitionSummary {
     pub max_bytes: i32,
     /// The leader epoch that the client knows, -1 for none.
     pub current_leader_epoch: i32,
+}
+
+/// The fields of a ShareFetch or ShareAcknowledge request. The limits are 0 for a ShareAcknowledge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShareSummary {
+    /// The group.
+    pub group: String,
+    /// The member's id.
+    pub member: String,
+    /// 0 opens the share session, -1 closes it.
+    pub session_epoch: i32,
+    /// Whether the request declares that it renews locks (KIP-1222).
+    pub is_renew_ack: bool,
+    /// The partitions listed in the request, in order. An unknown topic id appears as the topic name.
+    pub partitions: Vec<TopicPartition>,
+    /// The acknowledged ranges, in order.
+    pub acknowledgements: Vec<(TopicPartition, AcknowledgementBatch)>,
+    /// The partitions that leave the session.
+    pub forgotten: Vec<TopicPartition>,
+    /// The number of records to acquire.
+    pub max_records: i32,
+    /// The preferred size of an acquired range.
+    pub batch_size: i32,
+    /// `fetch.max.wait.ms`.
+    pub max_wait_ms: i32,
+    /// `fetch.min.bytes`.
+    pub min_bytes: i32,
+    /// The response size limit.
+    pub max_bytes: i32,
+    /// How `max_records` applies; `None` for a ShareAcknowledge.
+    pub acquire_mode: Option<ShareAcquireMode>,
 }
 
 /// The last requests, oldest first.

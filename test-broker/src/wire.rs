@@ -9,4 +9,5 @@ mod schema;
 pub(crate) use frame::{FrameError, read_frame};
 pub(crate) use guard::{Malformed, check};
 pub(crate) use header::RequestHeader;
-pub(crate) use payload::{Payload, PayloadWriter};
+pub(crate) use payload::{Payload, PayloadWriter, put_compact, put_varint};
+pub(crate) use schema::share::split_share_v2;

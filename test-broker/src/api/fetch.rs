@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::FetchRequest;
+use kafka_protocol::messages::{ApiKey, FetchRequest};
 use uuid::Uuid;
 
 use super::{RequestContext, Step};
@@ -195,7 +195,7 @@ fn standing(cluster: &mut Cluster, context: &RequestContext, key: &PartitionKey)
     }
     let records = cluster
         .faults
-        .records_for(context.node, name, key.partition);
+        .records_for(context.node, ApiKey::Fetch, name, key.partition);
     if let Some(records) = records {
         return Standing::Injected(Injected::Records(records));
     }

@@ -52,5 +52,6 @@ fn type_name(protocol: GroupProtocol) -> &'static str {
     match protocol {
         GroupProtocol::Classic => "classic",
         GroupProtocol::Consumer => "consumer",
+        GroupProtocol::Share => "share",
     }
 }

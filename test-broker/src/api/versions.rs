@@ -3,8 +3,8 @@ use std::ops::RangeInclusive;
 
 use kafka_protocol::messages::ApiKey;
 
-/// The APIs that are served, with the versions of Apache Kafka 4.4 as far as the protocol crate has them.
-const SERVED: [(ApiKey, RangeInclusive<i16>); 22] = [
+/// The APIs that are served, with the versions of Apache Kafka 4.4 that the broker can decode.
+const SERVED: [(ApiKey, RangeInclusive<i16>); 25] = [
     (ApiKey::Produce, 3..=13),
     (ApiKey::Fetch, 4..=18),
     (ApiKey::ListOffsets, 1..=10),
@@ -20,6 +20,9 @@ const SERVED: [(ApiKey, RangeInclusive<i16>); 22] = [
     (ApiKey::ListGroups, 0..=5),
     (ApiKey::ConsumerGroupHeartbeat, 0..=1),
     (ApiKey::ConsumerGroupDescribe, 0..=1),
+    (ApiKey::ShareGroupHeartbeat, 1..=1),
+    (ApiKey::ShareFetch, 1..=2),
+    (ApiKey::ShareAcknowledge, 1..=2),
     (ApiKey::SaslHandshake, 0..=1),
     (ApiKey::ApiVersions, 0..=4),
     (ApiKey::CreateTopics, 2..=7),

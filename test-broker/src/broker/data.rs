@@ -109,7 +109,7 @@ impl TestBroker {
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
     pub fn truncate(&self, topic: &str, partition: i32, offset: i64) -> Result<(), Error> {
-        let mut cluster = self.shared().cluster();
+        let mut cluster = self.cluster_by_now();
         change(&mut cluster, topic, partition, |found, decoder| {
             found.log.truncate(offset, decoder);
             // followers truncate with their leader

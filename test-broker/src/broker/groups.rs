@@ -170,11 +170,11 @@ impl TestBroker {
         cluster.groups.expel(group, member_id, now)
     }
 
-    /// The cluster, with everything done to groups that was to be done by now.
-    fn cluster_by_now(&self) -> MutexGuard<'_, Cluster> {
+    /// The cluster, after expired members and record locks are removed.
+    pub(super) fn cluster_by_now(&self) -> MutexGuard<'_, Cluster> {
         let now = self.shared().now();
         let mut cluster = self.shared().cluster();
-        cluster.groups.advance(now);
+        cluster.advance(now);
         cluster
     }
 }

@@ -4,7 +4,7 @@ use crate::error::Error;
 use crate::shared::Phase;
 
 impl TestBroker {
-    /// Kills a node, dropping its listeners, connections and fetch sessions. Partitions that it led get a new epoch and move to
+    /// Kills a node, dropping its listeners, connections and sessions. Partitions that it led get a new epoch and move to
     /// an in-sync replica, or have no leader. Its groups move to another node. Does nothing if the node is down.
     ///
     /// # Errors
@@ -16,6 +16,7 @@ impl TestBroker {
             return Ok(());
         }
         tasks.set_phase(Phase::Down);
+        self.cluster_by_now().shares.node_killed(node);
         tasks.shutdown().await;
         let now = self.shared().now();
         self.shared().cluster().node_died(node, now);

@@ -50,7 +50,7 @@ impl TestBroker {
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::UnknownNode`]; [`Error::NodeDown`].
     pub fn move_leader(&self, topic: &str, partition: i32, node: i32) -> Result<(), Error> {
         self.check_up(node)?;
-        let mut cluster = self.shared().cluster();
+        let mut cluster = self.cluster_by_now();
         change(&mut cluster, topic, partition, |found, _| {
             found.move_to(node);
             Ok(())
@@ -63,7 +63,7 @@ impl TestBroker {
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
     pub fn remove_leader(&self, topic: &str, partition: i32) -> Result<(), Error> {
-        let mut cluster = self.shared().cluster();
+        let mut cluster = self.cluster_by_now();
         change(&mut cluster, topic, partition, |found, _| {
             found.elect(None);
             Ok(())
@@ -75,7 +75,7 @@ impl TestBroker {
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
     pub fn bump_leader_epoch(&self, topic: &str, partition: i32) -> Result<i32, Error> {
-        let mut cluster = self.shared().cluster();
+        let mut cluster = self.cluster_by_now();
         change(&mut cluster, topic, partition, |found, _| {
             found.elect(found.leader);
             Ok(found.leader_epoch)

@@ -3,9 +3,10 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use kafka_protocol::ResponseError;
+use record_batch::TopicPartition;
 use uuid::Uuid;
 
-use super::Partition;
+use super::{Partition, PartitionId};
 use crate::topic_config::TopicConfig;
 
 /// Partitions that a topic may have; a request for more is refused rather than served.
@@ -74,6 +75,38 @@ impl Topics {
 
     pub(crate) fn name_of(&self, id: Uuid) -> Option<&Arc<str>> {
         self.names.get(&id)
+    }
+
+    /// A partition and the name of its topic.
+    pub(crate) fn partition_by_id(
+        &self,
+        (topic, index): PartitionId,
+    ) -> Result<(&str, &Partition), ResponseError> {
+        let topic = self.name_of(topic).and_then(|name| self.get(name));
+        let topic = topic.ok_or(ResponseError::UnknownTopicId)?;
+        let partition = topic
+            .partition(index)
+            .ok_or(ResponseError::UnknownTopicOrPartition)?;
+        Ok((&topic.name, partition))
+    }
+
+    /// Like [`partition_by_id`](Self::partition_by_id), but fails unless `node` is the leader.
+    pub(crate) fn led_by(
+        &self,
+        id: PartitionId,
+        node: i32,
+    ) -> Result<(&str, &Partition), ResponseError> {
+        let (name, partition) = self.partition_by_id(id)?;
+        partition.check_access(node, -1, true)?;
+        Ok((name, partition))
+    }
+
+    /// Names a partition. An unknown topic id stands in for the topic name.
+    pub(crate) fn label(&self, (topic, index): PartitionId) -> TopicPartition {
+        match self.name_of(topic) {
+            Some(name) => TopicPartition::new(&**name, index),
+            None => TopicPartition::new(topic.to_string().as_str(), index),
+        }
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Topic> {

@@ -1,6 +1,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
+use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
 use super::plan::{CustomAnswer, Ending, ForcedError, Plan};
@@ -20,6 +21,15 @@ struct Armed {
 }
 
 impl Armed {
+    fn forced(&self, error: ResponseError) -> ForcedError {
+        ForcedError {
+            error,
+            after_applying: self.fault.after_applying,
+            topic: self.fault.topic.clone(),
+            partition: self.fault.partition,
+        }
+    }
+
     fn is_live(&self) -> bool {
         let times = self.fault.times;
         times.is_none_or(|times| self.hits < u64::from(times))
@@ -89,33 +99,54 @@ impl Faults {
                 Action::Throttle(time) => plan.throttle = plan.throttle.max(*time),
                 Action::Body(body) => plan.answer = Some(answer(body, true)),
                 Action::Raw(bytes) => plan.answer = Some(answer(bytes, false)),
-                Action::Error(error) => plan.errors.push(ForcedError {
-                    error: *error,
-                    after_applying: fault.after_applying,
-                    topic: fault.topic.clone(),
-                    partition: fault.partition,
-                }),
+                Action::Error(error) => plan.errors.push(armed.forced(*error)),
                 // these count when there is something for them to hit
                 Action::Truncate(_) | Action::Flip { .. } => {
                     plan.bytes.push(*id);
                     continue;
                 }
-                Action::Records(_) | Action::FlipRecords { .. } => continue,
+                Action::AcknowledgeError(_) | Action::Records(_) | Action::FlipRecords { .. } => {
+                    continue;
+                }
             }
             armed.hits += 1;
         }
         plan
     }
 
+    /// The error for a partition's acknowledgements.
+    pub(crate) fn acknowledge_error(
+        &mut self,
+        node: i32,
+        api: ApiKey,
+        topic: &str,
+        partition: i32,
+    ) -> Option<ForcedError> {
+        self.armed.values_mut().find_map(|armed| {
+            let Action::AcknowledgeError(error) = armed.fault.action else {
+                return None;
+            };
+            let fits =
+                armed.is_live() && armed.is_at(node, api) && armed.concerns(topic, partition);
+            armed.hits += u64::from(fits);
+            fits.then(|| armed.forced(error))
+        })
+    }
+
     /// Records to be given for a partition in place of its own.
-    pub(crate) fn records_for(&mut self, node: i32, topic: &str, partition: i32) -> Option<Bytes> {
+    pub(crate) fn records_for(
+        &mut self,
+        node: i32,
+        api: ApiKey,
+        topic: &str,
+        partition: i32,
+    ) -> Option<Bytes> {
         self.armed.values_mut().find_map(|armed| {
             let Action::Records(records) = &armed.fault.action else {
                 return None;
             };
-            let fits = armed.is_live()
-                && armed.is_at(node, ApiKey::Fetch)
-                && armed.concerns(topic, partition);
+            let fits =
+                armed.is_live() && armed.is_at(node, api) && armed.concerns(topic, partition);
             let records = fits.then(|| records.clone())?;
             armed.hits += 1;
             Some(records)
@@ -126,6 +157,7 @@ impl Faults {
     pub(crate) fn flip_records(
         &mut self,
         node: i32,
+        api: ApiKey,
         topic: &str,
         partition: i32,
         records: &mut Vec<Bytes>,
@@ -134,9 +166,8 @@ impl Faults {
             let Action::FlipRecords { at, mask } = armed.fault.action else {
                 continue;
             };
-            let fits = armed.is_live()
-                && armed.is_at(node, ApiKey::Fetch)
-                && armed.concerns(topic, partition);
+            let fits =
+                armed.is_live() && armed.is_at(node, api) && armed.concerns(topic, partition);
             if !fits || records.iter().map(Bytes::len).sum::<usize>() <= at {
                 continue;
             }

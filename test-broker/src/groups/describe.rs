@@ -6,6 +6,7 @@ use record_batch::TopicPartition;
 
 use super::classic::{ClassicGroup, State};
 use super::consumer::ConsumerGroup;
+use super::share::ShareGroup;
 use super::{Group, Membership};
 use crate::cluster::Topics;
 
@@ -51,6 +52,8 @@ pub enum GroupProtocol {
     Classic,
     /// The broker assigns (KIP-848).
     Consumer,
+    /// Members share partitions (KIP-932).
+    Share,
 }
 
 /// The state of a group, by Kafka's names.
@@ -102,6 +105,7 @@ impl Group {
         match &self.membership {
             Membership::Classic(group) => group.protocol_type().cloned().unwrap_or_default(),
             Membership::Consumer(_) => StrBytes::from_static_str("consumer"),
+            Membership::Share(_) => StrBytes::from_static_str("share"),
         }
     }
 
@@ -109,6 +113,7 @@ impl Group {
         match &self.membership {
             Membership::Classic(group) => describe_classic(group),
             Membership::Consumer(group) => describe_consumer(group, topics),
+            Membership::Share(group) => describe_share(group, topics),
         }
     }
 }
@@ -127,6 +132,32 @@ fn describe_classic(group: &ClassicGroup) -> GroupDescription {
         generation: group.generation(),
         assignor: group.protocol().map(ToString::to_string),
         leader: group.leader().map(str::to_owned),
+        members: members.collect(),
+    }
+}
+
+fn describe_share(group: &ShareGroup, topics: &Topics) -> GroupDescription {
+    let members = group.members.iter().map(|member| {
+        let mut assignment: Vec<_> = member.assigned.iter().map(|id| topics.label(*id)).collect();
+        assignment.sort();
+        GroupMember {
+            member_id: member.id.clone(),
+            instance_id: None,
+            client_id: member.client_id.clone(),
+            epoch: member.epoch,
+            assignment,
+        }
+    });
+    let (state, assignor) = match group.members.is_empty() {
+        true => (GroupState::Empty, None),
+        false => (GroupState::Stable, Some("simple".to_owned())),
+    };
+    GroupDescription {
+        protocol: GroupProtocol::Share,
+        state,
+        generation: group.epoch,
+        assignor,
+        leader: None,
         members: members.collect(),
     }
 }

@@ -1,5 +1,7 @@
+use std::ops::Range;
+
 use bytes::Bytes;
-use record_batch::AbortedTransaction;
+use record_batch::{AbortedTransaction, BatchHeader};
 
 use super::PartitionLog;
 
@@ -42,6 +44,15 @@ pub(crate) struct ReadData {
     pub(crate) size: usize,
     /// Aborted transactions of the range; `None` under read_uncommitted.
     pub(crate) aborted: Option<Vec<AbortedTransaction>>,
+}
+
+/// A batch read for a share group.
+#[derive(Debug)]
+pub(crate) struct WholeBatch {
+    pub(crate) offsets: Range<i64>,
+    pub(crate) bytes: Bytes,
+    /// Whether it holds aborted records. Only set under read_committed.
+    pub(crate) aborted: bool,
 }
 
 /// The offset lies outside of the log.
@@ -103,6 +114,41 @@ impl PartitionLog {
             self.list_aborted(offset, upper.unwrap_or(self.log_end_offset), aborted);
         }
         Ok(data)
+    }
+
+    /// Reads the batches from `offset` on that fit into `max_bytes`; with `at_least_one`, the first always fits.
+    pub(crate) fn whole_batches(
+        &self,
+        offset: i64,
+        isolation: Isolation,
+        max_bytes: usize,
+        at_least_one: bool,
+    ) -> Vec<WholeBatch> {
+        let end = self.end_for(isolation, None);
+        let (mut batches, mut size) = (Vec::new(), 0);
+        for batch in self.batches.range(self.batch_at(offset)..) {
+            let header = &batch.header;
+            size += batch.bytes.len();
+            let fits = size <= max_bytes || (at_least_one && batches.is_empty());
+            if !fits || header.last_offset() >= end {
+                break;
+            }
+            batches.push(WholeBatch {
+                offsets: header.base_offset()..header.last_offset() + 1,
+                bytes: batch.bytes.clone(),
+                aborted: isolation == Isolation::ReadCommitted && self.is_aborted(header),
+            });
+        }
+        batches
+    }
+
+    fn is_aborted(&self, header: &BatchHeader) -> bool {
+        header.is_transactional()
+            && self.aborted.iter().any(|range| {
+                let offsets = range.transaction.first_offset..range.last_offset;
+                Some(range.transaction.producer_id) == header.producer_id()
+                    && offsets.contains(&header.base_offset())
+            })
     }
 
     /// The order is that of the markers, not that of the first offsets.

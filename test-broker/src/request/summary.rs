@@ -3,9 +3,9 @@ use kafka_protocol::protocol::StrBytes;
 use record_batch::TopicPartition;
 use uuid::Uuid;
 
-use super::Request;
+use super::{Request, ShareFetchOptions, ShareRequest};
 use crate::cluster::Topics;
-use crate::request_log::{FetchPartitionSummary, FetchSummary, RequestSummary};
+use crate::request_log::{FetchPartitionSummary, FetchSummary, RequestSummary, ShareSummary};
 
 impl Request {
     /// What the request log keeps of it.
@@ -141,6 +141,19 @@ impl Request {
                     owned,
                 }
             }
+            Self::ShareGroupHeartbeat(request) => {
+                let names = request.subscribed_topic_names.as_ref();
+                RequestSummary::ShareGroupHeartbeat {
+                    group: request.group_id.to_string(),
+                    member: request.member_id.to_string(),
+                    epoch: request.member_epoch,
+                    topics: names.map(|names| names.iter().map(|name| name.to_string()).collect()),
+                }
+            }
+            Self::ShareFetch(request, options) => {
+                RequestSummary::Share(share(request, Some(options), topics))
+            }
+            Self::ShareAcknowledge(request) => RequestSummary::Share(share(request, None, topics)),
             Self::OffsetFetch(request) => {
                 let own = Some(&request.group_id).filter(|_| request.groups.is_empty());
                 let groups = request.groups.iter().map(|group| &group.group_id);
@@ -200,5 +213,33 @@ fn fetch(request: &FetchRequest, topics: &Topics) -> FetchSummary {
         max_bytes: request.max_bytes,
         isolation_level: request.isolation_level,
         rack: request.rack_id.to_string(),
+    }
+}
+
+fn share(
+    request: &ShareRequest,
+    fetch: Option<&ShareFetchOptions>,
+    topics: &Topics,
+) -> ShareSummary {
+    let acknowledgements = request.partitions.iter().flat_map(|(id, batches)| {
+        batches
+            .iter()
+            .map(|batch| (topics.label(*id), batch.clone()))
+    });
+    let forgotten = fetch.iter().flat_map(|fetch| &fetch.forgotten);
+    ShareSummary {
+        group: request.group.to_string(),
+        member: request.member.to_string(),
+        session_epoch: request.epoch,
+        is_renew_ack: request.renews,
+        partitions: request.named().map(|id| topics.label(id)).collect(),
+        acknowledgements: acknowledgements.collect(),
+        forgotten: forgotten.map(|id| topics.label(*id)).collect(),
+        max_records: fetch.map_or(0, |fetch| fetch.max_records),
+        batch_size: fetch.map_or(0, |fetch| fetch.batch_size),
+        max_wait_ms: fetch.map_or(0, |fetch| fetch.max_wait_ms),
+        min_bytes: fetch.map_or(0, |fetch| fetch.min_bytes),
+        max_bytes: fetch.map_or(0, |fetch| fetch.max_bytes),
+        acquire_mode: fetch.map(|fetch| fetch.mode),
     }
 }

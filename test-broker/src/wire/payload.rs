@@ -120,6 +120,21 @@ impl PayloadWriter {
     }
 }
 
+pub(crate) fn put_compact(buffer: &mut BytesMut, value: Option<&str>) {
+    put_varint(buffer, value.map_or(0, |value| value.len() + 1));
+    buffer.put_slice(value.unwrap_or_default().as_bytes());
+}
+
+/// Seven bits a byte, least significant first.
+pub(crate) fn put_varint(buffer: &mut BytesMut, value: usize) {
+    let mut rest = value;
+    while rest >= 0x80 {
+        buffer.put_u8(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    buffer.put_u8(rest as u8);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

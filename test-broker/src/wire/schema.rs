@@ -1,5 +1,7 @@
 //! The layouts of the requests that the broker answers, as far as it takes to check them without decoding them.
 
+pub(super) mod share;
+
 use kafka_protocol::messages::ApiKey;
 
 use super::guard::{Budget, Malformed};
@@ -276,6 +278,9 @@ pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
         ApiKey::DescribeGroups => &DESCRIBE_GROUPS,
         ApiKey::ConsumerGroupHeartbeat => &CONSUMER_GROUP_HEARTBEAT,
         ApiKey::ConsumerGroupDescribe => &CONSUMER_GROUP_DESCRIBE,
+        ApiKey::ShareGroupHeartbeat => &share::HEARTBEAT,
+        ApiKey::ShareFetch => &share::FETCH,
+        ApiKey::ShareAcknowledge => &share::ACKNOWLEDGE,
         ApiKey::OffsetCommit => &OFFSET_COMMIT,
         ApiKey::OffsetFetch => &OFFSET_FETCH,
         ApiKey::SaslHandshake => &SASL_HANDSHAKE,

@@ -28,7 +28,7 @@ async fn ask(builder: Builder, version: i16) -> ApiVersionsResponse {
 }
 
 /// As Apache Kafka 4.4.0 answers, where the protocol crate knows the version; without what this broker does not do.
-const OFFERED: [(i16, i16, i16); 22] = [
+const OFFERED: [(i16, i16, i16); 25] = [
     (0, 0, 13),
     (1, 4, 18),
     (2, 1, 10),
@@ -51,6 +51,9 @@ const OFFERED: [(i16, i16, i16); 22] = [
     (36, 0, 2),
     (68, 0, 1),
     (69, 0, 1),
+    (76, 1, 1),
+    (78, 1, 2),
+    (79, 1, 2),
 ];
 
 #[tokio::test]

@@ -1,4 +1,5 @@
 use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
 
 use super::encode::{CurrentLeader, FetchAnswer, Named};
 use super::read::PartitionRead;
@@ -63,7 +64,7 @@ impl Fetch {
             let records = &mut read.data.records;
             cluster
                 .faults
-                .flip_records(node, &topic, asked.key.partition, records);
+                .flip_records(node, ApiKey::Fetch, &topic, asked.key.partition, records);
         }
         let current_leader = self.current_leader(cluster, asked, read.error);
         let leader = current_leader.and_then(|leader| cluster.nodes.get(&leader.id));

@@ -12,7 +12,7 @@ use super::super::{RequestContext, start_frame};
 use super::read::PartitionRead;
 use super::{SESSIONS, TOPIC_IDS};
 use crate::cluster::Node;
-use crate::wire::{Payload, PayloadWriter};
+use crate::wire::{Payload, PayloadWriter, put_compact, put_varint};
 
 /// Compact lengths and tagged fields from here on (KIP-482).
 const FLEXIBLE: i16 = 12;
@@ -251,21 +251,6 @@ fn endpoints_tag(endpoints: &[Endpoint]) -> BytesMut {
         tag.put_u8(0);
     }
     tag
-}
-
-fn put_compact(buffer: &mut BytesMut, value: Option<&str>) {
-    put_varint(buffer, value.map_or(0, |value| value.len() + 1));
-    buffer.put_slice(value.unwrap_or_default().as_bytes());
-}
-
-/// Seven bits a byte, least significant first.
-fn put_varint(buffer: &mut BytesMut, value: usize) {
-    let mut rest = value;
-    while rest >= 0x80 {
-        buffer.put_u8(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    buffer.put_u8(rest as u8);
 }
 
 #[cfg(test)]

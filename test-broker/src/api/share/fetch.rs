@@ -1,0 +1,248 @@
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+use kafka_protocol::messages::ApiKey;
+
+use super::response::{self, PartitionResult, Results};
+use super::{acknowledge, admit, close_if_final, continue_session};
+use crate::api::{RequestContext, Step};
+use crate::cluster::{Cluster, Partition, PartitionId};
+use crate::request::{ShareFetchOptions, ShareRequest};
+use crate::share::{CLOSE_EPOCH, Demand, OPEN_EPOCH, Session, SessionKey, SharePartition};
+use crate::wire::Payload;
+
+const API: ApiKey = ApiKey::ShareFetch;
+
+/// A ShareFetch whose acknowledgements are applied and which has yet to acquire records.
+#[derive(Debug)]
+pub(crate) struct DelayedShareFetch {
+    context: RequestContext,
+    session: SessionKey,
+    options: ShareFetchOptions,
+    /// In the order in which they are read.
+    partitions: Vec<PartitionId>,
+    acknowledged: Results,
+}
+
+pub(in crate::api) fn handle(
+    cluster: &mut Cluster,
+    context: &RequestContext,
+    request: &ShareRequest,
+    options: ShareFetchOptions,
+) -> Step {
+    cluster.shares.advance(&cluster.topics, context.now);
+    let partitions = match update_session(cluster, context, request, &options) {
+        Ok(partitions) => partitions,
+        Err(error) => {
+            return Step::Answer(response::encode(
+                API,
+                cluster,
+                context,
+                &request.group,
+                Err(error),
+            ));
+        }
+    };
+    let acknowledged = match request.has_acknowledgements() {
+        true => acknowledge::apply_all(API, cluster, context, request),
+        false => Results::new(),
+    };
+    close_if_final(cluster, context.node, request);
+    let fetch = DelayedShareFetch {
+        context: context.clone(),
+        session: request.session(context.node),
+        options,
+        partitions,
+        acknowledged,
+    };
+    fetch.load(cluster);
+    match fetch.waits_until(cluster, context.now) {
+        Some(_) => Step::WaitForShare(Box::new(fetch)),
+        None => Step::Answer(fetch.respond(cluster, context.now)),
+    }
+}
+
+/// Returns the partitions to read.
+fn update_session(
+    cluster: &mut Cluster,
+    context: &RequestContext,
+    request: &ShareRequest,
+    options: &ShareFetchOptions,
+) -> Result<Vec<PartitionId>, ResponseError> {
+    admit(context, &request.group, &request.member)?;
+    let limits = [
+        options.max_wait_ms,
+        options.min_bytes,
+        options.max_bytes,
+        options.max_records,
+    ];
+    if request.renews && limits != [0; 4] {
+        return Err(ResponseError::InvalidRequest);
+    }
+    if request.epoch == OPEN_EPOCH {
+        if request.has_acknowledgements() {
+            return Err(ResponseError::InvalidRequest);
+        }
+        let session = Session::new(context.connection);
+        cluster
+            .shares
+            .sessions
+            .insert(request.session(context.node), session);
+    }
+    let session = continue_session(cluster, context.node, request)?;
+    match request.epoch {
+        CLOSE_EPOCH => return Ok(Vec::new()),
+        OPEN_EPOCH => session.update(request.named(), &[]),
+        _ => session.update(request.named(), &options.forgotten),
+    }
+    if request.renews {
+        return Ok(Vec::new());
+    }
+    // Kafka rotates by the epoch, so that no partition starves.
+    let mut partitions: Vec<_> = session.partitions().collect();
+    let turn = usize::try_from(request.epoch)
+        .unwrap_or(0)
+        .checked_rem(partitions.len());
+    partitions.rotate_left(turn.unwrap_or(0));
+    Ok(partitions)
+}
+
+impl DelayedShareFetch {
+    /// The partitions whose changes may end the wait.
+    pub(crate) fn partitions(&self) -> Vec<PartitionId> {
+        self.partitions.clone()
+    }
+
+    fn load(&self, cluster: &mut Cluster) {
+        let config = cluster.shares.config(&self.session.group);
+        for id in &self.partitions {
+            if let Ok((_, partition)) = cluster.topics.led_by(*id, self.context.node) {
+                let state = cluster
+                    .shares
+                    .partitions
+                    .entry(self.session.share_partition(*id));
+                state
+                    .or_insert_with(|| SharePartition::new(config, partition))
+                    .load(partition);
+            }
+        }
+    }
+
+    fn readable<'a>(
+        &self,
+        cluster: &'a Cluster,
+    ) -> impl Iterator<Item = (&'a Partition, &'a SharePartition)> {
+        self.partitions.iter().filter_map(|id| {
+            let (_, partition) = cluster.topics.led_by(*id, self.context.node).ok()?;
+            let state = cluster
+                .shares
+                .partitions
+                .get(&self.session.share_partition(*id))?;
+            state.is_loaded().then_some((partition, state))
+        })
+    }
+
+    /// When to check again, unless a partition changes first; `None` if the response is due.
+    pub(crate) fn waits_until(&self, cluster: &mut Cluster, now: Duration) -> Option<Duration> {
+        cluster.shares.advance(&cluster.topics, now);
+        let unsigned = |value: i32| u64::try_from(value).unwrap_or(0);
+        let deadline = self.context.now + Duration::from_millis(unsigned(self.options.max_wait_ms));
+        let available = self
+            .readable(cluster)
+            .map(|(partition, state)| state.available_bytes(&partition.log));
+        if now >= deadline
+            || !self.context.errors.is_empty()
+            || self.readable(cluster).next().is_none()
+            || available.sum::<u64>() >= unsigned(self.options.min_bytes)
+        {
+            return None;
+        }
+        let expiries = self
+            .readable(cluster)
+            .filter_map(|(_, state)| state.next_expiry());
+        expiries.chain([deadline]).min()
+    }
+
+    /// Acquires what is available and encodes the response.
+    pub(crate) fn respond(mut self, cluster: &mut Cluster, now: Duration) -> Payload {
+        let mut results = std::mem::take(&mut self.acknowledged);
+        let max_bytes = self.options.max_bytes.min(cluster.settings.fetch_max_bytes);
+        let open = self
+            .readable(cluster)
+            .filter_map(|(_, state)| state.fetch_offset());
+        let mut demand = Demand {
+            member: &self.session.member,
+            mode: self.options.mode,
+            max_records: self.options.max_records.into(),
+            batch_size: self.options.batch_size.into(),
+            max_bytes: usize::try_from(max_bytes).unwrap_or(0) / open.count().max(1),
+            at_least_one: true,
+        };
+        for id in &self.partitions {
+            let mut result = self
+                .read(cluster, *id, &demand, now)
+                .unwrap_or_else(PartitionResult::failed);
+            for range in &result.acquired {
+                demand.max_records -= range.last - range.first + 1;
+                demand.at_least_one = false;
+            }
+            let session = cluster.shares.sessions.get_mut(&self.session);
+            let changed = session
+                .is_none_or(|session| session.must_report(*id, result.fetch_error.is_some()));
+            if changed || !result.acquired.is_empty() {
+                result.acknowledge_error = results
+                    .get(id)
+                    .and_then(|earlier| earlier.acknowledge_error);
+                results.insert(*id, result);
+            }
+        }
+        response::encode(
+            API,
+            cluster,
+            &self.context,
+            &self.session.group,
+            Ok(results),
+        )
+    }
+
+    fn read(
+        &self,
+        cluster: &mut Cluster,
+        id: PartitionId,
+        demand: &Demand<'_>,
+        now: Duration,
+    ) -> Result<PartitionResult, ResponseError> {
+        let (node, (_, index)) = (self.context.node, id);
+        let (topic, partition) = cluster.topics.led_by(id, node)?;
+        let forced = self.context.forced_at(topic, index);
+        if let Some(forced) = forced.filter(|forced| !forced.after_applying) {
+            return Err(forced.error);
+        }
+        let state = cluster
+            .shares
+            .partitions
+            .get_mut(&self.session.share_partition(id));
+        let state = state
+            .filter(|state| state.is_loaded())
+            .ok_or(ResponseError::NotLeaderOrFollower)?;
+        let (acquired, mut records) = state.acquire(&partition.log, demand, now);
+        if !acquired.is_empty() {
+            // Other waiting fetches need to know when the new locks expire.
+            cluster.purgatory.wake(id);
+            if let Some(replacement) = cluster.faults.records_for(node, API, topic, index) {
+                records = vec![replacement];
+            }
+            cluster
+                .faults
+                .flip_records(node, API, topic, index, &mut records);
+        }
+        match forced {
+            Some(forced) => Err(forced.error),
+            None => Ok(PartitionResult {
+                acquired,
+                records,
+                ..PartitionResult::default()
+            }),
+        }
+    }
+}

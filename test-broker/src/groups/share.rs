@@ -1,0 +1,134 @@
+//! The members of a share group (KIP-932). Each is assigned every partition of its topics.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kafka_protocol::ResponseError;
+
+use super::timers::Timers;
+use crate::cluster::{PartitionId, Topics};
+
+pub(crate) const JOIN: i32 = 0;
+pub(crate) const LEAVE: i32 = -1;
+
+#[derive(Debug, Default)]
+pub(crate) struct ShareGroup {
+    pub(super) epoch: i32,
+    /// In join order.
+    pub(super) members: Vec<Member>,
+    session_timeout: Duration,
+    expiry: Timers<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Member {
+    pub(super) id: String,
+    pub(super) client_id: String,
+    pub(super) epoch: i32,
+    pub(super) assigned: BTreeSet<PartitionId>,
+    /// Still accepted, because the response with the current epoch may have been lost.
+    previous_epoch: i32,
+    topics: BTreeSet<String>,
+}
+
+pub(crate) struct Heartbeat<'a> {
+    pub(crate) member: &'a str,
+    pub(crate) client_id: &'a str,
+    pub(crate) epoch: i32,
+    /// `None` if unchanged.
+    pub(crate) topics: Option<BTreeSet<String>>,
+    pub(crate) session_timeout: Duration,
+}
+
+pub(crate) struct MemberUpdate {
+    pub(crate) epoch: i32,
+    /// `None` if unchanged.
+    pub(crate) assignment: Option<BTreeSet<PartitionId>>,
+}
+
+impl ShareGroup {
+    pub(crate) fn heartbeat(
+        &mut self,
+        heartbeat: Heartbeat<'_>,
+        topics: &Topics,
+        now: Duration,
+    ) -> Result<MemberUpdate, ResponseError> {
+        let id = heartbeat.member;
+        if heartbeat.epoch == LEAVE && self.remove(id) {
+            return Ok(MemberUpdate {
+                epoch: LEAVE,
+                assignment: None,
+            });
+        }
+        if heartbeat.epoch == JOIN && self.members.iter().all(|member| member.id != id) {
+            self.members.push(Member {
+                id: id.to_owned(),
+                ..Member::default()
+            });
+        }
+        let member = self.members.iter_mut().find(|member| member.id == id);
+        let member = member.ok_or(ResponseError::UnknownMemberId)?;
+        if ![JOIN, member.epoch, member.previous_epoch].contains(&heartbeat.epoch) {
+            return Err(ResponseError::FencedMemberEpoch);
+        }
+        heartbeat.client_id.clone_into(&mut member.client_id);
+        let is_full = heartbeat.topics.is_some();
+        let subscription = heartbeat.topics.filter(|names| *names != member.topics);
+        let resubscribed = subscription.is_some();
+        if let Some(names) = subscription {
+            member.topics = names;
+        }
+        let subscribed = member.topics.iter().filter_map(|name| topics.get(name));
+        let assigned: BTreeSet<_> = subscribed
+            .flat_map(|topic| {
+                (0..)
+                    .take(topic.partitions.len())
+                    .map(|index| (topic.id, index))
+            })
+            .collect();
+        let reassigned = assigned != member.assigned;
+        member.assigned = assigned;
+        self.epoch += i32::from(resubscribed || reassigned);
+        if member.epoch != self.epoch {
+            member.previous_epoch = std::mem::replace(&mut member.epoch, self.epoch);
+        }
+        self.session_timeout = heartbeat.session_timeout;
+        self.expiry.set(id.to_owned(), now, self.session_timeout);
+        Ok(MemberUpdate {
+            epoch: member.epoch,
+            assignment: (is_full || reassigned).then(|| member.assigned.clone()),
+        })
+    }
+
+    /// Returns whether it was a member.
+    pub(super) fn remove(&mut self, id: &str) -> bool {
+        let Some(index) = self.members.iter().position(|member| member.id == id) else {
+            return false;
+        };
+        self.expiry.cancel(&self.members.remove(index).id);
+        self.epoch += 1;
+        true
+    }
+
+    pub(super) fn first_deadline(&self) -> Option<Duration> {
+        self.expiry.first()
+    }
+
+    pub(super) fn advance(&mut self, now: Duration) {
+        while let Some((_, member)) = self.expiry.take_due(now) {
+            self.remove(&member);
+        }
+    }
+
+    /// Restarts the session timers, as a new coordinator does.
+    pub(super) fn reload(&mut self, now: Duration) {
+        for member in &self.members {
+            self.expiry
+                .set(member.id.clone(), now, self.session_timeout);
+        }
+    }
+
+    pub(super) fn stand_still(&mut self) {
+        self.expiry.clear();
+    }
+}
