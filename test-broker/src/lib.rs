@@ -65,6 +65,9 @@
 //! - Patterns use the `regex` crate which, like Kafka's RE2J, has no look-around.
 //! - A group cannot mix the two protocols (`group.consumer.migration.policy=disabled`).
 //! - The `uniform` assignor is as balanced and sticky as Kafka's, but may choose different partitions.
+//! - Every member of a share group is assigned all partitions of its topics, at once. Kafka spreads them, after a few heartbeats.
+//! - Share state is written at once, so a ShareFetch can reacquire the records that it releases without waiting.
+//! - Share groups have no admin APIs, dead-letter topics or limits on members and sessions.
 //! - Error codes match Kafka's; error messages differ.
 //!
 //! # Malformed requests

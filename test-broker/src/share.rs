@@ -66,8 +66,11 @@ impl Shares {
             if topics.led_by(id, key.node).is_ok()
                 && let Some(state) = self.partitions.get_mut(&key.share_partition(id))
             {
+                let start = state.start_offset();
                 state.release_all(&key.member);
-                purgatory.wake(id);
+                if state.start_offset() > start {
+                    purgatory.wake(id);
+                }
             }
         }
     }

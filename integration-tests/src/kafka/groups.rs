@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::json;
 
-use super::cluster::Cluster;
+use super::cluster::{Builder, Cluster};
 use super::error::Result;
 use super::helper::QUICK;
 
@@ -31,8 +31,28 @@ pub struct GroupMember {
     pub upgraded: Option<bool>,
 }
 
+impl Builder {
+    /// Lets share groups heartbeat every 200 ms, and allows locks and session timeouts down to 1 s. Set those two per group
+    /// with [`Cluster::alter_group_configs`].
+    pub fn short_share_timeouts(self) -> Self {
+        self.property("group.share.min.record.lock.duration.ms", "1000")
+            .property("group.share.min.session.timeout.ms", "1000")
+            .property("group.share.min.heartbeat.interval.ms", "200")
+            .property("group.share.heartbeat.interval.ms", "200")
+    }
+}
+
 /// # Groups
 impl Cluster {
+    /// Changes settings of a group, such as `share.auto.offset.reset`; `None` restores the default. The group need not exist.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Command`](super::Error::Command) if Kafka rejects a setting.
+    pub fn alter_group_configs(&self, group: &str, configs: &[(&str, Option<&str>)]) -> Result<()> {
+        self.alter_configs("GROUP", group, configs)
+    }
+
     /// Describes a group of consumers.
     ///
     /// # Errors

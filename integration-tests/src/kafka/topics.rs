@@ -175,7 +175,7 @@ impl Cluster {
         self.alter_configs("BROKER", &node.to_string(), configs)
     }
 
-    fn alter_configs(
+    pub(super) fn alter_configs(
         &self,
         kind: &str,
         name: &str,

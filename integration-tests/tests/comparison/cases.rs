@@ -18,6 +18,7 @@ mod session_errors;
 mod session_measured;
 mod session_moves;
 mod sessions;
+mod share;
 mod topic_creation;
 mod topics;
 mod transaction_log;
@@ -30,7 +31,7 @@ use std::sync::{Arc, Mutex};
 use kafka_protocol::protocol::{Message, Request};
 use libtest_mimic::Trial;
 
-use crate::clusters::Clusters::{Small, Two};
+use crate::clusters::Clusters::{Disrupted, Small, Two};
 use crate::engine::Totals;
 use crate::subject;
 
@@ -40,6 +41,25 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
         subject(totals, "session_cache", Small, session_cache::run),
         subject(totals, "group_timeouts", Two, groups::timeouts::run),
         subject(totals, "consumer_walks", Two, groups::consumer_walks::run),
+        subject(totals, "share_locks", Two, share::locks::run),
+        subject(totals, "share_leaders", Two, share::leaders::run),
+        subject(totals, "share_sessions", Two, share::sessions::run),
+        subject(totals, "share_acquisition", Two, share::acquisition::run),
+        subject(
+            totals,
+            "share_acknowledgements",
+            Two,
+            share::acknowledgements::run,
+        ),
+        subject(totals, "share_members", Two, share::members::run),
+        // slow: starts and restarts a broker of its own
+        subject(
+            totals,
+            "share_disruptions",
+            Disrupted,
+            share::leaders::disruptions,
+        )
+        .with_ignored_flag(true),
         subject(totals, "rebalances", Two, groups::rebalances::run),
         subject(totals, "static_members", Two, groups::static_members::run),
         subject(totals, "classic_groups", Two, groups::classic::run),

@@ -20,17 +20,19 @@ const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelect
 
 /// What makes coordinators of KIP-848 assign at once, as the test broker's do, and keeps the two protocols apart.
 /// An odd number of partitions, since of an even one all groups may have other coordinators than in the test broker, which has 50.
-const GROUPS: [(&str, &str); 5] = [
+const GROUPS: [(&str, &str); 7] = [
     ("offsets.topic.num.partitions", "5"),
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.consumer.assignor.offload.enable", "false"),
     ("group.consumer.migration.policy", "disabled"),
+    ("group.share.assignment.interval.ms", "0"),
+    ("group.share.assignor.offload.enable", "false"),
     ("group.coordinator.append.linger.ms", "0"),
 ];
 
 /// Two nodes. Starts with the first subject that needs it and ends with the process; each subject has topics of its own.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
-    let mut kafka = Cluster::builder().nodes(2);
+    let mut kafka = Cluster::builder().nodes(2).short_share_timeouts();
     for (node, rack) in RACKS {
         kafka = kafka.node_property(node, "broker.rack", rack);
     }
@@ -63,11 +65,18 @@ static SMALL: LazyLock<Cluster> = LazyLock::new(|| {
         .unwrap_or_else(|error| panic!("{error}"))
 });
 
+/// One node for a single subject, which compacts its logs and kills it.
+static DISRUPTED: LazyLock<Cluster> = LazyLock::new(|| {
+    let kafka = Cluster::builder().property("log.cleaner.backoff.ms", "200");
+    kafka.start().unwrap_or_else(|error| panic!("{error}"))
+});
+
 /// Which clusters a subject runs on. Kafka's are shared, the test broker's are the subject's own.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Clusters {
     Two,
     Small,
+    Disrupted,
 }
 
 impl Clusters {
@@ -81,6 +90,7 @@ impl Clusters {
                 let broker = broker.rack_aware_replica_selector(true);
                 (&KAFKA, broker.start().await?)
             }
+            Self::Disrupted => (&DISRUPTED, TestBroker::builder().start().await?),
             Self::Small => {
                 let mut sessions = SessionCacheConfig::default();
                 sessions.slots = SLOTS;

@@ -13,7 +13,7 @@ mod setup;
 mod side;
 
 pub(crate) use compared::Compared;
-pub(crate) use connection::Reply;
+pub(crate) use connection::{Connection, Reply};
 pub(crate) use fields::Fields;
 pub(crate) use known::{ABSENT, Known};
 pub(crate) use names::Names;

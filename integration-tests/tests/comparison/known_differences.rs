@@ -5,7 +5,16 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each has to occur; whatever else differs is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 18] = [
+    Known {
+        subject: "share_acquisition",
+        case: "share-retention: * the log start",
+        versions: ANY,
+        field: "*",
+        real: "*",
+        ours: "*",
+        reason: "Kafka spends one empty response on finding the new log start, then acquires its whole batch, deleted records too",
+    },
     Known {
         subject: "api_versions",
         case: "*",
@@ -49,7 +58,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "api_keys[*].*",
         real: "*",
         ours: ABSENT,
-        reason: "no transactions, share and streams groups, configurations, quotas, and nothing between brokers",
+        reason: "no transactions, share group administration, streams groups, configurations, quotas, and nothing between brokers",
     },
     Known {
         subject: "api_versions",

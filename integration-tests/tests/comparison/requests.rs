@@ -6,6 +6,7 @@ mod fetch;
 mod groups;
 mod offsets;
 mod produce;
+pub(crate) mod share;
 mod topics;
 mod transactions;
 

@@ -67,10 +67,7 @@ fn accept(
         None if request.generation_id_or_member_epoch < 0 => Ok(()),
         None if context.version >= GROUP_ID_NOT_FOUND => Err(ResponseError::GroupIdNotFound),
         None => Err(ResponseError::IllegalGeneration),
-        Some(group) if group.is_share() => Err(match context.version {
-            GROUP_ID_NOT_FOUND.. => ResponseError::GroupIdNotFound,
-            _ => ResponseError::IllegalGeneration,
-        }),
+        Some(group) if group.is_share() => Err(ResponseError::GroupIdNotFound),
         Some(group) if group.consumer().is_some() => Ok(()),
         Some(_) => {
             let caller = Caller {

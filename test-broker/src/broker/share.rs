@@ -88,7 +88,7 @@ impl TestBroker {
         let state = cluster.shares.partitions.get(&(Arc::from(group), id));
         let progress = state.map(|state| ShareProgress {
             start_offset: Some(state.start_offset()),
-            records: state.records().clone(),
+            records: state.reached(),
         });
         Ok(progress.unwrap_or_default())
     }

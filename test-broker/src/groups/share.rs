@@ -11,7 +11,7 @@ use crate::cluster::{PartitionId, Topics};
 pub(crate) const JOIN: i32 = 0;
 pub(crate) const LEAVE: i32 = -1;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ShareGroup {
     pub(super) epoch: i32,
     /// In join order.
@@ -44,6 +44,18 @@ pub(crate) struct MemberUpdate {
     pub(crate) epoch: i32,
     /// `None` if unchanged.
     pub(crate) assignment: Option<BTreeSet<PartitionId>>,
+}
+
+impl Default for ShareGroup {
+    fn default() -> Self {
+        Self {
+            // as in Kafka, so that the first member gets epoch 2
+            epoch: 1,
+            members: Vec::new(),
+            session_timeout: Duration::ZERO,
+            expiry: Timers::default(),
+        }
+    }
 }
 
 impl ShareGroup {

@@ -116,27 +116,21 @@ impl PartitionLog {
         Ok(data)
     }
 
-    /// Reads the batches from `offset` on that fit into `max_bytes`; with `at_least_one`, the first always fits.
-    pub(crate) fn whole_batches(
-        &self,
-        offset: i64,
-        isolation: Isolation,
-        max_bytes: usize,
-        at_least_one: bool,
-    ) -> Vec<WholeBatch> {
-        let end = self.end_for(isolation, None);
+    /// Like [`read`](Self::read), but without a partial batch at the end.
+    pub(crate) fn whole_batches(&self, offset: i64, limits: ReadLimits) -> Vec<WholeBatch> {
+        let end = self.end_for(limits.isolation, limits.replica_end);
         let (mut batches, mut size) = (Vec::new(), 0);
         for batch in self.batches.range(self.batch_at(offset)..) {
             let header = &batch.header;
             size += batch.bytes.len();
-            let fits = size <= max_bytes || (at_least_one && batches.is_empty());
+            let fits = size <= limits.max_bytes || (limits.at_least_one && batches.is_empty());
             if !fits || header.last_offset() >= end {
                 break;
             }
             batches.push(WholeBatch {
                 offsets: header.base_offset()..header.last_offset() + 1,
                 bytes: batch.bytes.clone(),
-                aborted: isolation == Isolation::ReadCommitted && self.is_aborted(header),
+                aborted: limits.isolation == Isolation::ReadCommitted && self.is_aborted(header),
             });
         }
         batches

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::record::Lock;
 use super::{SharePartition, ShareRecord, ShareRecordState};
-use crate::log::{PartitionLog, WholeBatch};
+use crate::log::{PartitionLog, ReadLimits, WholeBatch};
 
 /// How a ShareFetch applies `MaxRecords` (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,8 +77,13 @@ impl SharePartition {
         let Some(from) = self.fetch_offset() else {
             return Default::default();
         };
-        let isolation = self.config.isolation;
-        let batches = log.whole_batches(from, isolation, demand.max_bytes, demand.at_least_one);
+        let limits = ReadLimits {
+            max_bytes: demand.max_bytes,
+            at_least_one: demand.at_least_one,
+            isolation: self.config.isolation,
+            replica_end: None,
+        };
+        let batches = log.whole_batches(from, limits);
         let (Some(first), Some(last)) = (batches.first(), batches.last()) else {
             return Default::default();
         };
@@ -104,6 +109,10 @@ impl SharePartition {
             expires: now.saturating_add(self.config.lock_duration),
         };
         let ranges = self.lock(&selection.offsets, &batches, &lock);
+        if batches.len() == 1 && !ranges.is_empty() {
+            // Kafka does not trim a read of one whole batch, so the start of the next one may follow it.
+            return (ranges, log.read(from, limits).unwrap_or_default().records);
+        }
         let span = ranges.first().zip(ranges.last());
         let sent = batches.into_iter().filter(|batch| {
             span.is_some_and(|(low, high)| {
@@ -159,7 +168,7 @@ impl SharePartition {
         Some(size.checked_shr(u32::from(excess) + 1).unwrap_or(0).max(1))
     }
 
-    /// Extends the window. Offsets that are missing between two batches are acquired too.
+    /// Extends the window by whole batches, in either mode. Offsets that are missing between two batches are acquired too.
     fn select_new(
         &mut self,
         batches: &[WholeBatch],
@@ -170,11 +179,11 @@ impl SharePartition {
             return;
         };
         let start = self.end.max(first.offsets.start);
-        let mut end = last.offsets.end.min(start.saturating_add(selection.wanted));
+        let limit = last.offsets.end.min(start.saturating_add(selection.wanted));
+        let end = batch_with(batches, limit - 1).map_or(limit, |batch| batch.offsets.end);
         let mut cohort_start = start;
         let mut cohorts = Vec::new();
         if demand.mode == ShareAcquireMode::BatchOptimized {
-            end = batch_with(batches, end - 1).map_or(end, |batch| batch.offsets.end);
             for base in batches.iter().map(|batch| batch.offsets.start) {
                 if base < end && base - cohort_start >= demand.batch_size.max(1) {
                     cohorts.push(cohort_start..base);
@@ -189,11 +198,15 @@ impl SharePartition {
                 .map(|offset| (offset, ShareRecord::new(cohort.clone())));
             self.records.extend(records);
         }
-        selection.offsets.extend(start..end);
+        selection.offsets.extend(match demand.mode {
+            ShareAcquireMode::BatchOptimized => start..end,
+            ShareAcquireMode::RecordLimit => start..limit,
+        });
         self.end = self.end.max(end);
     }
 
     fn lock(&mut self, offsets: &[i64], batches: &[WholeBatch], lock: &Lock) -> Vec<AcquiredRange> {
+        self.highest_acquired = self.highest_acquired.max(offsets.last().copied());
         let mut ranges: Vec<AcquiredRange> = Vec::new();
         self.update(|offset, record| {
             if offsets.binary_search(&offset).is_err() {

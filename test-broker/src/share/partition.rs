@@ -16,8 +16,9 @@ pub(crate) struct SharePartition {
     pub(super) config: ShareGroupConfig,
     /// The first unfinished offset.
     pub(super) start: i64,
-    /// The first offset that was never acquired.
+    /// The first offset after the batches in flight.
     pub(super) end: i64,
+    pub(super) highest_acquired: Option<i64>,
     /// Entries below `start` are kept for inspection only.
     pub(super) records: BTreeMap<i64, ShareRecord>,
     /// The epoch of the leader that holds the state in memory. A new leader loads it at its first ShareFetch.
@@ -35,6 +36,7 @@ impl SharePartition {
             config,
             start,
             end: start,
+            highest_acquired: None,
             records: BTreeMap::new(),
             loaded_in: None,
             next_expiry: None,
@@ -53,8 +55,11 @@ impl SharePartition {
         self.start
     }
 
-    pub(crate) fn records(&self) -> &BTreeMap<i64, ShareRecord> {
-        &self.records
+    /// The records up to the last one that was ever acquired.
+    pub(crate) fn reached(&self) -> BTreeMap<i64, ShareRecord> {
+        let mut records = self.records.clone();
+        records.retain(|offset, _| Some(*offset) <= self.highest_acquired);
+        records
     }
 
     pub(crate) fn next_expiry(&self) -> Option<Duration> {

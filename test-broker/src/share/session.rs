@@ -32,6 +32,8 @@ pub(crate) struct Session {
     partitions: Vec<PartitionId>,
     /// Partitions whose last response had no error.
     healthy: BTreeSet<PartitionId>,
+    /// Partitions that have existed during the session.
+    pub(crate) resolved: BTreeSet<PartitionId>,
 }
 
 impl Session {
@@ -41,6 +43,7 @@ impl Session {
             next_epoch: OPEN_EPOCH,
             partitions: Vec::new(),
             healthy: BTreeSet::new(),
+            resolved: BTreeSet::new(),
         }
     }
 
@@ -67,6 +70,7 @@ impl Session {
         for id in forgotten {
             present.remove(id);
             self.healthy.remove(id);
+            self.resolved.remove(id);
         }
         self.partitions.retain(|id| present.contains(id));
     }

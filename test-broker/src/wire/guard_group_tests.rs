@@ -27,6 +27,7 @@ pub(super) fn samples(samples: &mut Vec<Sample>) {
         }
     });
     classic(samples);
+    share(samples);
     all(samples, |version| {
         let owned = TopicPartitions::default()
             .with_topic_id(Uuid::from_u128(5))
@@ -176,4 +177,46 @@ fn classic(samples: &mut Vec<Sample>) {
             _ => request.with_members(vec![member.clone(), member.with_group_instance_id(None)]),
         }
     });
+}
+
+/// `kafka-protocol` cannot encode version 2, so its fields are inserted into version 1.
+fn share(samples: &mut Vec<Sample>) {
+    use kafka_protocol::messages::share_fetch_request as fetch;
+
+    use crate::request::Request;
+
+    all(samples, |_| {
+        ShareGroupHeartbeatRequest::default()
+            .with_group_id(group())
+            .with_rack_id(Some(text("rack")))
+            .with_subscribed_topic_names(Some(vec![name("a"), name("b")]))
+    });
+    let batch = fetch::AcknowledgementBatch::default().with_acknowledge_types(vec![1, 2]);
+    let partition = fetch::FetchPartition::default().with_acknowledgement_batches(vec![batch; 2]);
+    let topic = fetch::FetchTopic::default().with_partitions(vec![partition; 2]);
+    let request = ShareFetchRequest::default().with_topics(vec![topic; 2]);
+    let forgotten = fetch::ForgottenTopic::default().with_partitions(vec![1, 2]);
+    let plain = sample(1, request.clone()).body;
+    let full = sample(1, request.with_forgotten_topics_data(vec![forgotten; 2])).body;
+    // two null ids and the epoch take 6 bytes, the limits 20; `plain` ends with no forgotten topics and no tags
+    let (ids, limits, rest) = (&full[..6], &full[6..26], &full[26..]);
+    let topics = &plain[26..plain.len() - 2];
+    for (version, flag) in [(1, &[][..]), (2, &[1])] {
+        samples.push(Sample {
+            api: ApiKey::ShareFetch,
+            version,
+            body: [ids, limits, flag, flag, rest].concat().into(),
+            decode: |body, version| {
+                Request::decode(ApiKey::ShareFetch, version, body.clone()).is_ok()
+            },
+        });
+        samples.push(Sample {
+            api: ApiKey::ShareAcknowledge,
+            version,
+            body: [ids, flag, topics, &[0]].concat().into(),
+            decode: |body, version| {
+                Request::decode(ApiKey::ShareAcknowledge, version, body.clone()).is_ok()
+            },
+        });
+    }
 }

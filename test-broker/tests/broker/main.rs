@@ -18,6 +18,7 @@ mod nodes;
 mod offsets;
 mod produce;
 mod sasl;
+mod share;
 mod simulated;
 mod tcp;
 mod topics;

@@ -1,6 +1,7 @@
 //! How the answers of each API become fields.
 
 mod groups;
+mod share;
 
 use std::fmt::Debug;
 use std::time::Duration;

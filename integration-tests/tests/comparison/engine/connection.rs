@@ -126,9 +126,18 @@ impl Connection {
 
     /// The answer to the oldest request that has none yet.
     pub(crate) async fn receive<R: Request>(&mut self, version: i16) -> Result<Reply<R::Response>> {
+        self.receive_edited::<R>(version, |frame| frame).await
+    }
+
+    /// Like [`receive`](Self::receive), for a frame that must be converted to `version` first.
+    pub(crate) async fn receive_edited<R: Request>(
+        &mut self,
+        version: i16,
+        edit: impl FnOnce(Bytes) -> Bytes,
+    ) -> Result<Reply<R::Response>> {
         let (correlation_id, sent) = self.asked.pop_front().context("nothing was asked")?;
         let frame = match timeout(PATIENCE, self.frame()).await {
-            Ok(frame) => frame,
+            Ok(frame) => frame.map(edit),
             Err(_) => Err(NoAnswer::Late),
         };
         self.last_used = Instant::now();

@@ -30,6 +30,7 @@ pub(crate) struct Pair {
     pub(crate) ours: Side,
     /// The test broker's handle, for what only a handle can do.
     pub(crate) broker: TestBroker,
+    pub(crate) kafka: &'static Cluster,
     /// The time of the cases' records, ms since 1970.
     pub(crate) time: i64,
     /// How many groups were given a name.
@@ -54,7 +55,7 @@ pub(crate) struct Started<R: Compared> {
 }
 
 impl Pair {
-    pub(crate) fn new(kafka: &Cluster, broker: TestBroker, report: Report) -> Result<Self> {
+    pub(crate) fn new(kafka: &'static Cluster, broker: TestBroker, report: Report) -> Result<Self> {
         let nodes = broker.node_ids();
         let real: Result<BTreeMap<i32, SocketAddr>, _> = nodes
             .iter()
@@ -66,6 +67,7 @@ impl Pair {
             real: Side::new(real?),
             ours: Side::new(nodes.into_iter().zip(ours?).collect()),
             broker,
+            kafka,
             time: now_ms()? - RECORD_AGE_MS,
             groups_named: 0,
             report,

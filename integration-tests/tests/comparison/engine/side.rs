@@ -64,7 +64,7 @@ impl Side {
     }
 
     /// Asks until the answer is as it is to be.
-    pub(super) async fn wait_until<R: Request>(
+    pub(crate) async fn wait_until<R: Request>(
         &mut self,
         node: i32,
         request: &R,

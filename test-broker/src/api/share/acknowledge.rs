@@ -43,6 +43,9 @@ pub(super) fn apply_all(
     request: &ShareRequest,
 ) -> Results {
     let mut results = Results::new();
+    if !request.has_acknowledgements() {
+        return results;
+    }
     for (id, batches) in &request.partitions {
         let forced = injected(api, cluster, context, *id, batches);
         let applied = match &forced {
@@ -80,7 +83,7 @@ fn apply(
     batches: &[AcknowledgementBatch],
 ) -> Result<(), ResponseError> {
     AcknowledgementBatch::validate(batches, request.renews)?;
-    cluster.topics.led_by(id, context.node)?;
+    let (_, partition) = cluster.topics.partition_by_id(id)?;
     if batches.is_empty() {
         return Ok(());
     }
@@ -89,9 +92,14 @@ fn apply(
         .shares
         .partitions
         .get_mut(&key)
-        .filter(|state| state.is_loaded());
+        .filter(|state| state.is_loaded() && partition.leader == Some(context.node));
+    // Kafka returns this from a former leader too, rather than NOT_LEADER_OR_FOLLOWER.
     let state = state.ok_or(ResponseError::UnknownTopicOrPartition)?;
+    let start = state.start_offset();
     state.acknowledge(&request.member, batches, context.now)?;
-    cluster.purgatory.wake(id);
+    // As in Kafka, a release alone does not end a long poll.
+    if state.start_offset() > start {
+        cluster.purgatory.wake(id);
+    }
     Ok(())
 }

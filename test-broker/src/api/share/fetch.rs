@@ -21,7 +21,8 @@ pub(crate) struct DelayedShareFetch {
     options: ShareFetchOptions,
     /// In the order in which they are read.
     partitions: Vec<PartitionId>,
-    acknowledged: Results,
+    /// The results of the acknowledgements, and the partitions that cannot be read.
+    results: Results,
 }
 
 pub(in crate::api) fn handle(
@@ -43,19 +44,18 @@ pub(in crate::api) fn handle(
             ));
         }
     };
-    let acknowledged = match request.has_acknowledgements() {
-        true => acknowledge::apply_all(API, cluster, context, request),
-        false => Results::new(),
-    };
+    let results = acknowledge::apply_all(API, cluster, context, request);
     close_if_final(cluster, context.node, request);
-    let fetch = DelayedShareFetch {
+    let mut fetch = DelayedShareFetch {
         context: context.clone(),
         session: request.session(context.node),
         options,
-        partitions,
-        acknowledged,
+        partitions: Vec::new(),
+        results,
     };
-    fetch.load(cluster);
+    for id in partitions {
+        fetch.add(cluster, id);
+    }
     match fetch.waits_until(cluster, context.now) {
         Some(_) => Step::WaitForShare(Box::new(fetch)),
         None => Step::Answer(fetch.respond(cluster, context.now)),
@@ -100,7 +100,7 @@ fn update_session(
     }
     // Kafka rotates by the epoch, so that no partition starves.
     let mut partitions: Vec<_> = session.partitions().collect();
-    let turn = usize::try_from(request.epoch)
+    let turn = usize::try_from(request.epoch - 1)
         .unwrap_or(0)
         .checked_rem(partitions.len());
     partitions.rotate_left(turn.unwrap_or(0));
@@ -113,19 +113,34 @@ impl DelayedShareFetch {
         self.partitions.clone()
     }
 
-    fn load(&self, cluster: &mut Cluster) {
+    /// Loads a partition for reading, or records why it cannot be read.
+    fn add(&mut self, cluster: &mut Cluster, id: PartitionId) {
         let config = cluster.shares.config(&self.session.group);
-        for id in &self.partitions {
-            if let Ok((_, partition)) = cluster.topics.led_by(*id, self.context.node) {
+        let Some(session) = cluster.shares.sessions.get_mut(&self.session) else {
+            return;
+        };
+        let acquires = self.options.max_records != 0 && self.options.max_bytes != 0;
+        let error = match cluster.topics.led_by(id, self.context.node) {
+            Ok(_) | Err(ResponseError::NotLeaderOrFollower) if !acquires => return,
+            Ok((_, partition)) => {
                 let state = cluster
                     .shares
                     .partitions
-                    .entry(self.session.share_partition(*id));
+                    .entry(self.session.share_partition(id));
                 state
                     .or_insert_with(|| SharePartition::new(config, partition))
                     .load(partition);
+                session.resolved.insert(id);
+                return self.partitions.push(id);
             }
-        }
+            // Kafka's session remembers the name of a deleted topic.
+            Err(ResponseError::UnknownTopicId) if session.resolved.contains(&id) => {
+                ResponseError::UnknownTopicOrPartition
+            }
+            Err(error) => error,
+        };
+        session.must_report(id, true);
+        self.results.entry(id).or_default().fetch_error = Some(error);
     }
 
     fn readable<'a>(
@@ -152,7 +167,7 @@ impl DelayedShareFetch {
             .map(|(partition, state)| state.available_bytes(&partition.log));
         if now >= deadline
             || !self.context.errors.is_empty()
-            || self.readable(cluster).next().is_none()
+            || self.partitions.is_empty()
             || available.sum::<u64>() >= unsigned(self.options.min_bytes)
         {
             return None;
@@ -165,7 +180,7 @@ impl DelayedShareFetch {
 
     /// Acquires what is available and encodes the response.
     pub(crate) fn respond(mut self, cluster: &mut Cluster, now: Duration) -> Payload {
-        let mut results = std::mem::take(&mut self.acknowledged);
+        let mut results = std::mem::take(&mut self.results);
         let max_bytes = self.options.max_bytes.min(cluster.settings.fetch_max_bytes);
         let open = self
             .readable(cluster)
@@ -213,18 +228,19 @@ impl DelayedShareFetch {
         now: Duration,
     ) -> Result<PartitionResult, ResponseError> {
         let (node, (_, index)) = (self.context.node, id);
-        let (topic, partition) = cluster.topics.led_by(id, node)?;
+        let state = cluster
+            .shares
+            .partitions
+            .get_mut(&self.session.share_partition(id))
+            .filter(|state| state.is_loaded());
+        let (Ok((topic, partition)), Some(state)) = (cluster.topics.led_by(id, node), state) else {
+            // The partition was lost during the wait. As in Kafka, only the next request reports that.
+            return Ok(PartitionResult::default());
+        };
         let forced = self.context.forced_at(topic, index);
         if let Some(forced) = forced.filter(|forced| !forced.after_applying) {
             return Err(forced.error);
         }
-        let state = cluster
-            .shares
-            .partitions
-            .get_mut(&self.session.share_partition(id));
-        let state = state
-            .filter(|state| state.is_loaded())
-            .ok_or(ResponseError::NotLeaderOrFollower)?;
         let (acquired, mut records) = state.acquire(&partition.log, demand, now);
         if !acquired.is_empty() {
             // Other waiting fetches need to know when the new locks expire.

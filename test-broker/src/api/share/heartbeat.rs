@@ -3,8 +3,8 @@ use kafka_protocol::messages::share_group_heartbeat_response::{Assignment, Topic
 use kafka_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 
 use super::{admit, millis, or_forced};
+use crate::api::RequestContext;
 use crate::api::consumer_group_heartbeat::by_topic;
-use crate::api::{RequestContext, text};
 use crate::cluster::Cluster;
 use crate::groups::share::{Heartbeat, JOIN, LEAVE, MemberUpdate};
 
@@ -19,9 +19,7 @@ pub(in crate::api) fn handle(
     let update = match or_forced(context, apply(cluster, context, request)) {
         Ok(update) => update,
         Err(error) => {
-            return response
-                .with_error_code(error.code())
-                .with_error_message(Some(text(&error.to_string())));
+            return response.with_error_code(error.code());
         }
     };
     let assignment = update.assignment.map(|assigned| {

@@ -135,7 +135,8 @@ fn put_endpoints(buffer: &mut BytesMut, nodes: &[&Node]) {
 
 fn put_error(buffer: &mut BytesMut, error: Option<ResponseError>) {
     buffer.put_i16(error.map_or(0, |error| error.code()));
-    put_compact(buffer, error.map(|error| error.to_string()).as_deref());
+    // Kafka sends no message with most errors, so a client must not depend on one.
+    put_compact(buffer, None);
 }
 
 /// The compact length of an array or of bytes.

@@ -1,0 +1,9 @@
+//! Share groups (KIP-932).
+
+pub(super) mod acknowledgements;
+pub(super) mod acquisition;
+mod group;
+pub(super) mod leaders;
+pub(super) mod locks;
+pub(super) mod members;
+pub(super) mod sessions;
