@@ -12,6 +12,7 @@ mod cluster;
 mod groups;
 mod produce;
 mod schema;
+mod share;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ pub use groups::{
 };
 pub use produce::PRODUCE;
 pub use schema::Schema;
+pub use share::{SHARE_ACKNOWLEDGE, SHARE_FETCH, SHARE_GROUP_HEARTBEAT};
 
 use schema::{Field, Kind};
 
@@ -53,6 +55,9 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
         ApiKey::OffsetCommit => Some(&OFFSET_COMMIT),
         ApiKey::OffsetFetch => Some(&OFFSET_FETCH),
         ApiKey::ConsumerGroupHeartbeat => Some(&CONSUMER_GROUP_HEARTBEAT),
+        ApiKey::ShareGroupHeartbeat => Some(&SHARE_GROUP_HEARTBEAT),
+        ApiKey::ShareFetch => Some(&SHARE_FETCH),
+        ApiKey::ShareAcknowledge => Some(&SHARE_ACKNOWLEDGE),
         ApiKey::SaslHandshake => Some(&SASL_HANDSHAKE),
         ApiKey::SaslAuthenticate => Some(&SASL_AUTHENTICATE),
         _ => None,

@@ -8,6 +8,7 @@
 //! | [`sasl`] | authentication |
 //! | [`control`] | a client for metadata, offset and group requests |
 //! | [`fetch`] | Fetch requests and responses, without an allocation per partition |
+//! | [`share`] | ShareFetch and ShareAcknowledge |
 //! | [`guard`] | validation before the `kafka-protocol` crate decodes a response |
 
 pub mod connect;
@@ -25,6 +26,7 @@ mod negotiate;
 pub mod sasl;
 #[cfg(test)]
 mod scripted_broker;
+pub mod share;
 
 pub use error::WireError;
 pub use header::{RequestHeader, TooLong, take_correlation_id};

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 /// What the crate may allocate for a message of so many bytes that the guard let through. An empty structure with one unknown
 /// tagged field is the worst: a map of some 400 bytes for three.
-fn bearable(len: usize) -> usize {
+pub(crate) fn bearable(len: usize) -> usize {
     16 * 1024 + 250 * len
 }
 
@@ -65,7 +65,7 @@ proptest! {
     }
 }
 
-fn mutated(whole: &[u8], random: &mut Random) -> Vec<u8> {
+pub(crate) fn mutated(whole: &[u8], random: &mut Random) -> Vec<u8> {
     let mut body = whole.to_vec();
     for _ in 0..random.0.usize(1..3) {
         let at = random.0.usize(..body.len());

@@ -8,3 +8,4 @@ mod guarded;
 mod java_fetch;
 mod random;
 mod responses;
+mod share;

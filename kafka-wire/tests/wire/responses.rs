@@ -14,7 +14,7 @@ pub(crate) struct Case {
     pub(crate) decode: fn(&[u8], i16) -> Option<usize>,
 }
 
-fn encoded(message: &impl Encodable, version: i16) -> Vec<u8> {
+pub(crate) fn encoded(message: &impl Encodable, version: i16) -> Vec<u8> {
     let mut bytes = Vec::new();
     let done = message.encode(&mut bytes, version);
     done.unwrap_or_else(|error| panic!("v{version} of a random message: {error}"));
@@ -40,7 +40,16 @@ macro_rules! case {
     };
 }
 
-pub(crate) const CASES: [Case; 18] = [
+pub(crate) const CASES: [Case; 21] = [
+    crate::share::FETCH,
+    crate::share::ACKNOWLEDGE,
+    Case {
+        // The two heartbeats have the same layout.
+        encode: |random, version| encoded(&consumer_group_heartbeat(random, version), version),
+        decode: decoded::<ShareGroupHeartbeatResponse>,
+        schema: &guard::SHARE_GROUP_HEARTBEAT,
+        versions: VersionRange { min: 1, max: 1 },
+    },
     case!(ListGroupsResponse, LIST_GROUPS, list_groups),
     case!(ProduceResponse, PRODUCE, produce),
     case!(ApiVersionsResponse, API_VERSIONS, api_versions),
