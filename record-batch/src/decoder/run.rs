@@ -46,6 +46,14 @@ impl Decoder {
             && let Some((header, batch, after)) = BatchHeader::split_v2(rest)
         {
             match filter.judge(&header) {
+                // A damaged attribute must not hide records.
+                Verdict::Skip
+                    if header.is_control()
+                        && self.options.check_crcs
+                        && check_crc(batch, &header).is_err() =>
+                {
+                    break;
+                }
                 // Iteration can tell a control batch by its header, but not an aborted one.
                 Verdict::Skip if run.records > 0 && (copies || header.is_control()) => {}
                 Verdict::Skip | Verdict::ReadMarker => break,
