@@ -1,6 +1,7 @@
 //! From a configuration to a running consumer.
 
 mod sasl;
+mod share;
 #[cfg(feature = "tls")]
 mod tls;
 
@@ -194,7 +195,8 @@ impl ConsumerBuilder {
         self
     }
 
-    pub(crate) fn check(self) -> Result<Plan> {
+    pub(crate) fn check(mut self) -> Result<Plan> {
+        self.check_group_type();
         self.plan(
             |warning| warn!("{warning}"),
             |custom, options| custom.unwrap_or_else(|| Arc::new(TcpConnect::new(options))),

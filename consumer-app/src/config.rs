@@ -27,6 +27,7 @@ mod rules;
 pub(crate) mod sasl;
 mod secret;
 mod section;
+mod share;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -39,7 +40,7 @@ use std::fmt;
 pub use bootstrap::{BootstrapServers, HostPort, IgnoredServer};
 pub use choice::{
     Assignor, EndpointIdentification, GroupProtocol, MetadataRecoveryStrategy, SaslMechanism,
-    SecurityProtocol, StoreType, TlsVersion,
+    SecurityProtocol, ShareAcknowledgementMode, ShareAcquireMode, StoreType, TlsVersion,
 };
 pub use error::{ConfigError, ConfigErrors, ConfigWarning};
 pub use file::{MAX_FILE_BYTES, read_text};

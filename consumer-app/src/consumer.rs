@@ -14,6 +14,7 @@ use coordinator_actor::messages::GetGroupCounts;
 use futures_util::stream::{self, Stream, StreamExt};
 use kafka_types::TopicPartition;
 use metadata_actor::{AskPartitions, PartitionsUnknown};
+use share_actor::ShareError;
 use tokio::sync::watch;
 
 use crate::builder::ConsumerBuilder;
@@ -186,7 +187,7 @@ impl Consumer {
         self.reader.poll_events().await
     }
 
-    async fn check_pollable(&mut self, timeout: Duration) -> Result<()> {
+    pub(crate) async fn check_pollable(&mut self, timeout: Duration) -> Result<()> {
         let status = &self.handle.ports.status;
         let is_stuck =
             status.has_failed() || status.mode() == Mode::Idle || self.reader.has_group_failed();
@@ -336,6 +337,7 @@ impl ConsumerHandle {
         });
         let sent = match refused {
             Some(error) => Err(error),
+            None if self.ports.share.is_some() => Err(ShareError::NotApplicable.into()),
             None => self.ports.status.assign(!partitions.is_empty(), || {
                 self.command(&self.ports.buffer, Assign(partitions))
             }),
@@ -459,6 +461,7 @@ impl ConsumerHandle {
         let fetch = self.ports.fetch.send(fetch_actor::CountMessages);
         let coordinator = self.ports.coordinator.as_ref();
         let group = coordinator.map(|coordinator| coordinator.send(GetGroupCounts));
+        let share = self.share_report();
         async move {
             let buffer = buffer.await.map_err(|_| status.gone())?;
             let planner_messages = fetch.await.map_err(|_| status.gone())?;
@@ -466,7 +469,12 @@ impl ConsumerHandle {
                 Some(group) => Some(group.await.map_err(|_| status.gone())?),
                 None => None,
             };
-            Ok(sources.read(clock(), &buffer, planner_messages, group))
+            let share = share.await?;
+            let mut metrics = sources.read(clock(), &buffer, planner_messages, group);
+            if let Some(report) = share {
+                metrics.add_share(&report, clock());
+            }
+            Ok(metrics)
         }
     }
 

@@ -9,8 +9,10 @@ use coordinator_actor::assign::AssignError;
 use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 use record_batch::BatchError;
+use share_actor::ShareError;
 
 use crate::config::ConfigErrors;
+use crate::share::Unconfirmed;
 
 /// An error returned by the consumer.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -133,6 +135,12 @@ pub enum Error {
     /// A group operation failed: joining, committing or fetching committed offsets.
     #[error(transparent)]
     Group(#[from] Box<GroupError>),
+    /// An operation of a [share consumer](crate::share) failed.
+    #[error(transparent)]
+    Share(#[from] ShareError),
+    /// A share consumer's acknowledgement failed. The consumer remains usable.
+    #[error(transparent)]
+    Unconfirmed(#[from] Unconfirmed),
     /// A subscription was combined with manual assignment.
     #[error("subscribe and manual assignment are mutually exclusive; call unsubscribe first")]
     MixedUse,
@@ -205,7 +213,7 @@ impl Error {
     /// Whether retrying the call may succeed without intervention.
     pub fn is_retriable(&self) -> bool {
         match self {
-            Self::Unreachable { .. } | Self::MemoryHeld { .. } => true,
+            Self::Unreachable { .. } | Self::MemoryHeld { .. } | Self::Unconfirmed(_) => true,
             Self::Partition(error) => !matches!(
                 error,
                 PartitionError::NoOffsetForPartition { .. }
@@ -219,6 +227,7 @@ impl Error {
             Self::GroupsUnknown { is_retriable, .. } => *is_retriable,
             Self::BrokerUnusable { source } => source.is_retriable(),
             Self::Group(error) => error.is_retriable(),
+            Self::Share(error) => error.is_retriable(),
             Self::NoPosition(error) => matches!(error, NoPosition::TimedOut(_)),
             Self::Config(_)
             | Self::CorruptBatch { .. }
@@ -241,6 +250,11 @@ impl Error {
         match self {
             Self::Partition(error) => Some(error.partition()),
             Self::CorruptBatch { partition, .. }
+            | Self::Share(
+                ShareError::Partition { partition, .. }
+                | ShareError::CorruptBatch { partition, .. },
+            )
+            | Self::Unconfirmed(Unconfirmed { partition, .. })
             | Self::OffsetBeyondPosition { partition, .. }
             | Self::NegativeOffset { partition, .. }
             | Self::NegativeTimestamp { partition, .. } => Some(partition),

@@ -3,6 +3,7 @@
 mod cluster;
 mod producer;
 mod settings;
+mod share;
 mod shutdown;
 pub(crate) mod wiring;
 
@@ -16,10 +17,12 @@ use coordinator_actor::assign::AssignError;
 use fetch_actor::{FetchActor, LaneHandle};
 use metadata_actor::MetadataActor;
 use session_actor::FetchStats;
+use share_actor::ShareActor;
 use tokio::sync::oneshot;
 
 pub(crate) use self::producer::GetProducer;
-pub(crate) use self::settings::{bootstrap, reconnect, retry};
+pub(crate) use self::settings::{bootstrap, reader as reader_options, reconnect, retry};
+pub(crate) use self::share::SharePlan;
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 use self::wiring::{Direct, Wiring};
 use crate::builder::Plan;
@@ -37,8 +40,10 @@ pub(crate) struct Ports {
     pub(crate) buffer: Addr<BufferActor>,
     pub(crate) fetch: Addr<FetchActor>,
     pub(crate) metadata: Addr<MetadataActor>,
-    /// With `group.id`.
+    /// In a consumer group.
     pub(crate) coordinator: Option<Addr<CoordinatorActor>>,
+    /// In a share group, where nothing is assigned to the buffer and the planner.
+    pub(crate) share: Option<Addr<ShareActor>>,
     pub(crate) shared: SharedState,
     pub(crate) status: Status,
     pub(crate) memory: Memory,
@@ -78,6 +83,7 @@ pub(crate) struct Started {
 /// The actors refer to each other in a cycle, so their mailboxes are created first.
 pub(crate) struct Contexts {
     facade: Context<FacadeActor>,
+    share: Context<ShareActor>,
     pub(crate) buffer: Context<BufferActor>,
     pub(crate) fetch: Context<FetchActor>,
     pub(crate) metadata: Context<MetadataActor>,
@@ -89,18 +95,24 @@ pub(crate) fn prepare<R>(plan: Plan, route: R) -> (Wiring<R>, Contexts) {
     let config = &plan.config;
     let contexts = Contexts {
         facade: Context::new(),
+        share: Context::new(),
         buffer: Context::new(),
         fetch: Context::new(),
         metadata: Context::new(),
         coordinator: Context::new(),
     };
     let ends = || EndWatch::new(config.read_limit());
+    let is_share = plan.membership.share.is_some();
     let ports = Ports {
         facade: contexts.facade.address(),
         buffer: contexts.buffer.address(),
         fetch: contexts.fetch.address(),
         metadata: contexts.metadata.address(),
-        coordinator: config.group_id().map(|_| contexts.coordinator.address()),
+        coordinator: config
+            .group_id()
+            .filter(|_| !is_share)
+            .map(|_| contexts.coordinator.address()),
+        share: is_share.then(|| contexts.share.address()),
         shared: SharedState::default(),
         status: Status::default(),
         memory: Memory::new(config.buffer_memory()),
@@ -122,6 +134,9 @@ pub(crate) fn start(mut plan: Plan, ended: oneshot::Sender<()>) -> Result<Starte
     let group = group.map(|group| wiring.start_coordinator(contexts.coordinator, group));
     let group = group.transpose()?;
     let group = group.map(|port| GroupPort { listener, ..port });
+    if let Some(share) = &wiring.plan.membership.share {
+        wiring.start_share(contexts.share, share);
+    }
     wiring.start_buffer(contexts.buffer);
     let sessions = Rc::clone(&wiring);
     let open = move |node, lane, address, reports| {

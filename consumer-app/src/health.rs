@@ -6,6 +6,7 @@
 mod assess;
 mod partition;
 mod reports;
+mod share;
 mod snapshot;
 mod verdict;
 

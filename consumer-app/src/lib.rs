@@ -36,6 +36,7 @@
 //!   an [actix arbiter](ConsumerBuilder::spawn_in) or in a [`LocalSet`](ConsumerBuilder::spawn_local).
 //! - [`ConsumerHandle`] subscribes, commits, seeks, pauses and reads [`Metrics`] from any task.
 //! - The [`processor`] runs concurrent handlers, with per-key order, retries and dead letters.
+//! - [`ShareConsumer`] reads topics as a queue, in a [`share`] group.
 //! - [`health`] reports liveness, readiness and why a partition is not advancing.
 //! - [`RebalanceListener`] reacts to assignment changes.
 //! - [`Error::is_retriable`] identifies failures that a retry may resolve.
@@ -71,6 +72,7 @@ pub mod inspector;
 pub mod processor;
 #[cfg(feature = "schema-registry")]
 pub mod schema;
+pub mod share;
 #[cfg(feature = "test-util")]
 pub mod testing;
 
@@ -116,6 +118,7 @@ pub use record_batch::{
 };
 pub use records::{PartitionRecords, Record, Records, RecordsIter};
 pub use session_actor::FetchSamples;
+pub use share::ShareConsumer;
 
 #[doc(hidden)]
 pub use buffer_actor::Policy;
@@ -132,5 +135,6 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/inspector.md")]
 #[doc = include_str!("../../docs/guide/processor.md")]
 #[doc = include_str!("../../docs/guide/security.md")]
+#[doc = include_str!("../../docs/guide/share-groups.md")]
 #[doc = include_str!("../../docs/guide/testing.md")]
 struct Examples;

@@ -39,6 +39,7 @@ mod metrics;
 mod queue;
 mod scheduler;
 mod settings;
+mod share_group;
 mod shared;
 mod span;
 mod stream;
@@ -91,7 +92,15 @@ pub struct Processor<S = Pending<()>> {
 impl<S> Processor<S> {
     /// Which records are handled one after another. The default is [`Order::Key`].
     pub fn order(mut self, order: Order) -> Self {
-        self.settings.order = order;
+        self.settings.order = Some(order);
+        self
+    }
+
+    /// Joins `group.id` as a [share group](crate::share), which implies [`Order::Unordered`]. The processor acquires records only
+    /// for free handlers, renews their locks until they are finished, and then accepts them; skipped records are rejected. A record
+    /// in backoff counts against the [`concurrency`](Self::concurrency).
+    pub fn share_group(mut self) -> Self {
+        self.settings.is_share_group = true;
         self
     }
 

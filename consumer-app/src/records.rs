@@ -325,7 +325,7 @@ struct Current<'a> {
 }
 
 impl<'a> RecordsIter<'a> {
-    fn over(chunks: &'a [Chunk]) -> Self {
+    pub(crate) fn over(chunks: &'a [Chunk]) -> Self {
         Self {
             chunks: chunks.iter(),
             run: RunBatches::default(),

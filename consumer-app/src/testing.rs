@@ -8,7 +8,10 @@ use std::io;
 use std::sync::Arc;
 
 pub use actor_kit::testing::{Probe, paused_runtime, run};
-pub use test_broker::{self, ApiKey, Fault, ResponseError, TestBroker};
+pub use test_broker::{
+    self, ApiKey, Fault, ResponseError, ShareGroupConfig, ShareOffsetReset, ShareRecordState,
+    TestBroker,
+};
 pub use tokio::{sync::oneshot, time::sleep};
 pub use {buffer_actor, coordinator_actor, fetch_actor, metadata_actor, session_actor};
 
@@ -36,9 +39,23 @@ pub fn broker(topic: &str, partitions: i32) -> TestBroker {
 /// A builder that connects to `broker` in memory and reads from the earliest offset. Under [`run`], finish it with
 /// [`spawn_local`](ConsumerBuilder::spawn_local), so that the actors share the paused clock.
 pub fn builder(broker: &TestBroker) -> ConsumerBuilder {
+    connected(broker).auto_offset_reset(OffsetReset::Earliest)
+}
+
+/// Like [`builder`], for a member of the share group `group`. It makes the group read from the earliest offset, replacing its
+/// settings: call [`TestBroker::configure_share_group`] afterwards. Finish it with
+/// [`spawn_share_local`](ConsumerBuilder::spawn_share_local).
+pub fn share_builder(broker: &TestBroker, group: &str) -> ConsumerBuilder {
+    broker.configure_share_group(
+        group,
+        ShareGroupConfig::default().offset_reset(ShareOffsetReset::Earliest),
+    );
+    connected(broker).group_id(group)
+}
+
+fn connected(broker: &TestBroker) -> ConsumerBuilder {
     Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
-        .auto_offset_reset(OffsetReset::Earliest)
         .connector(Arc::new(Pipe::new(broker)))
 }
 

@@ -6,7 +6,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use allocation_counter::measure;
+use consumer_app::share::AcknowledgeType;
 use consumer_app::{Consumer, RebalanceListener, Records, TopicPartition, testing};
+use futures_util::FutureExt;
 use record_batch::Compression;
 use test_broker::{ApiKey, ProducerRecord};
 
@@ -134,6 +136,47 @@ fn batches_of_one_record_allocate_nothing_each() {
                     .unwrap();
                 consumer.poll(Duration::from_secs(5)).await.unwrap();
                 measure(|| assert_eq!(read(&poll_ready(&mut consumer)), 8 * records)).count_total
+            })
+        };
+        assert_eq!(count(500), count(1), "{codec}");
+    }
+}
+
+/// Each message to the actor allocates, so this also counts messages.
+#[test]
+fn a_share_consumer_allocates_nothing_per_record_or_acknowledgement() {
+    for codec in [Compression::None, Compression::Lz4] {
+        let count = |records: usize| {
+            testing::run(async {
+                let broker = testing::broker("t", 1);
+                for _ in 0..records {
+                    broker.produce_compressed("t", 0, codec, ["value"]).unwrap();
+                }
+                let builder = testing::share_builder(&broker, "g")
+                    .set("share.acknowledgement.mode", "explicit");
+                let mut consumer = builder.spawn_share_local().unwrap();
+                consumer.subscribe(["t"]).await.unwrap();
+                // The records of a cancelled poll wait for the next one.
+                {
+                    let poll = pin!(consumer.poll(Duration::from_secs(5)));
+                    assert!(poll.now_or_never().is_none());
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
+                let counted = measure(|| {
+                    let polled = consumer
+                        .poll(Duration::ZERO)
+                        .now_or_never()
+                        .unwrap()
+                        .unwrap();
+                    assert_eq!(polled.len(), records);
+                    for record in &polled {
+                        consumer
+                            .acknowledge(&record, AcknowledgeType::Accept)
+                            .unwrap();
+                    }
+                    consumer.commit_async();
+                });
+                counted.count_total
             })
         };
         assert_eq!(count(500), count(1), "{codec}");

@@ -53,7 +53,9 @@ pub(crate) async fn ask(
     limit: Duration,
 ) -> Result<Answer, WireError> {
     match request {
-        Request::FindCoordinator => find_coordinator(client, config, limit).await,
+        Request::FindCoordinator => find_coordinator(client, &config.group_id, limit)
+            .await
+            .map(Answer::Coordinator),
         Request::JoinGroup(join) => join_group(client, join, config, limit).await,
         Request::SyncGroup(sync) => sync_group(client, sync, config, limit).await,
         Request::Heartbeat(identity) => heartbeat(client, &identity, config, limit).await,
@@ -73,13 +75,14 @@ pub(crate) async fn ask(
     }
 }
 
-async fn find_coordinator(
+/// Sends FindCoordinator. The inner error is the response's.
+pub async fn find_coordinator(
     client: &ControlClient,
-    config: &GroupConfig,
+    group_id: &str,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Result<Peer, ErrorCode>, WireError> {
     let version = client.version::<FindCoordinatorRequest>()?;
-    let key = text(&config.group_id);
+    let key = text(group_id);
     let request = FindCoordinatorRequest::default();
     let request = if version < BATCHED_FIND {
         request.with_key(key)
@@ -87,7 +90,7 @@ async fn find_coordinator(
         request.with_coordinator_keys(vec![key])
     };
     let response = client.call_version(version, &request, limit).await?;
-    Ok(Answer::Coordinator(coordinator(response, version)))
+    Ok(coordinator(response, version))
 }
 
 fn coordinator(response: FindCoordinatorResponse, version: i16) -> Result<Peer, ErrorCode> {

@@ -17,6 +17,8 @@ mod report;
 mod stats;
 
 pub use actor::{CoordinatorActor, LinkOptions, Neighbours};
+#[doc(hidden)]
+pub use codec::find_coordinator;
 pub use config::{GroupConfig, GroupProtocol};
 pub use error::GroupError;
 #[doc(hidden)]

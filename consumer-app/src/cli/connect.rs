@@ -6,7 +6,7 @@ mod tests;
 
 use std::path::PathBuf;
 
-use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, Error};
+use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, Error, ShareConsumer};
 
 use super::log;
 use super::usage::WrongUsage;
@@ -55,11 +55,30 @@ pub(super) struct Own<'a> {
     pub(super) keeps_group: bool,
 }
 
+impl<'a> Own<'a> {
+    /// Joins a share group and accepts no record implicitly.
+    pub(super) fn set_share_group(&mut self, group: &'a str) {
+        self.strong.extend([
+            ("group.id", group),
+            ("share.acknowledgement.mode", "explicit"),
+        ]);
+    }
+}
+
 /// Starts the consumer. Invalid settings are a usage error.
 pub(super) async fn build(builder: ConsumerBuilder) -> anyhow::Result<Consumer> {
-    match builder.build().await {
-        Err(Error::Config(errors)) => Err(WrongUsage::new(errors).into()),
-        built => Ok(built?),
+    builder.build().await.map_err(start_error)
+}
+
+/// Like [`build`], for a share group.
+pub(super) async fn build_share(builder: ConsumerBuilder) -> anyhow::Result<ShareConsumer> {
+    builder.build_share().await.map_err(start_error)
+}
+
+fn start_error(error: Error) -> anyhow::Error {
+    match error {
+        Error::Config(errors) => WrongUsage::new(errors).into(),
+        other => other.into(),
     }
 }
 

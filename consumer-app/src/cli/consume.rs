@@ -8,6 +8,7 @@ mod gap;
 mod printer;
 #[cfg(feature = "schema-registry")]
 mod registry;
+mod share;
 mod silence;
 mod starts;
 
@@ -52,6 +53,9 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         log::note(note);
     }
     let mut printer = Printer::new(&arguments)?;
+    if arguments.share_group.is_some() {
+        return share::run(&arguments, printer, interrupt).await;
+    }
     let listener = SeekOnAssignment::if_needed(&arguments);
     let mut builder = arguments.connection.builder(&arguments.own()?)?;
     if let Some(listener) = &listener {

@@ -1,13 +1,14 @@
 //! `perf`: reads a topic and says what it cost.
 
 mod cost;
+mod share;
 
 use std::fmt;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
 use clap::builder::NonEmptyStringValueParser;
-use consumer_app::Consumer;
+use consumer_app::{Consumer, ConsumerHandle};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -35,6 +36,10 @@ pub(super) struct Arguments {
     /// Read as a member of this group, which must have no committed offsets. Commits nothing.
     #[arg(short, long, value_parser = NonEmptyStringValueParser::new())]
     group: Option<String>,
+    /// Read as a member of this share group, and accept the records: each pass continues after the previous one. Timing starts
+    /// with the assignment.
+    #[arg(long, value_name = "GROUP", conflicts_with = "group", value_parser = NonEmptyStringValueParser::new())]
+    share_group: Option<String>,
     /// Number of records to read per pass.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     records: u64,
@@ -86,26 +91,10 @@ impl fmt::Display for Pass {
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut interrupt = Interrupt::listen()?;
     for _ in 0..arguments.passes {
-        let mut strong = vec![
-            ("auto.offset.reset", "earliest"),
-            // the next pass reads the same
-            ("enable.auto.commit", "false"),
-        ];
-        if let Some(group) = &arguments.group {
-            strong.push(("group.id", group));
-        }
-        let own = Own {
-            strong,
-            ..Own::default()
+        let pass = match &arguments.share_group {
+            Some(group) => share::run_pass(&arguments, group, &mut interrupt).await?,
+            None => run_pass(&arguments, &mut interrupt).await?,
         };
-        let mut consumer = arguments.connection.open(&own).await?;
-        let pass = tokio::select! {
-            biased;
-            () = interrupt.wait() => Err(anyhow!("interrupted")),
-            pass = pass(&mut consumer, &arguments) => pass,
-        };
-        consumer.close(CLOSE).await?;
-        let pass = pass?;
         let reader = if arguments.json {
             stdout::print(serde_json::to_string(&pass)?)?
         } else {
@@ -116,6 +105,29 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+async fn run_pass(arguments: &Arguments, interrupt: &mut Interrupt) -> anyhow::Result<Pass> {
+    let mut strong = vec![
+        ("auto.offset.reset", "earliest"),
+        // the next pass reads the same
+        ("enable.auto.commit", "false"),
+    ];
+    if let Some(group) = &arguments.group {
+        strong.push(("group.id", group));
+    }
+    let own = Own {
+        strong,
+        ..Own::default()
+    };
+    let mut consumer = arguments.connection.open(&own).await?;
+    let pass = tokio::select! {
+        biased;
+        () = interrupt.wait() => Err(anyhow!("interrupted")),
+        pass = pass(&mut consumer, arguments) => pass,
+    };
+    consumer.close(CLOSE).await?;
+    pass
 }
 
 async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> anyhow::Result<Pass> {
@@ -129,6 +141,15 @@ async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> anyhow::Result<
         consumer.assign(partitions).await?;
     }
     let tally = read(consumer, arguments.records).await?;
+    measure(consumer, tally, begin, &before).await
+}
+
+async fn measure(
+    consumer: &ConsumerHandle,
+    tally: Tally,
+    begin: Instant,
+    before: &Cost,
+) -> anyhow::Result<Pass> {
     let wall = begin.elapsed();
     let after = Cost::so_far()?;
     let metrics = consumer.metrics().await?;

@@ -180,3 +180,23 @@ choice! {
         Off = "",
     }
 }
+
+choice! {
+    /// How a share consumer acknowledges records, `share.acknowledgement.mode`.
+    ShareAcknowledgementMode {
+        /// The next poll or commit accepts the delivered records.
+        Implicit = "implicit",
+        /// The application acknowledges each record.
+        Explicit = "explicit",
+    }
+}
+
+choice! {
+    /// How a share consumer acquires records, `share.acquire.mode` (KIP-1206).
+    ShareAcquireMode {
+        /// Whole batches, which may exceed `max.poll.records`.
+        BatchOptimized = "batch_optimized",
+        /// At most `max.poll.records`.
+        RecordLimit = "record_limit",
+    }
+}

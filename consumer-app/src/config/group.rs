@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use super::ConsumerConfig;
-use super::choice::{Assignor, GroupProtocol};
+use super::choice::{Assignor, GroupProtocol, ShareAcknowledgementMode, ShareAcquireMode};
 use super::key::{ConfigKey, Field, Nature, Slot};
 use super::kind::{
     Assignors, Flag, Kind, LibrdkafkaFlag, OneOf, Optional, Shown, Span, Text, shown_by_copy,
 };
 use super::section::{returned, section};
 
-shown_by_copy!(GroupProtocol);
+shown_by_copy!(GroupProtocol, ShareAcknowledgementMode, ShareAcquireMode);
 
 section! {
     /// Groups. Without `group.id` these have no effect.
@@ -56,11 +56,20 @@ section! {
 
     /// Whether a pattern subscription excludes internal topics.
     "exclude.internal.topics" => pub exclude_internal_topics: bool = Flag, true;
+
+    /// For share consumers only: with `implicit`, the next poll or commit accepts the delivered records.
+    "share.acknowledgement.mode" => pub share_acknowledgement_mode: ShareAcknowledgementMode
+        = OneOf::<ShareAcknowledgementMode>::in_any_case(), ShareAcknowledgementMode::Implicit;
+
+    /// For share consumers only: `batch_optimized`, Java's default, is cheaper but may exceed `max.poll.records`.
+    "share.acquire.mode" => pub share_acquire_mode: ShareAcquireMode
+        = OneOf::<ShareAcquireMode>::in_any_case(), ShareAcquireMode::RecordLimit;
 }
 
 impl ConsumerConfig {
-    /// Turns off automatic commits and automatic offset storage.
+    /// Turns off automatic commits, automatic offset storage and implicit acknowledgement.
     pub(crate) const fn commit_manually(&mut self) {
+        self.group.share_acknowledgement_mode = ShareAcknowledgementMode::Explicit;
         self.group.auto_commit_asked = false;
         self.group.enable_auto_offset_store = false;
     }

@@ -13,7 +13,7 @@ use session_actor::machine::SessionConfig;
 use crate::config::{ConsumerConfig, MetadataRecoveryStrategy, OffsetReset};
 use crate::reader::ReaderOptions;
 
-pub(super) fn reader(config: &ConsumerConfig) -> ReaderOptions {
+pub(crate) fn reader(config: &ConsumerConfig) -> ReaderOptions {
     ReaderOptions {
         max_poll_records: size(config.max_poll_records()),
         isolation_level: config.isolation_level(),

@@ -12,6 +12,7 @@ use coordinator_actor::messages::{self, GroupFailed};
 use fetch_actor::messages::CloseAll;
 use kafka_types::ClusterSnapshot;
 use producer_actor::Producer;
+use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
 use tracing::{debug, error};
 
@@ -63,6 +64,9 @@ impl Handler<ActorFailed> for FacadeActor {
                 done: oneshot::channel().0,
             });
         }
+        if let Some(share) = &self.ports.share {
+            share.do_send(ShareCommand::Close(FAILED_CLOSE, oneshot::channel().0));
+        }
         self.ports.buffer.do_send(WakeReader);
     }
 }
@@ -105,8 +109,13 @@ impl Handler<Close> for FacadeActor {
             });
             (coordinator, left)
         });
-        let fetch = self.ports.fetch.clone();
+        let (fetch, share) = (self.ports.fetch.clone(), self.ports.share.clone());
         let closing = async move {
+            if let Some(share) = share {
+                let (done, closed) = oneshot::channel();
+                share.do_send(ShareCommand::Close(message.timeout, done));
+                let _ = closed.await;
+            }
             if let Some((coordinator, left)) = left {
                 // The coordinator must outlive its timeout to report lost partitions to the listener.
                 let _ = left.await;

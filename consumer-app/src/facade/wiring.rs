@@ -154,15 +154,19 @@ impl<R: Route> Wiring<R> {
             connector: Arc::clone(&self.plan.connector),
         };
         let coordinator = ports.coordinator.iter().map(|actor| route.to(actor));
+        let share = ports.share.iter().map(|actor| route.to(actor));
         // The facade keeps the broker list for a producer that starts later.
         let others = [route.to(&ports.fetch), ports.facade.clone().recipient()];
         let neighbours = metadata_actor::Neighbours {
-            snapshot: coordinator.chain(others).collect(),
+            snapshot: coordinator.chain(share).chain(others).collect(),
             found: route.to(&ports.buffer),
             epochs_end: route.to(&ports.buffer),
             recreated: route.to(&ports.buffer),
             report: route.to(&ports.buffer),
-            wake_reader: route.to(&ports.buffer),
+            wake_reader: ports
+                .share
+                .as_ref()
+                .map_or_else(|| route.to(&ports.buffer), |share| route.to(share)),
         };
         let status = Box::new(ports.status.clone());
         let actor = MetadataActor::new(settings::metadata(config), options, neighbours, status);
@@ -184,7 +188,7 @@ impl<R: Route> Wiring<R> {
         }
     }
 
-    fn vital(&self, actor: &'static str) -> Vital {
+    pub(super) fn vital(&self, actor: &'static str) -> Vital {
         Vital::new(actor, self.route.to(&self.ports.facade))
     }
 }

@@ -7,7 +7,7 @@ use coordinator_actor::{GroupConfig, GroupProtocol};
 
 use super::Callbacks;
 use crate::config::{self, ConsumerConfig};
-use crate::facade::{bootstrap, reconnect, retry};
+use crate::facade::{SharePlan, bootstrap, reconnect, retry};
 
 /// What a key cannot say.
 #[derive(Clone, Default)]
@@ -15,15 +15,20 @@ pub(crate) struct Membership {
     /// In place of `partition.assignment.strategy`, if there are any.
     pub(crate) assignors: Vec<Arc<dyn Assignor>>,
     pub(crate) listener: Option<Arc<dyn Callbacks>>,
+    /// Makes `group.id` a share group.
+    pub(crate) share: Option<SharePlan>,
 }
 
-/// `None` without `group.id`.
+/// `None` without a consumer group.
 pub(crate) fn group_config(
     config: &ConsumerConfig,
     membership: &Membership,
 ) -> Option<GroupConfig> {
     Some(GroupConfig {
-        group_id: config.group_id()?.into(),
+        group_id: config
+            .group_id()
+            .filter(|_| membership.share.is_none())?
+            .into(),
         instance_id: config.group_instance_id().map(Into::into),
         protocol: protocol(config, membership),
         max_poll_interval: config.max_poll_interval(),

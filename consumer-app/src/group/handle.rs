@@ -15,6 +15,8 @@ use coordinator_actor::{
 };
 use futures_util::future::Either;
 use kafka_types::TopicPartition;
+use share_actor::ShareError;
+use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
 
 use crate::config::GroupProtocol;
@@ -92,14 +94,15 @@ impl ConsumerHandle {
     /// # Errors
     /// [`Error::Closed`].
     pub fn unsubscribe(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
-        self.ports
-            .status
-            .leave(|mode| match (&self.ports.coordinator, mode) {
+        self.ports.status.leave(|mode| {
+            self.send_to_share(ShareCommand::Subscribe(BTreeSet::new()));
+            match (&self.ports.coordinator, mode) {
                 (Some(coordinator), Mode::Subscribed) => {
                     Either::Left(self.command(coordinator, Unsubscribe))
                 }
                 _ => Either::Right(self.command(&self.ports.buffer, Assign(Vec::new()))),
-            })
+            }
+        })
     }
 
     /// The current subscription, if any.
@@ -255,6 +258,9 @@ impl ConsumerHandle {
     }
 
     fn coordinator(&self) -> Result<&Addr<CoordinatorActor>> {
+        if self.ports.share.is_some() {
+            return Err(ShareError::NotApplicable.into());
+        }
         let coordinator = self.ports.coordinator.as_ref();
         coordinator.ok_or(GroupError::NoGroup.into())
     }

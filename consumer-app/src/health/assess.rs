@@ -18,6 +18,7 @@ pub(super) fn assess(
     if reports.mode != Mode::Idle {
         problems.extend(cluster(reports));
         problems.extend(group(reports));
+        problems.extend(super::share::problems(reports));
         problems.extend(stalls(partitions));
         problems.extend(held_memory(memory));
     }
@@ -48,7 +49,8 @@ fn application(reports: &Reports, max_poll_interval: Duration) -> Option<Problem
 
 fn cluster(reports: &Reports) -> Option<Problem> {
     if let Some(cause) = lasting(&reports.metadata.outage) {
-        let is_fetching = reports.lanes.values().any(|lane| lane.is_fetching);
+        let is_fetching = reports.lanes.values().any(|lane| lane.is_fetching)
+            || super::share::is_fetching(reports);
         let severity = if is_fetching { Degraded } else { NotReady };
         let message = format!("Metadata requests are failing: {cause}");
         return Some(Problem::new(ProblemKind::Unreachable, severity, message));

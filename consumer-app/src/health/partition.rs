@@ -114,7 +114,7 @@ impl PartitionStatus {
         )
     }
 
-    const fn of_code(code: ErrorCode) -> Self {
+    pub(super) const fn of_code(code: ErrorCode) -> Self {
         match code {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => Self::Unauthorized,
             ErrorCode::LEADER_NOT_AVAILABLE => Self::NoLeader,
@@ -138,7 +138,7 @@ impl PartitionStatus {
         }
     }
 
-    fn because(self, detail: impl ToString) -> Diagnosis {
+    pub(super) fn because(self, detail: impl ToString) -> Diagnosis {
         (self, Some(detail.to_string()))
     }
 }
@@ -215,7 +215,14 @@ impl PartitionSnapshot {
     }
 }
 
-type Diagnosis = (PartitionStatus, Option<String>);
+pub(super) type Diagnosis = (PartitionStatus, Option<String>);
+
+pub(super) fn stuck(Unfinished { offset, age, .. }: Unfinished) -> Diagnosis {
+    PartitionStatus::HandlerStuck.because(format_args!(
+        "offset {offset} is unfinished after {} s",
+        age.as_secs()
+    ))
+}
 
 struct Evidence<'a> {
     reports: &'a Reports,
@@ -235,15 +242,7 @@ impl Evidence<'_> {
 
     fn held_back(&self) -> Option<Diagnosis> {
         match self.unfinished {
-            Some(Unfinished {
-                is_stuck: true,
-                offset,
-                age,
-                ..
-            }) => Some(PartitionStatus::HandlerStuck.because(format_args!(
-                "offset {offset} is unfinished after {} s",
-                age.as_secs()
-            ))),
+            Some(record) if record.is_stuck => Some(stuck(record)),
             Some(record) if record.is_partition_full => Some((PartitionStatus::HandlersBusy, None)),
             _ => self
                 .state

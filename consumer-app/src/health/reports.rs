@@ -13,6 +13,7 @@ use kafka_types::{NodeId, TopicPartition};
 use kafka_wire::WireError;
 use metadata_actor::MetadataReport;
 use session_actor::{LaneReport, SessionActor};
+use share_actor::ShareReport;
 
 use crate::metrics::application::clock;
 use crate::status::Mode;
@@ -78,6 +79,7 @@ pub(super) struct Reports {
     pub(super) buffer: BufferReport,
     pub(super) metadata: MetadataReport,
     pub(super) group: Option<GroupReport>,
+    pub(super) share: Option<ShareReport>,
     pub(super) lanes: BTreeMap<(NodeId, Lane), LaneReport>,
     pub(super) handlers: HandlerReport,
 }
@@ -103,6 +105,7 @@ impl Reports {
             join_all(lanes.iter().map(|lane| lane.send(Inspect::default()))),
         )
         .await;
+        let share = handle.share_report().await?;
         // A lane may stop at any time.
         let lanes = lanes.into_iter().filter_map(|report| report.ok()?);
         let handlers = ports.registry.handlers.get().and_then(Weak::upgrade);
@@ -121,6 +124,7 @@ impl Reports {
             buffer: buffer.map_err(|_| status.gone())?,
             metadata: metadata.map_err(|_| status.gone())?,
             group: group.transpose().map_err(|_| status.gone())?,
+            share,
             lanes: lanes.map(|lane| ((lane.node, lane.lane), lane)).collect(),
             handlers: handlers
                 .map(|handlers| handlers.report())

@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 
 use super::assess::assess;
 use super::reports::Reports;
-use super::{Health, PartitionSnapshot};
+use super::{Health, PartitionSnapshot, share};
 use crate::ConsumerHandle;
 
 /// The state of a consumer at one moment. It contains no credentials and no record contents. Durations are serialised in
@@ -81,7 +81,7 @@ pub struct BrokerSnapshot {
 #[derive(Debug, Clone, Copy, Serialize)]
 #[non_exhaustive]
 pub struct FetchSessionSnapshot {
-    /// The id that the broker chose.
+    /// The id that the broker chose; 0 for a share session.
     pub id: i32,
     /// It increases with each response.
     pub epoch: i32,
@@ -141,6 +141,7 @@ impl Snapshot {
         let assigned = reports.buffer.partitions.iter();
         let mut partitions: Vec<_> = assigned
             .map(|(state, fetch)| PartitionSnapshot::new(reports, state, fetch))
+            .chain(share::partitions(reports))
             .collect();
         partitions.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
         let memory = MemorySnapshot {
@@ -169,9 +170,11 @@ impl Snapshot {
             group: reports
                 .group
                 .as_ref()
-                .map(|group| GroupSnapshot::new(group, now)),
+                .map(|group| GroupSnapshot::new(group, now))
+                .or_else(|| reports.share.as_ref().map(share::group)),
             brokers: brokers
                 .map(|(node, address)| BrokerSnapshot::new(reports, *node, address))
+                .map(|broker| share::with_session(broker, reports))
                 .collect(),
             partitions,
         }

@@ -11,6 +11,7 @@ use coordinator_actor::GroupCounts;
 use kafka_types::TopicPartition;
 use kafka_wire::fetch::IsolationLevel;
 use session_actor::{FetchSamples, FetchStats};
+use share_actor::{ShareMetrics, ShareReport};
 
 use super::application::{ApplicationStats, ListenerMetrics, PollMetrics};
 
@@ -67,8 +68,10 @@ pub struct Metrics {
     pub polls: PollMetrics,
     /// Rebalance listener latency.
     pub listener: ListenerMetrics,
-    /// Group metrics; `None` without `group.id`.
+    /// Group metrics; `None` outside a consumer group.
     pub group: Option<GroupCounts>,
+    /// Acknowledgements and locks; `None` outside a share group. In one, the fetch metrics count ShareFetch requests.
+    pub share: Option<ShareMetrics>,
     /// The sum over the topics that were removed from `topics`.
     expired: Portion,
 }
@@ -183,11 +186,29 @@ impl Sources {
             polls: self.application.polls(now),
             listener: self.application.listener(now),
             group,
+            share: None,
         }
     }
 }
 
 impl Metrics {
+    pub(crate) fn add_share(&mut self, report: &ShareReport, now: Instant) {
+        let traffic = &report.traffic;
+        self.share = Some(report.metrics);
+        self.fetch_requests = traffic.fetch_requests;
+        self.fetch_responses = traffic.fetch_responses;
+        self.data_bearing_responses = traffic.responses_with_records;
+        self.bytes_received = traffic.bytes_received;
+        self.fetch = FetchSamples {
+            latency: traffic.latency.read(now),
+            size: traffic.size.read(now),
+            throttle: traffic.throttle.read(now),
+        };
+        self.sessions_lost = traffic.sessions_lost;
+        self.fetch_connections = traffic.connections;
+        self.messages = traffic.messages;
+    }
+
     fn sum(&self, of: impl Fn(&ConsumedCounts) -> f64) -> f64 {
         self.topics.values().map(of).sum()
     }

@@ -326,4 +326,13 @@ static DEFINITIONS: &[MetricDefinition] = &[
     own("replies-discarded-total", Counter, "responses", "Responses discarded after waiting too long for memory.", Client(|m| Some(m.discarded_replies as f64))),
     own("paused-fetches-dropped-total", Counter, "fetches", "Buffered fetches of paused partitions evicted under memory pressure; they are refetched.", Client(|m| Some(m.paused_fetches_dropped as f64))),
     own("replies-overdrawn-total", Counter, "responses", "Responses read although `buffer.memory` was full.", Client(|m| Some(m.overdrawn_replies as f64))),
+
+    own("share-locks-held", Gauge, "records", "Share groups: acquired offsets without an acknowledgement.", Client(|m| Some(m.share?.locks_held as f64))),
+    own("share-locks-lost-total", Counter, "records", "Share groups: locks that expired or ended with their connection.", Client(|m| Some(m.share?.locks_lost as f64))),
+    own("share-redelivered-total", Counter, "records", "Share groups: offsets acquired with a delivery count above 1.", Client(|m| Some(m.share?.redelivered as f64))),
+    own("share-accepted-total", Counter, "records", "Share groups: confirmed accepts.", Client(|m| Some(m.share?.accepted as f64))),
+    own("share-released-total", Counter, "records", "Share groups: confirmed releases.", Client(|m| Some(m.share?.released as f64))),
+    own("share-rejected-total", Counter, "records", "Share groups: confirmed rejects.", Client(|m| Some(m.share?.rejected as f64))),
+    own("share-renewed-total", Counter, "records", "Share groups: confirmed renewals.", Client(|m| Some(m.share?.renewed as f64))),
+    own("share-acknowledgement-errors-total", Counter, "records", "Share groups: records whose acknowledgement failed.", Client(|m| Some(m.share?.acknowledgement_errors as f64))),
 ];

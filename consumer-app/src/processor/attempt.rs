@@ -17,6 +17,7 @@ use super::settings::LastResort;
 use super::shared::Shared;
 use super::{BoxError, DeadLetter, Delivery, Failure, ProcessorError, ProcessorMetrics, span};
 use crate::metrics::application::clock;
+use crate::share::AcknowledgeType;
 
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
 pub(super) struct Attempt {
@@ -114,14 +115,24 @@ impl Attempt {
     }
 
     pub(super) fn succeed(self) {
-        self.finish(|totals| &mut totals.succeeded);
+        self.finish(AcknowledgeType::Accept, |totals| &mut totals.succeeded);
     }
 
-    fn finish(mut self, total: impl FnOnce(&mut ProcessorMetrics) -> &mut u64) {
+    fn finish(
+        mut self,
+        kind: AcknowledgeType,
+        total: impl FnOnce(&mut ProcessorMetrics) -> &mut u64,
+    ) {
         let count = self.len() as u64;
         let Some(work) = self.work.take() else { return };
         self.shared.with(|state| {
             *total(&mut state.totals) += count;
+            let locks = std::iter::once(&work.first)
+                .chain(&work.rest)
+                .filter_map(|job| job.record.lock.as_ref());
+            state
+                .acknowledgements
+                .extend(locks.map(|lock| (lock.receipt.clone(), kind)));
             state.scheduler.settle(work, Outcome::Finished);
         });
     }
@@ -156,7 +167,7 @@ impl Attempt {
             // A delivery may be dropped before the application has seen it.
             LastResort::Skip if !matches!(failure, Failure::Dropped) => {
                 log("skipping the record");
-                self.finish(|totals| &mut totals.skipped);
+                self.finish(AcknowledgeType::Reject, |totals| &mut totals.skipped);
             }
             LastResort::Stop | LastResort::Skip => self.shared.fail(ProcessorError::RecordFailed {
                 partition,
@@ -197,7 +208,8 @@ impl Attempt {
             .supervise(async { sink.write_boxed(letter).await }, None)
             .await
         {
-            Some(Ok(())) => self.finish(|totals| &mut totals.dead_letters),
+            // A reject could make the broker write a second dead letter.
+            Some(Ok(())) => self.finish(AcknowledgeType::Accept, |totals| &mut totals.dead_letters),
             Some(Err(cause)) => self.shared.fail(ProcessorError::DeadLetterFailed {
                 partition: self.first.topic_partition().clone(),
                 offset: self.first.offset(),

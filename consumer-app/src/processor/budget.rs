@@ -59,7 +59,7 @@ impl Budget {
         self.free().min(self.share / 4 + self.pool_free() / 2)
     }
 
-    const fn free(&self) -> u64 {
+    pub(super) const fn free(&self) -> u64 {
         self.limit.saturating_sub(self.used)
     }
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use tokio::sync::SetOnce;
 
 use super::BoxError;
+use super::share_group::Lock;
 use crate::decode::decode_field;
 use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicPartition};
 
@@ -25,6 +26,8 @@ pub(super) struct Received {
     pub(super) record: OwnedRecord,
     /// The number of schema lookups that are running for it.
     pub(super) lookups: AtomicU32,
+    /// In a share group.
+    pub(super) lock: Option<Box<Lock>>,
 }
 
 /// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
@@ -38,6 +41,12 @@ impl Delivery {
     /// The attempt, from 1. The count restarts when the partition is assigned again.
     pub const fn attempt(&self) -> u32 {
         self.attempt
+    }
+
+    /// In a [share group](super::Processor::share_group), how often the broker has delivered the record, from 1. Retries do not
+    /// increase it.
+    pub fn delivery_count(&self) -> Option<u16> {
+        self.received.lock.as_ref().map(|lock| lock.delivery_count)
     }
 
     pub(crate) fn lookups(&self) -> &AtomicU32 {

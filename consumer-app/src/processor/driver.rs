@@ -17,12 +17,12 @@ use super::intake::Intake;
 use super::settings::LastResort;
 use super::shared::Shared;
 use super::stuck::StuckWatch;
-use super::{Processor, ProcessorError, commits, fence};
+use super::{Processor, ProcessorError, commits, fence, share_group};
 use crate::metrics::application::clock;
-use crate::{Consumer, Error};
+use crate::{Consumer, Error, ShareConsumer};
 
 /// The limit for the final commit after a full drain, and again for leaving the group.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A started processor. Dropping it makes the driver commit and close in the background.
 pub(super) struct Running {
@@ -55,19 +55,34 @@ impl<S> Processor<S> {
         }
         let runtime = Handle::try_current().map_err(cannot_start)?;
         let (processor, is_local) = (self.handle(), self.settings.is_local);
-        let builder = self.builder.for_processor(|application| {
-            Arc::new(Listener {
-                processor,
-                application,
-            })
-        });
+        let (builder, share_events) = if self.settings.is_share_group {
+            let (builder, events) = self.builder.for_share_processor();
+            (builder, Some(events))
+        } else {
+            (
+                self.builder.for_processor(|application| {
+                    Arc::new(Listener {
+                        processor,
+                        application,
+                    })
+                }),
+                None,
+            )
+        };
         let consumer = if is_local {
             builder.spawn_local()?
         } else {
             builder.build().await?
         };
-        consumer.subscribe(&self.settings.topics).await?;
         let handle = consumer.handle();
+        let member = if let Some(events) = share_events {
+            let mut consumer = ShareConsumer::new(consumer, events);
+            consumer.subscribe(&self.settings.topics).await?;
+            Member::Share(Box::new(consumer))
+        } else {
+            consumer.subscribe(&self.settings.topics).await?;
+            Member::Consumer(Box::new(consumer))
+        };
         let last_resort = match self.settings.dead_letter_topic.as_deref() {
             Some(topic) => LastResort::DeadLetter(Arc::new(TopicSink {
                 producer: handle.producer().await?,
@@ -84,14 +99,14 @@ impl<S> Processor<S> {
         };
         if is_local {
             tokio::task::spawn_local(async move {
-                drive(&shared, consumer).await;
+                drive(&shared, member).await;
                 drop(end);
             });
         } else {
             let thread = std::thread::Builder::new().name("kafka-processor".to_owned());
             let spawned = thread.spawn(move || {
                 match Builder::new_current_thread().enable_all().build() {
-                    Ok(runtime) => runtime.block_on(drive(&shared, consumer)),
+                    Ok(runtime) => runtime.block_on(drive(&shared, member)),
                     Err(error) => shared.fail(cannot_start(error)),
                 }
                 drop(end);
@@ -106,8 +121,36 @@ fn cannot_start(error: impl ToString) -> ProcessorError {
     Error::Start(error.to_string()).into()
 }
 
-async fn drive(shared: &Arc<Shared>, mut consumer: Consumer) {
+enum Member {
+    Consumer(Box<Consumer>),
+    Share(Box<ShareConsumer>),
+}
+
+async fn drive(shared: &Arc<Shared>, mut member: Member) {
     let stuck = StuckWatch::register(shared);
+    let run = async {
+        match &mut member {
+            Member::Consumer(consumer) => run_consumer_group(shared, consumer).await,
+            Member::Share(consumer) => share_group::run(shared, consumer).await,
+        }
+    };
+    let life = async {
+        tokio::select! {
+            biased;
+            never = end_backoffs(shared) => match never {},
+            never = stuck.run() => match never {},
+            result = run => result,
+        }
+    };
+    // The application's rebalance listener may panic.
+    let result = AssertUnwindSafe(life).catch_unwind().await;
+    if let Err(error) = result.unwrap_or(Err(Error::Failed)) {
+        shared.fail(error.into());
+        handover::release(shared, &shared.assigned());
+    }
+}
+
+async fn run_consumer_group(shared: &Shared, consumer: &mut Consumer) -> Result<(), Error> {
     let shutdown = async {
         shared.stopping.wait().await;
         handover::hand_back(
@@ -118,24 +161,14 @@ async fn drive(shared: &Arc<Shared>, mut consumer: Consumer) {
         )
         .await
     };
-    let life = async {
-        let committed = tokio::select! {
-            biased;
-            committed = shutdown => committed,
-            never = fence::watch_membership(shared) => match never {},
-            never = end_backoffs(shared) => match never {},
-            never = commits::commit_periodically(shared) => match never {},
-            never = stuck.run() => match never {},
-            never = Intake::new(shared).run(&mut consumer) => match never {},
-        };
-        committed.and(consumer.close(CLOSE_TIMEOUT).await)
+    let committed = tokio::select! {
+        biased;
+        committed = shutdown => committed,
+        never = fence::watch_membership(shared) => match never {},
+        never = commits::commit_periodically(shared) => match never {},
+        never = Intake::new(shared).run(consumer) => match never {},
     };
-    // The application's rebalance listener may panic.
-    let result = AssertUnwindSafe(life).catch_unwind().await;
-    if let Err(error) = result.unwrap_or(Err(Error::Failed)) {
-        shared.fail(error.into());
-        handover::release(shared, &shared.assigned());
-    }
+    committed.and(consumer.close(CLOSE_TIMEOUT).await)
 }
 
 async fn end_backoffs(shared: &Shared) -> Infallible {

@@ -19,10 +19,10 @@ use crate::{
     Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
 };
 
-const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+pub(super) const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long cancelled handlers have to be dropped. One that blocks its thread is not waited for any longer.
-const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
+pub(super) const CANCEL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The processor's rebalance listener. It calls the application's listener when no handler of the partitions is running.
 pub(super) struct Listener {

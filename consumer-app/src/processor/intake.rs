@@ -17,7 +17,7 @@ use crate::metrics::application::clock;
 use crate::{Consumer, Error, ErrorCode, PartitionError, PartitionRecords, Records};
 
 /// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
-const RECORD_OVERHEAD: u64 = 480;
+pub(super) const RECORD_OVERHEAD: u64 = 480;
 
 /// How often rebalances are checked while no records are wanted.
 const IDLE_INTERVAL: Duration = Duration::from_millis(50);
@@ -133,7 +133,7 @@ impl<'a> Intake<'a> {
             && let Some(assignment) = &assignment
             && let Some(record) = records.next()
         {
-            let key = match self.shared.settings.order {
+            let key = match self.shared.settings.order.unwrap_or_default() {
                 Order::Key => Some(OrderKey(self.hasher.hash_one(record.key()))),
                 Order::Partition => Some(OrderKey(0)),
                 Order::Unordered => None,
@@ -148,6 +148,7 @@ impl<'a> Intake<'a> {
                     assignment: Arc::clone(assignment),
                     record,
                     lookups: 0.into(),
+                    lock: None,
                 }),
                 key,
                 bytes,
@@ -165,7 +166,7 @@ impl<'a> Intake<'a> {
 }
 
 /// Whether the consumer can recover without an operator. Nobody would notice an endless retry with a wrong password or ACL.
-fn is_transient(error: &Error) -> bool {
+pub(super) fn is_transient(error: &Error) -> bool {
     match error {
         Error::Unreachable { source } => source.is_retriable(),
         Error::Partition(

@@ -196,6 +196,28 @@ impl<T> Scheduler<T> {
         }
     }
 
+    /// How many more records could start at once, with room kept for those that wait or are in backoff.
+    pub(super) fn vacancies(&self) -> usize {
+        let waiting: usize = self
+            .turns
+            .iter()
+            .map(|id| self.partitions[*id].queue.len())
+            .sum();
+        let slots = (self.limits.concurrency - self.running).saturating_sub(self.backoffs.len());
+        slots
+            .saturating_mul(self.limits.batch_size)
+            .saturating_sub(waiting)
+    }
+
+    pub(super) const fn free_bytes(&self) -> u64 {
+        self.budget.free()
+    }
+
+    /// Whether a record is running or ready to start.
+    pub(super) fn is_busy(&self) -> bool {
+        self.running > 0 || !self.turns.is_empty()
+    }
+
     /// The bytes that may be admitted for a partition. The last record may exceed them.
     pub(super) fn room(&self, name: &TopicPartition) -> u64 {
         self.get(name)

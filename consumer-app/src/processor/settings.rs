@@ -33,7 +33,8 @@ pub(super) enum LastResort {
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) topics: Vec<String>,
-    pub(super) order: Order,
+    pub(super) order: Option<Order>,
+    pub(super) is_share_group: bool,
     pub(super) concurrency: usize,
     pub(super) batch_size: usize,
     pub(super) max_attempts: u32,
@@ -49,7 +50,8 @@ impl Settings {
     pub(super) fn new(topics: Vec<String>) -> Self {
         Self {
             topics,
-            order: Order::default(),
+            order: None,
+            is_share_group: false,
             concurrency: 16,
             batch_size: 1,
             max_attempts: 5,
@@ -84,6 +86,10 @@ impl Settings {
             (
                 (1..=100_000).contains(&self.concurrency),
                 "concurrency must be from 1 to 100000",
+            ),
+            (
+                !self.is_share_group || self.order.is_none_or(|order| order == Order::Unordered),
+                "a share group delivers in no order; use Order::Unordered, or a consumer group",
             ),
             (self.batch_size > 0, "the batch size must be at least 1"),
             (self.max_attempts > 0, "max_attempts must be at least 1"),

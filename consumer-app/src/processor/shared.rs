@@ -13,6 +13,7 @@ use super::scheduler::{Limits, Scheduler, Work};
 use super::settings::{LastResort, Settings};
 use super::{ProcessorError, ProcessorMetrics, metadata};
 use crate::metrics::application::clock;
+use crate::share::{AcknowledgeType, Receipt};
 use crate::{ConsumerHandle, Error, OffsetAndMetadata, TopicPartition};
 
 pub(super) struct Shared {
@@ -22,7 +23,7 @@ pub(super) struct Shared {
     /// The application's runtime.
     pub(super) runtime: Handle,
     pub(super) stopping: SetOnce<()>,
-    /// More records are wanted, or a partition can be resumed.
+    /// More records are wanted, a partition can be resumed, or there are acknowledgements.
     pub(super) intake_changed: Notify,
     /// The earliest backoff has changed.
     pub(super) retry_changed: Notify,
@@ -38,6 +39,8 @@ pub(super) struct State {
     /// The last commit of each partition, unless it failed.
     pub(super) sent: BTreeMap<TopicPartition, OffsetAndMetadata>,
     pub(super) metadata_limit: usize,
+    /// In a share group, the finished records that the consumer has yet to acknowledge.
+    pub(super) acknowledgements: Vec<(Receipt, AcknowledgeType)>,
     pub(super) totals: ProcessorMetrics,
     pub(super) jitter: Jitter,
     /// No record may start any more, not even to complete a drain.
@@ -73,6 +76,7 @@ impl Shared {
                 takeovers: 0,
                 sent: BTreeMap::new(),
                 metadata_limit: metadata::MAX_LENGTH,
+                acknowledgements: Vec::new(),
                 totals: ProcessorMetrics::default(),
                 jitter: Jitter::new(fastrand::u64(..)),
                 is_halted: false,
@@ -87,10 +91,14 @@ impl Shared {
 
     /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
     pub(super) fn with<R>(&self, access: impl FnOnce(&mut State) -> R) -> R {
-        let signals = |State { scheduler, .. }: &State| {
+        let signals = |State {
+                           scheduler,
+                           acknowledgements,
+                           ..
+                       }: &State| {
             (
                 scheduler.demand() > 0,
-                scheduler.can_resume(),
+                scheduler.can_resume() || !acknowledgements.is_empty(),
                 scheduler.next_retry(),
             )
         };
@@ -128,6 +136,10 @@ impl Shared {
     pub(super) fn stop(&self) {
         let _ = self.stopping.set(());
         self.with(|state| {
+            // A share group's waiting records have spent a delivery attempt, so they still start.
+            if self.settings.is_share_group && !state.is_halted {
+                return;
+            }
             for name in state.assignments.keys() {
                 state.scheduler.set_open(name, false);
             }
@@ -155,6 +167,10 @@ impl Shared {
     /// Reports an error that does not stop the processor.
     pub(super) fn tolerate(&self, error: Error) {
         warn!(group = self.group(), %error, "consumer error; the processor continues");
+        self.count_error(error);
+    }
+
+    pub(super) fn count_error(&self, error: Error) {
         self.with(|state| {
             state.totals.consumer_errors += 1;
             state.totals.last_consumer_error = Some(error);

@@ -86,7 +86,13 @@ impl Handlers for StuckWatch {
         });
         HandlerReport {
             unfinished: unfinished.collect(),
-            is_saturated: self.shared.with(|state| state.scheduler.demand() == 0),
+            is_saturated: self.shared.with(|state| {
+                if self.shared.settings.is_share_group {
+                    state.scheduler.vacancies() == 0
+                } else {
+                    state.scheduler.demand() == 0
+                }
+            }),
             is_stopping: self.shared.stopping.initialized(),
         }
     }

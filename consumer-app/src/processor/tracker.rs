@@ -46,9 +46,19 @@ pub(super) struct Tracker {
     restored: VecDeque<Range<i64>>,
     restored_epoch: Option<i32>,
     rewinds: u64,
+    /// Offsets arrive in any order, so a lower one is no rewind.
+    is_unordered: bool,
 }
 
 impl Tracker {
+    /// For a share group, where it only reports the [`oldest`](Self::oldest) record.
+    pub(super) fn unordered() -> Self {
+        Self {
+            is_unordered: true,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn restore(Checkpoint { position, finished }: Checkpoint) -> Self {
         Self {
             position: Some(position),
@@ -65,7 +75,7 @@ impl Tracker {
     /// Takes the consumer's position if there is none yet, or if a seek, reset or truncation has moved it back. Offsets from there
     /// on may name other records now, and are forgotten. Earlier records are not delivered again, so they stay unfinished.
     pub(super) fn observe(&mut self, offset: i64) {
-        if self.position.is_none_or(|known| offset < known.offset) {
+        if !self.is_unordered && self.position.is_none_or(|known| offset < known.offset) {
             self.unfinished.split_off(&offset);
             *self = Self {
                 unfinished: std::mem::take(&mut self.unfinished),

@@ -9,6 +9,13 @@ use tracing::warn;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HeldToken(Arc<()>);
 
+impl HeldToken {
+    /// Whether records with a clone of it are alive.
+    pub(crate) fn is_held(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+}
+
 /// Inactive by default, and after its one warning.
 #[derive(Debug, Default)]
 pub(super) struct HeldWatch(Option<HeldToken>);
@@ -24,11 +31,7 @@ impl HeldWatch {
 
     /// What the last poll delivered from these partitions is about to count as processed.
     pub(super) fn check(&mut self, delivered: &[Arc<PartitionState>]) {
-        if self
-            .0
-            .take_if(|token| Arc::strong_count(&token.0) > 1)
-            .is_none()
-        {
+        if self.0.take_if(|token| token.is_held()).is_none() {
             return;
         }
         let mut offsets = delivered.iter().map(|state| state.offsets());

@@ -18,4 +18,5 @@ mod perf;
 mod process;
 mod quickstart;
 mod reasons;
+mod share;
 mod signals;

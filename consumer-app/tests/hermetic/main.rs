@@ -39,6 +39,7 @@ mod scale;
 mod security;
 mod seek_back_and_forth;
 mod seek_pause;
+mod share;
 mod steady_state;
 mod support;
 mod threads;

@@ -6,6 +6,7 @@ mod failures;
 mod memory;
 mod observability;
 mod rebalances;
+mod share_group;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

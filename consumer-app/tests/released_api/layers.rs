@@ -7,7 +7,7 @@ const LAYERS: [&[&str]; 8] = [
     &["buffer-actor", "test-broker", "kafka-auth"],
     &["metadata-actor"],
     &["session-actor", "coordinator-actor", "producer-actor"],
-    &["fetch-actor"],
+    &["fetch-actor", "share-actor"],
     &["consumer-app"],
     &["integration-tests", "stage-bench"],
 ];

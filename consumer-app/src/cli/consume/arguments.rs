@@ -40,6 +40,14 @@ pub(crate) struct Arguments {
     /// Join this group as kcat does: with kcat's output, and -o overrides the committed offsets.
     #[arg(short = 'G', value_name = "GROUP", conflicts_with_all = ["partition", "group"], value_parser = NonEmptyStringValueParser::new())]
     pub(super) kcat_group: Option<String>,
+    /// Join this share group and accept the printed records. The group's own settings determine the start and the isolation level.
+    #[arg(
+        long,
+        value_name = "GROUP",
+        conflicts_with_all = ["partition", "group", "kcat_group", "kcat", "topics", "include", "from", "from_beginning", "exit_at_end", "isolation_level"],
+        value_parser = NonEmptyStringValueParser::new()
+    )]
+    pub(super) share_group: Option<String>,
     /// Where to start: beginning (earliest), latest (end), stored, an offset, -N from the end, an RFC 3339 time or s@MS. Another
     /// -o e@MS stops at that time. Defaults to auto.offset.reset if set, otherwise to latest, or to beginning with --exit-at-end.
     #[arg(
@@ -162,6 +170,9 @@ impl Arguments {
         let mut own = Own::default();
         self.set_reset(&mut own);
         self.set_group(&mut own);
+        if let Some(group) = &self.share_group {
+            own.set_share_group(group);
+        }
         if self.dialect() == Dialect::Kcat {
             // Any key of librdkafka selects its defaults: read_committed, and port 9092 for a bare host.
             own.weak.push(("fetch.wait.max.ms", "500"));

@@ -5,7 +5,7 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use consumer_app::{Consumer, Error, Record, Records, TopicPartition};
+use consumer_app::{Consumer, ConsumerHandle, Error, Record, Records, TopicPartition};
 
 use super::ends::Ends;
 #[cfg(feature = "schema-registry")]
@@ -93,9 +93,26 @@ impl Printer {
         Ok(Reader::Listening)
     }
 
-    async fn broker(
+    /// Prints one record of a share group.
+    pub(super) async fn print_one(
         &mut self,
-        consumer: &Consumer,
+        record: &Record<'_>,
+        broker: Option<i32>,
+    ) -> anyhow::Result<Reader> {
+        let decoded = DecodedFields::NONE;
+        #[cfg(feature = "schema-registry")]
+        let decoded = match &self.decoder {
+            Some(decoder) => &decoder.decode(record, &mut self.writer).await?,
+            None => decoded,
+        };
+        let written = self.writer.write(view(record, broker, decoded));
+        written
+            .with_context(|| format!("{} at offset {}", record.topic_partition(), record.offset()))
+    }
+
+    pub(super) async fn broker(
+        &mut self,
+        consumer: &ConsumerHandle,
         partition: &TopicPartition,
     ) -> Result<Option<i32>, Error> {
         let Some(brokers) = &mut self.brokers else {

@@ -10,8 +10,6 @@ const INTERCEPTORS: KeyStatus =
     KeyStatus::Refused("JVM classes cannot be loaded; do the interceptor's work after `poll`");
 const SECURITY_PROVIDERS: KeyStatus =
     KeyStatus::Refused("JVM classes cannot be loaded; restrict algorithms with ssl.cipher.suites");
-const SHARE_GROUPS: KeyStatus =
-    KeyStatus::Refused("applies only to share consumers; remove it to read in a consumer group");
 const RESOLVED_WHEN_NEEDED: KeyStatus =
     KeyStatus::Skipped("every connection attempt resolves the host and tries all its addresses");
 const NO_REVERSE_LOOKUP: KeyStatus = KeyStatus::Refused(
@@ -128,20 +126,6 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
         &["1"],
         IO_THREADS,
         "Number of I/O threads.",
-    ),
-    row(
-        "share.acknowledgement.mode",
-        "string",
-        &[],
-        SHARE_GROUPS,
-        "How records are acknowledged.",
-    ),
-    row(
-        "share.acquire.mode",
-        "string",
-        &[],
-        SHARE_GROUPS,
-        "How records are acquired.",
     ),
     row(
         "internal.throw.on.fetch.stable.offset.unsupported",

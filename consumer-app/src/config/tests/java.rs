@@ -75,11 +75,11 @@ fn types_and_defaults_are_those_of_java() {
             "org.apache.kafka.common.serialization.ByteArrayDeserializer",
         ),
         ("partition.assignment.strategy", "range,cooperative-sticky"), // the same two, by name
+        ("share.acquire.mode", "record_limit"),
     ]);
     for java in java_keys() {
         let key = find(java.name).unwrap();
         assert_eq!(key.type_name(), java.type_name, "{}", java.name);
-        let is_share = java.name.starts_with("share.");
         let default = key.default_value().unwrap_or_default();
         match different.get(java.name) {
             Some(ours) => assert_eq!(
@@ -89,7 +89,6 @@ fn types_and_defaults_are_those_of_java() {
                 java.name
             ),
             None if default.is_empty() && matches!(key.status(), KeyStatus::Skipped(_)) => {}
-            None if is_share => assert_eq!(default, ""),
             None => assert_eq!(
                 default,
                 java.default.replace("null", "").replace("<required>", ""),

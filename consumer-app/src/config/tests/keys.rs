@@ -10,6 +10,8 @@ use crate::config::*;
 /// key | default | taken | refused; `~` between values, `->` before what a value becomes, `∅` for an empty one.
 const SUPPORTED: &str = "
 bootstrap.servers | | a:9092 ~ a:9092, b:9093 -> a:9092,b:9093 | a ~ ∅ ~ ,
+share.acknowledgement.mode | implicit | explicit ~ IMPLICIT -> implicit | auto ~ ∅
+share.acquire.mode | record_limit | batch_optimized | exact ~ ∅
 schema.registry.url | | x -> [hidden] |
 basic.auth.credentials.source | | x |
 basic.auth.user.info | | x -> [hidden] |
@@ -87,8 +89,6 @@ metrics.sample.window.ms | 30000 |
 metrics.num.samples | 2 |
 metrics.recording.level | INFO |
 io.threads | 1 | 2 ~ 0 ~ x
-share.acknowledgement.mode | | implicit ~ explicit
-share.acquire.mode | | batch_optimized ~ record_limit
 internal.throw.on.fetch.stable.offset.unsupported | false | true
 internal.leave.group.on.close | true | false
 ";

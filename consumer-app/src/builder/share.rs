@@ -1,0 +1,81 @@
+//! Starts a share consumer.
+
+use actix_rt::ArbiterHandle;
+use share_actor::Event;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tracing::warn;
+
+use super::ConsumerBuilder;
+use crate::facade::SharePlan;
+use crate::{Result, ShareConsumer};
+
+impl ConsumerBuilder {
+    /// Like [`build`](Self::build), for a member of the [share group](crate::share) `group.id`.
+    ///
+    /// # Errors
+    /// As [`build`](Self::build). `auto.offset.reset`, `isolation.level` and `enable.auto.commit` are configuration errors.
+    pub async fn build_share(mut self) -> Result<ShareConsumer> {
+        let events = self.join_share_group();
+        Ok(ShareConsumer::new(self.build().await?, events))
+    }
+
+    /// Like [`spawn_in`](Self::spawn_in), for a share consumer.
+    ///
+    /// # Errors
+    /// As [`build_share`](Self::build_share).
+    pub async fn spawn_share_in(mut self, arbiter: &ArbiterHandle) -> Result<ShareConsumer> {
+        let events = self.join_share_group();
+        Ok(ShareConsumer::new(self.spawn_in(arbiter).await?, events))
+    }
+
+    /// Like [`spawn_local`](Self::spawn_local), for a share consumer.
+    ///
+    /// # Errors
+    /// As [`build_share`](Self::build_share).
+    pub fn spawn_share_local(mut self) -> Result<ShareConsumer> {
+        let events = self.join_share_group();
+        Ok(ShareConsumer::new(self.spawn_local()?, events))
+    }
+
+    /// Leaves the acknowledgements and half of `buffer.memory` to a processor, and renews its locks.
+    pub(crate) fn for_share_processor(mut self) -> (Self, UnboundedReceiver<Event>) {
+        self.config.commit_manually();
+        self.config.halve_buffer_memory();
+        let (events, receiver) = unbounded_channel();
+        self.membership.share = Some(SharePlan {
+            events,
+            renews_locks: true,
+        });
+        (self, receiver)
+    }
+
+    fn join_share_group(&mut self) -> UnboundedReceiver<Event> {
+        let (events, receiver) = unbounded_channel();
+        self.membership.share = Some(SharePlan {
+            events,
+            renews_locks: false,
+        });
+        receiver
+    }
+
+    pub(super) fn check_group_type(&mut self) {
+        if self.membership.share.is_none() {
+            return self.errors.extend(self.config.errors_outside_share_group());
+        }
+        self.errors.extend(self.config.errors_in_share_group());
+        let mut ignored = self.config.ignored_in_share_group();
+        ignored.extend(
+            self.membership
+                .listener
+                .is_some()
+                .then_some("rebalance_listener"),
+        );
+        ignored.extend(self.membership.assignors.first().map(|_| "assignors"));
+        if !ignored.is_empty() {
+            warn!(
+                "these settings have no effect in a share group: {}",
+                ignored.join(", ")
+            );
+        }
+    }
+}

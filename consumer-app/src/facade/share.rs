@@ -1,0 +1,46 @@
+//! Starts the actor of a share consumer.
+
+use actix::Context;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use share_actor::{Event, ShareActor, ShareConfig};
+use tokio::sync::mpsc::UnboundedSender;
+
+use super::settings;
+use super::wiring::{Direct, Wiring};
+
+#[derive(Clone)]
+pub(crate) struct SharePlan {
+    pub(crate) events: UnboundedSender<Event>,
+    pub(crate) renews_locks: bool,
+}
+
+impl Wiring<Direct> {
+    pub(super) fn start_share(&self, context: Context<ShareActor>, plan: &SharePlan) {
+        let (config, ports) = (&self.plan.config, self.ports.clone());
+        let member_id = BASE64_URL_SAFE_NO_PAD.encode(fastrand::u128(..).to_be_bytes());
+        let mut share = ShareConfig::new(
+            config.group_id().unwrap_or_default().into(),
+            member_id.into(),
+        );
+        share.rack = Some(config.client_rack())
+            .filter(|rack| !rack.is_empty())
+            .map(Into::into);
+        share.max_partition_bytes = config.max_partition_fetch_bytes().unsigned_abs().into();
+        share.max_poll_interval = config.max_poll_interval();
+        share.request_timeout = config.request_timeout();
+        share.api_timeout = config.default_api_timeout();
+        share.retry = settings::retry(config);
+        share.reconnect = settings::reconnect(config);
+        share.renews_locks = plan.renews_locks;
+        let actor = ShareActor::new(
+            share,
+            self.link_options(),
+            ports.metadata,
+            ports.memory,
+            ports.shared,
+            plan.events.clone(),
+            fastrand::u64(..),
+        );
+        context.run(actor.watched(self.vital("share")));
+    }
+}

@@ -1,0 +1,153 @@
+//! The diagnosis of a share consumer. Its responses carry no log offsets, so positions and lag are unknown.
+
+use std::time::Duration;
+
+use kafka_types::NodeId;
+use share_actor::{PartitionReport, SessionReport, ShareError, ShareReport};
+
+use super::HealthStatus::{Degraded, NotReady};
+use super::partition::{Diagnosis, stuck};
+use super::reports::{GRACE, Reports};
+use super::{
+    BrokerSnapshot, FetchSessionSnapshot, GroupSnapshot, PartitionSnapshot, PartitionStatus,
+    Problem, ProblemKind,
+};
+
+pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
+    let Some(share) = &reports.share else {
+        return Vec::new();
+    };
+    let membership = match lasting(&share.failure) {
+        Some(error) => Some(Problem::new(ProblemKind::GroupUnavailable, NotReady, error)),
+        None if share.member.is_none() => Some(Problem::new(
+            ProblemKind::Joining,
+            NotReady,
+            format!("joining share group {}", share.group_id),
+        )),
+        None => None,
+    };
+    let severity = if share.partitions.is_empty() {
+        NotReady
+    } else {
+        Degraded
+    };
+    let missing = reports.metadata.cluster.missing.iter();
+    let missing = missing.map(|(topic, code)| {
+        Problem::new(
+            ProblemKind::TopicUnavailable,
+            severity,
+            format!("topic {topic}: Metadata returned {code}"),
+        )
+    });
+    membership.into_iter().chain(missing).collect()
+}
+
+pub(super) fn is_fetching(reports: &Reports) -> bool {
+    reports
+        .share
+        .iter()
+        .flat_map(|share| share.sessions.values())
+        .any(|session| session.epoch > 0)
+}
+
+pub(super) fn group(share: &ShareReport) -> GroupSnapshot {
+    let (member_id, generation) = share
+        .member
+        .as_ref()
+        .map(|(id, epoch)| (id.to_string(), *epoch))
+        .unzip();
+    GroupSnapshot {
+        id: share.group_id.to_string(),
+        member_id,
+        generation,
+        coordinator: share.coordinator,
+        is_rebalancing: false,
+        rebalances: Vec::new(),
+    }
+}
+
+pub(super) fn with_session(broker: BrokerSnapshot, reports: &Reports) -> BrokerSnapshot {
+    let Some(session) = session(reports, NodeId(broker.id)) else {
+        return broker;
+    };
+    let SessionReport {
+        epoch, partitions, ..
+    } = *session;
+    BrokerSnapshot {
+        connections: session.is_connected.into(),
+        session: (epoch > 0).then_some(FetchSessionSnapshot {
+            id: 0,
+            epoch,
+            partitions,
+        }),
+        throttle: session.throttle,
+        error: lasting(&session.failure).map(ToString::to_string),
+        ..broker
+    }
+}
+
+pub(super) fn partitions(reports: &Reports) -> impl Iterator<Item = PartitionSnapshot> {
+    reports
+        .share
+        .iter()
+        .flat_map(|share| &share.partitions)
+        .map(|partition| {
+            let (status, detail) = diagnose(reports, partition);
+            PartitionSnapshot {
+                topic: partition.name.topic().to_owned(),
+                partition: partition.name.partition(),
+                status,
+                detail,
+                broker: partition.leader.map(|node| node.0),
+                oldest_unfinished: reports
+                    .handlers
+                    .unfinished
+                    .get(&partition.name)
+                    .map(|record| record.offset),
+                committed: None,
+                position: None,
+                fetch_position: None,
+                log_start_offset: None,
+                last_stable_offset: None,
+                high_watermark: None,
+                lag: None,
+                buffered_bytes: 0,
+            }
+        })
+}
+
+fn diagnose(reports: &Reports, partition: &PartitionReport) -> Diagnosis {
+    if let Some(record) = reports
+        .handlers
+        .unfinished
+        .get(&partition.name)
+        .filter(|record| record.is_stuck)
+    {
+        return stuck(*record);
+    }
+    let session = partition.leader.and_then(|node| session(reports, node));
+    if let Some(error) = session.and_then(|session| lasting(&session.failure)) {
+        return PartitionStatus::BrokerUnavailable.because(error);
+    }
+    if let Some(ShareError::Partition { error, .. }) = lasting(&partition.failure) {
+        return PartitionStatus::of_code(*error).because(error);
+    }
+    let status = match session.filter(|session| session.epoch > 0) {
+        _ if reports.poll_idle >= GRACE => PartitionStatus::NotPolling,
+        _ if reports.handlers.is_saturated => PartitionStatus::HandlersBusy,
+        None => PartitionStatus::Starting,
+        Some(session) if !session.throttle.is_zero() => PartitionStatus::Throttled,
+        Some(session) if session.has_records || partition.has_locks => PartitionStatus::Consuming,
+        Some(_) => PartitionStatus::CaughtUp,
+    };
+    (status, None)
+}
+
+fn session(reports: &Reports, node: NodeId) -> Option<&SessionReport> {
+    reports.share.as_ref()?.sessions.get(&node)
+}
+
+fn lasting(failure: &Option<(ShareError, Duration)>) -> Option<&ShareError> {
+    let (error, lasted) = failure.as_ref()?;
+    (*lasted >= GRACE || !error.is_retriable()).then_some(error)
+}

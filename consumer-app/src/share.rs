@@ -1,0 +1,69 @@
+//! Share groups (KIP-932): members take records from the same partitions and acknowledge them individually.
+//!
+//! ```no_run
+//! use std::time::Duration;
+//! use consumer_app::Consumer;
+//! use consumer_app::share::AcknowledgeType;
+//!
+//! # async fn example() -> consumer_app::Result<()> {
+//! let mut consumer = Consumer::builder()
+//!     .bootstrap_servers("localhost:9092")
+//!     .group_id("thumbnails")
+//!     .set("share.acknowledgement.mode", "explicit")
+//!     .build_share()
+//!     .await?;
+//! consumer.subscribe(["uploads"]).await?;
+//! loop {
+//!     for record in &consumer.poll(Duration::from_secs(1)).await? {
+//!         println!("delivery {}: {:?}", record.delivery_count(), record.value());
+//!         consumer.acknowledge(&record, AcknowledgeType::Accept)?;
+//!     }
+//! }
+//! # }
+//! ```
+//!
+//! There is no order, and the broker drops a record after `share.delivery.count.limit` deliveries. The guide is
+//! `docs/guide/share-groups.md`.
+
+mod consumer;
+mod reader;
+mod records;
+mod results;
+
+use actor_kit::Inspect;
+use futures_util::future::OptionFuture;
+pub use kafka_wire::share::AcknowledgeType;
+use share_actor::ShareReport;
+use share_actor::messages::ShareCommand;
+pub use share_actor::{AcknowledgeError, Acknowledged, ShareError, ShareMetrics};
+
+pub use self::consumer::ShareConsumer;
+pub use self::records::{Receipt, ShareRecord, ShareRecords, ShareRecordsIter};
+pub use self::results::{CommitResults, Unconfirmed};
+use crate::{ConsumerHandle, Result};
+
+impl ConsumerHandle {
+    /// Does nothing outside a share group.
+    pub(crate) fn send_to_share(&self, command: ShareCommand) {
+        if let Some(share) = &self.ports.share {
+            share.do_send(command);
+        }
+    }
+
+    pub(crate) fn share_report(
+        &self,
+    ) -> impl Future<Output = Result<Option<ShareReport>>> + Send + 'static + use<> {
+        let status = self.ports.status.clone();
+        let report = self
+            .ports
+            .share
+            .as_ref()
+            .map(|share| share.send(Inspect::default()));
+        async move {
+            OptionFuture::from(report)
+                .await
+                .transpose()
+                .map_err(|_| status.gone())
+        }
+    }
+}

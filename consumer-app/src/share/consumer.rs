@@ -1,0 +1,356 @@
+//! The polling side of a share consumer.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kafka_wire::share::FetchLimits;
+use share_actor::messages::ShareCommand;
+use share_actor::{Acquisition, Demand, Event};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::sync::oneshot;
+use tracing::warn;
+
+use super::reader::{Outbox, ShareReader};
+use super::{
+    AcknowledgeType, Acknowledged, CommitResults, Receipt, ShareError, ShareRecord, ShareRecords,
+};
+use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
+use crate::facade::reader_options;
+use crate::metrics::application::clock;
+use crate::reader::HeldToken;
+use crate::{Consumer, ConsumerHandle, Error, Result, Subscription};
+
+/// Keeps a deadline from overflowing.
+const LONGEST_POLL: Duration = Duration::from_secs(u32::MAX as u64);
+
+type Callback = Box<dyn FnMut(&Acknowledged) + Send + Sync>;
+
+/// A member of a [share group](crate::share), from [`ConsumerBuilder::build_share`](crate::ConsumerBuilder::build_share).
+///
+/// It acquires records only while a [`poll`](Self::poll) waits. Dropping it starts to [`close`](Self::close) in the background.
+#[non_exhaustive]
+pub struct ShareConsumer {
+    /// Owns the actors. Its buffer has no partitions.
+    base: Consumer,
+    events: UnboundedReceiver<Event>,
+    /// The number of [`Event::Fetched`] so far.
+    received: u64,
+    reader: ShareReader,
+    outbox: Outbox,
+    /// Reported once the acquired records are delivered.
+    failure: Option<ShareError>,
+    results: CommitResults,
+    callback: Option<Callback>,
+    /// In implicit mode, until the warning about held records has been logged.
+    held: Option<HeldToken>,
+}
+
+impl ShareConsumer {
+    pub(crate) fn new(base: Consumer, events: UnboundedReceiver<Event>) -> Self {
+        let is_implicit =
+            base.config().share_acknowledgement_mode() == ShareAcknowledgementMode::Implicit;
+        Self {
+            reader: ShareReader::new(
+                reader_options(base.config()).decode,
+                base.ports.memory.clone(),
+            ),
+            base,
+            events,
+            received: 0,
+            outbox: Outbox {
+                implicit: is_implicit.then(Default::default),
+                ..Outbox::default()
+            },
+            failure: None,
+            results: CommitResults::default(),
+            callback: None,
+            held: is_implicit.then(HeldToken::default),
+        }
+    }
+
+    /// A handle for [`metrics`](ConsumerHandle::metrics), [`health`](ConsumerHandle::health), the inspector, the
+    /// [`assignment`](ConsumerHandle::assignment) and cluster queries. Its methods to subscribe, assign, seek, pause and commit fail.
+    pub fn handle(&self) -> ConsumerHandle {
+        self.base.handle()
+    }
+
+    /// Replaces the subscription and joins the group in the background. An empty list leaves the group. Delivered records can
+    /// still be acknowledged.
+    ///
+    /// # Errors
+    /// [`Error::BlankTopic`], [`Error::Closed`].
+    pub async fn subscribe(&mut self, topics: impl IntoIterator<Item: AsRef<str>>) -> Result<()> {
+        let topics: BTreeSet<Arc<str>> = topics
+            .into_iter()
+            .map(|topic| topic.as_ref().into())
+            .collect();
+        if topics.iter().any(|topic| topic.trim().is_empty()) {
+            return Err(Error::BlankTopic);
+        }
+        self.check_open()?;
+        if topics.is_empty() {
+            return self.base.unsubscribe().await;
+        }
+        let subscription = Subscription::Topics(topics.clone());
+        self.base.ports.status.subscribe(&subscription, || {
+            self.base.send_to_share(ShareCommand::Subscribe(topics))
+        })
+    }
+
+    /// Sends the pending acknowledgements, then acquires up to `max.poll.records` records, waiting up to `timeout` for the first.
+    /// In implicit mode, **starting a poll accepts the records of the previous one**.
+    ///
+    /// It returns everything that it acquires, so it may wait up to 500 ms longer for a response in flight. With
+    /// `share.acquire.mode=batch_optimized`, and on Kafka 4.1, the broker rounds the count up to whole batches.
+    ///
+    /// This method is cancel-safe: the next poll returns what a dropped one has acquired. It works on any runtime.
+    ///
+    /// # Errors
+    /// [`Error::Closed`], [`Error::Failed`] and [`Error::NothingAssigned`] as for [`Consumer::poll`]. The consumer keeps retrying
+    /// after [`Error::Share`] and [`Error::Unreachable`]; a retriable cause is reported only if it lasts for about
+    /// `default.api.timeout.ms`. Failed acknowledgements do not fail a poll; see [`commit`](Self::commit).
+    pub async fn poll(&mut self, timeout: Duration) -> Result<ShareRecords> {
+        let mode = self.base.config().share_acquire_mode();
+        self.acquire(usize::MAX, mode, timeout).await
+    }
+
+    /// Like [`poll`](Self::poll), for at most `count` records, such as the number of idle workers. If a broker acquires more, the
+    /// rest waits for the next poll.
+    ///
+    /// # Errors
+    /// As [`poll`](Self::poll).
+    pub async fn poll_at_most(&mut self, count: usize, timeout: Duration) -> Result<ShareRecords> {
+        self.acquire(count, ShareAcquireMode::RecordLimit, timeout)
+            .await
+    }
+
+    async fn acquire(
+        &mut self,
+        count: usize,
+        mode: ShareAcquireMode,
+        timeout: Duration,
+    ) -> Result<ShareRecords> {
+        self.warn_if_held();
+        self.accept_delivered();
+        if let Err(error) = self.base.check_pollable(timeout).await {
+            self.receive();
+            self.reader.release_all(&mut self.outbox);
+            self.commit_async();
+            return Err(error);
+        }
+        let mut now = clock();
+        let deadline = now + timeout.min(LONGEST_POLL);
+        let mut in_poll = self.base.ports.application.enter(now, timeout);
+        let mut has_requested = false;
+        loop {
+            self.receive();
+            self.check_open()?;
+            let (mut records, unreadable) = self.reader.read(count, now, &mut self.outbox);
+            self.failure = unreadable.or(self.failure.take());
+            let failure = if records.is_empty() {
+                self.take_failure()
+            } else {
+                None
+            };
+            if !records.is_empty() || failure.is_some() || (has_requested && now >= deadline) {
+                // The gaps between new records wait for the acknowledgements of those records.
+                if !has_requested || (records.is_empty() && !self.outbox.ready.is_empty()) {
+                    self.flush();
+                }
+                records.records.held = self.held.clone().filter(|_| !records.is_empty());
+                return failure.map_or(Ok(records), Err);
+            }
+            let demand = Demand::new(self.limits(count, mode), deadline, self.received);
+            let (done, finished) = oneshot::channel();
+            self.base.send_to_share(ShareCommand::Poll(
+                take(&mut self.outbox.ready),
+                demand,
+                done,
+            ));
+            in_poll.waits();
+            finished.await.map_err(|_| self.base.ports.status.gone())?;
+            (now, has_requested) = (clock(), true);
+            in_poll.goes_on(now);
+        }
+    }
+
+    /// Notes the outcome of a record. The next poll, commit or close sends it. After [`Renew`](AcknowledgeType::Renew) the record
+    /// needs another acknowledgement, and is not returned again. Only the first of the other types counts.
+    ///
+    /// # Errors
+    /// [`ShareError::ImplicitMode`]. An expired lock is reported by [`commit`](Self::commit).
+    #[inline]
+    pub fn acknowledge(&mut self, record: &ShareRecord<'_>, kind: AcknowledgeType) -> Result<()> {
+        self.push(&record.stretch.acquisition, record.offset(), kind)
+    }
+
+    /// Like [`acknowledge`](Self::acknowledge), for a record that another task has processed.
+    ///
+    /// # Errors
+    /// [`ShareError::ImplicitMode`].
+    pub fn acknowledge_receipt(&mut self, receipt: &Receipt, kind: AcknowledgeType) -> Result<()> {
+        self.push(&receipt.acquisition, receipt.offset, kind)
+    }
+
+    /// Sends the pending acknowledgements and waits for all results, including those of acknowledgements that polls have sent
+    /// since the previous commit. In implicit mode it accepts the delivered records. Cancel-safe.
+    ///
+    /// Each request is limited by `request.timeout.ms`. A failed acknowledgement is logged and not retried.
+    ///
+    /// # Errors
+    /// [`Error::Closed`], [`Error::Failed`].
+    pub async fn commit(&mut self) -> Result<CommitResults> {
+        self.accept_delivered();
+        let settled = self.flush().await;
+        self.receive();
+        settled.map_err(|_| self.base.ports.status.gone())?;
+        Ok(take(&mut self.results))
+    }
+
+    /// Like [`commit`](Self::commit), without waiting.
+    pub fn commit_async(&mut self) {
+        self.accept_delivered();
+        self.flush();
+        self.receive();
+    }
+
+    /// Calls `callback` with the offsets and the result of all acknowledgements. It runs inside later polls, commits and `close`.
+    pub fn on_acknowledged(&mut self, callback: impl FnMut(&Acknowledged) + Send + Sync + 'static) {
+        self.callback = Some(Box::new(callback));
+    }
+
+    /// Sends the explicit acknowledgements, releases all other records and leaves the group, within `timeout`. In implicit mode it
+    /// does not accept the last poll's records: [`commit`](Self::commit) first.
+    ///
+    /// # Errors
+    /// [`Error::Unconfirmed`] if an acknowledgement fails during the close; [`Error::Closed`] or [`Error::Failed`] if there were
+    /// acknowledgements to send and the actors had already stopped. The consumer is closed in any case.
+    pub async fn close(&mut self, timeout: Duration) -> Result<()> {
+        self.receive();
+        self.results = CommitResults::default();
+        let (has_pending, gone) = (!self.outbox.ready.is_empty(), self.base.ports.status.gone());
+        let settled = self.flush();
+        self.base.close(timeout).await?;
+        self.receive();
+        if has_pending && settled.await.is_err() {
+            return Err(gone);
+        }
+        Ok(take(&mut self.results).into_result()?)
+    }
+
+    #[inline]
+    fn push(
+        &mut self,
+        acquisition: &Arc<Acquisition>,
+        offset: i64,
+        kind: AcknowledgeType,
+    ) -> Result<()> {
+        if self.outbox.implicit.is_some() {
+            return Err(ShareError::ImplicitMode.into());
+        }
+        self.outbox
+            .ready
+            .push(acquisition, offset..offset.saturating_add(1), Some(kind));
+        Ok(())
+    }
+
+    fn accept_delivered(&mut self) {
+        if let Some(delivered) = &mut self.outbox.implicit {
+            self.outbox.ready.append(delivered);
+        }
+    }
+
+    fn warn_if_held(&mut self) {
+        let accepts = self
+            .outbox
+            .implicit
+            .as_ref()
+            .is_some_and(|delivered| !delivered.is_empty());
+        if self
+            .held
+            .take_if(|token| accepts && token.is_held())
+            .is_some()
+        {
+            warn!(
+                "this poll accepts records that the application still holds, which are lost if it stops; drop them first, or set share.acknowledgement.mode=explicit"
+            );
+        }
+    }
+
+    /// The result completes when all acknowledgements are settled.
+    fn flush(&mut self) -> oneshot::Receiver<()> {
+        let (done, settled) = oneshot::channel();
+        self.base
+            .send_to_share(ShareCommand::Commit(take(&mut self.outbox.ready), done));
+        settled
+    }
+
+    fn receive(&mut self) {
+        while let Ok(event) = self.events.try_recv() {
+            match event {
+                Event::Fetched(fetched) => {
+                    self.received += 1;
+                    let state = self
+                        .base
+                        .ports
+                        .shared
+                        .unbuffered(&fetched.acquisition.partition);
+                    self.reader.push(fetched, state);
+                }
+                Event::Acknowledged(acknowledged) => {
+                    if let Some(callback) = &mut self.callback {
+                        callback(&acknowledged);
+                    }
+                    self.results.add(acknowledged);
+                }
+                Event::Failed(error) => self.failure = self.failure.take().or(Some(error)),
+                _ => {}
+            }
+        }
+    }
+
+    fn take_failure(&mut self) -> Option<Error> {
+        self.failure
+            .take()
+            .map(Error::from)
+            .or_else(|| self.base.ports.status.take_failure())
+    }
+
+    fn check_open(&self) -> Result<()> {
+        let status = &self.base.ports.status;
+        if status.is_closed() || status.has_failed() {
+            Err(status.gone())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn limits(&self, count: usize, mode: ShareAcquireMode) -> FetchLimits {
+        let (config, memory) = (self.base.config(), &self.base.ports.memory);
+        let mut limits = FetchLimits::default();
+        limits.max_wait = config.fetch_max_wait();
+        limits.min_bytes = config.fetch_min_bytes().unsigned_abs().into();
+        // The other half is left for decompression.
+        limits.max_bytes = (memory.limit().saturating_sub(memory.kept()) / 2)
+            .min(config.fetch_max_bytes().unsigned_abs().into());
+        limits.max_records = count.min(config.max_poll_records().unsigned_abs() as usize);
+        limits.is_exact = mode == ShareAcquireMode::RecordLimit;
+        limits
+    }
+}
+
+impl Drop for ShareConsumer {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+impl std::fmt::Debug for ShareConsumer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ShareConsumer")
+            .field("config", self.base.config())
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,104 @@
+//! Share consumers against the test broker. `docs/decisions/share-groups.md` defines the hazards SG1 to SG7.
+
+mod acknowledging;
+mod acquiring;
+mod failures;
+mod reading;
+mod sessions;
+
+use std::time::Duration;
+
+use consumer_app::share::{AcknowledgeError, AcknowledgeType, ShareRecords};
+use consumer_app::{ShareConsumer, testing};
+use test_broker::{
+    ApiKey, ShareGroupConfig, ShareOffsetReset, ShareRecordState, ShareSummary, TestBroker,
+};
+
+use crate::support::tp;
+
+const SECOND: Duration = Duration::from_secs(1);
+const EXPLICIT: (&str, &str) = ("share.acknowledgement.mode", "explicit");
+
+/// A member of group `g`, subscribed to `t`.
+async fn member(broker: &TestBroker, keys: &[(&str, &str)]) -> ShareConsumer {
+    let builder = keys.iter().fold(
+        testing::share_builder(broker, "g"),
+        |builder, (key, value)| builder.set(key, value),
+    );
+    let mut consumer = builder.spawn_share_local().unwrap();
+    consumer.subscribe(["t"]).await.unwrap();
+    consumer
+}
+
+fn earliest() -> ShareGroupConfig {
+    ShareGroupConfig::default().offset_reset(ShareOffsetReset::Earliest)
+}
+
+async fn poll(consumer: &mut ShareConsumer) -> ShareRecords {
+    consumer.poll(SECOND * 5).await.unwrap()
+}
+
+/// Polls until one is empty.
+async fn drain(consumer: &mut ShareConsumer) -> Vec<i64> {
+    let mut all = Vec::new();
+    loop {
+        let records = poll(consumer).await;
+        if records.is_empty() {
+            return all;
+        }
+        all.extend(records.iter().map(|record| record.offset()));
+    }
+}
+
+/// Offset and delivery count.
+fn deliveries(records: &ShareRecords) -> Vec<(i64, u16)> {
+    records
+        .iter()
+        .map(|record| (record.offset(), record.delivery_count()))
+        .collect()
+}
+
+fn acknowledge(consumer: &mut ShareConsumer, records: &ShareRecords, kind: AcknowledgeType) {
+    records
+        .iter()
+        .for_each(|record| consumer.acknowledge(&record, kind).unwrap());
+}
+
+/// The result of partition 0.
+async fn commit(consumer: &mut ShareConsumer) -> Result<(), AcknowledgeError> {
+    consumer.commit().await.unwrap()[&tp(0)].clone()
+}
+
+/// The offsets in this state, partition after partition.
+pub(crate) fn in_state(broker: &TestBroker, state: ShareRecordState) -> Vec<i64> {
+    let partitions = (0..).map_while(|partition| broker.share_progress("g", "t", partition).ok());
+    partitions
+        .flat_map(|progress| progress.offsets(state))
+        .collect()
+}
+
+/// The delivery attempts spent on all records.
+pub(crate) fn attempts(broker: &TestBroker) -> usize {
+    let partitions = (0..).map_while(|partition| broker.share_progress("g", "t", partition).ok());
+    partitions
+        .flat_map(|progress| progress.records.into_values())
+        .map(|record| usize::from(record.delivery_count))
+        .sum()
+}
+
+/// Each ShareFetch and ShareAcknowledge, with its node.
+fn requests(broker: &TestBroker) -> Vec<(i32, ShareSummary)> {
+    broker
+        .requests()
+        .iter()
+        .filter_map(|request| Some((request.node, request.share()?.clone())))
+        .collect()
+}
+
+fn fetches(broker: &TestBroker) -> usize {
+    broker.requests_of(ApiKey::ShareFetch).len()
+}
+
+fn leader(broker: &TestBroker, partition: i32) -> i32 {
+    broker.leader("t", partition).unwrap().0.unwrap()
+}

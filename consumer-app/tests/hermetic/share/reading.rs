@@ -1,0 +1,155 @@
+//! Acquired ranges against the batches of a response.
+
+use consumer_app::Error;
+use consumer_app::share::AcknowledgeType::{Accept, Release};
+use consumer_app::share::ShareError;
+use record_batch::Compression;
+use test_broker::ShareRecordState::{Accepted, Acquired, Gap};
+use test_broker::{BatchBuilder, Fault};
+
+use super::*;
+use crate::support::{broker, produce_many, run};
+
+/// Appends transactions, compacted and empty batches and holes. Returns the committed offsets, which are also the values.
+fn irregular_log(broker: &TestBroker, random: &mut fastrand::Rng) -> Vec<i64> {
+    let (mut base, mut committed) = (0, Vec::new());
+    for producer in 0..30 {
+        let span = random.choice([1, 1, 1, 4, 60]).unwrap();
+        let (is_compacted, is_transaction) = (random.bool(), random.bool());
+        let is_aborted = is_transaction && random.bool();
+        let codec = random
+            .choice([Compression::None, Compression::Lz4])
+            .unwrap();
+        let mut batch = BatchBuilder::new().base_offset(base).compression(codec);
+        for delta in (0..span).filter(|_| !is_compacted || random.bool()) {
+            let offset = base + i64::from(delta);
+            batch = batch.record_at(delta, offset.to_string());
+            committed.extend((!is_aborted).then_some(offset));
+        }
+        if is_transaction {
+            batch = batch.producer(producer, 0, 0).transactional();
+        }
+        broker
+            .append_raw("t", 0, &batch.last_offset_delta(span - 1).build())
+            .unwrap();
+        base += i64::from(span) + random.i64(0..2);
+        if is_transaction {
+            let marker = BatchBuilder::end_transaction(producer, 0, !is_aborted).base_offset(base);
+            broker.append_raw("t", 0, &marker.build()).unwrap();
+            base += 1;
+        }
+    }
+    committed
+}
+
+#[test]
+fn sg7_markers_and_gaps_are_acknowledged_and_leave_nothing_behind() {
+    run(async {
+        for seed in 0..40 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let broker = broker(1);
+            let committed = irregular_log(&broker, &mut random);
+            let is_explicit = random.bool();
+            let mut consumer = member(
+                &broker,
+                &[
+                    (
+                        "share.acknowledgement.mode",
+                        if is_explicit { "explicit" } else { "implicit" },
+                    ),
+                    (
+                        "share.acquire.mode",
+                        random.choice(["record_limit", "batch_optimized"]).unwrap(),
+                    ),
+                    (
+                        "max.poll.records",
+                        random.choice(["3", "17", "500"]).unwrap(),
+                    ),
+                ],
+            )
+            .await;
+            broker.configure_share_group("g", earliest().read_committed(true));
+            let mut processed = Vec::new();
+            while let records = poll(&mut consumer).await
+                && !records.is_empty()
+            {
+                for record in &records {
+                    assert_eq!(
+                        record.value_str().unwrap().unwrap(),
+                        record.offset().to_string()
+                    );
+                    let fails = is_explicit && record.delivery_count() < 3 && random.bool();
+                    if is_explicit {
+                        consumer
+                            .acknowledge(&record, if fails { Release } else { Accept })
+                            .unwrap();
+                    }
+                    processed.extend((!fails).then_some(record.offset()));
+                }
+            }
+            consumer.commit().await.unwrap().into_result().unwrap();
+            processed.sort_unstable();
+            assert_eq!(
+                (&processed, &in_state(&broker, Accepted)),
+                (&committed, &committed),
+                "seed {seed}"
+            );
+            assert!(
+                in_state(&broker, Acquired).is_empty() && !in_state(&broker, Gap).is_empty(),
+                "seed {seed}"
+            );
+            let metrics = consumer.handle().metrics().await.unwrap();
+            assert_eq!(
+                (metrics.share.unwrap().locks_held, metrics.memory_kept),
+                (0, 0),
+                "seed {seed}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_corrupt_batch_is_reported_and_released_without_affecting_the_others() {
+    run(async {
+        let broker = broker(1);
+        produce_many(&broker, 0, 2, 2);
+        broker.inject(Fault::flip_records(70, 1).on(ApiKey::ShareFetch).times(1));
+        let mut consumer = member(&broker, &[]).await;
+        assert_eq!(deliveries(&poll(&mut consumer).await), [(2, 1), (3, 1)]);
+        let error = consumer.poll(SECOND).await.unwrap_err();
+        assert!(
+            matches!(error, Error::Share(ShareError::CorruptBatch { .. })),
+            "{error}"
+        );
+        assert_eq!(deliveries(&poll(&mut consumer).await), [(0, 2), (1, 2)]);
+    });
+}
+
+#[test]
+fn no_damaged_byte_turns_a_record_into_a_gap() {
+    run(async {
+        // Two batches of 75 bytes. No checksum covers their base offsets.
+        for (at, mask) in (8..75).chain(83..150).flat_map(|at| [(at, 1), (at, 0x20)]) {
+            let broker = broker(1);
+            produce_many(&broker, 0, 2, 1);
+            broker.inject(
+                Fault::flip_records(at, mask)
+                    .on(ApiKey::ShareFetch)
+                    .times(1),
+            );
+            let mut consumer = member(&broker, &[]).await;
+            let mut delivered = 0;
+            for _ in 0..4 {
+                delivered += consumer
+                    .poll(SECOND / 2)
+                    .await
+                    .map_or(0, |records| records.len());
+            }
+            assert_eq!(
+                (delivered, in_state(&broker, Accepted)),
+                (2, vec![0, 1]),
+                "byte {at}, mask {mask}"
+            );
+        }
+    });
+}

@@ -1,0 +1,325 @@
+//! The shell: performs the machine's effects and completes the commands.
+
+mod group;
+mod leader;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Instant;
+
+use actix::fut::{ActorFutureExt, wrap_future};
+use actix::{
+    Actor, ActorContext, Addr, AsyncContext, Context, Handler, MessageResult, SpawnHandle,
+};
+use actor_kit::{Alarm, Inspect, Vital};
+use buffer_actor::messages::WakeReader;
+use buffer_actor::{Memory, SharedState};
+use kafka_types::{NodeId, Peer};
+use kafka_wire::WireError;
+use kafka_wire::control::{Link, LinkOptions, Pool};
+use kafka_wire::share::ShareRequest;
+use metadata_actor::MetadataActor;
+use metadata_actor::messages::{LeaderUnknown, RefreshMetadata, SnapshotChanged};
+use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
+use tracing::{debug, info, warn};
+
+use self::leader::Leader;
+use crate::machine::{Effect, GroupResponse, Input, LinkEvent, ShareMachine};
+use crate::messages::{Done, ShareCommand};
+use crate::{Acknowledged, Event, ShareConfig, ShareError, ShareReport};
+
+/// The tracing target, which log filters on `consumer_app` must match.
+const LOG: &str = "consumer_app::share";
+
+/// The actor of a share consumer.
+#[non_exhaustive]
+pub struct ShareActor {
+    machine: ShareMachine,
+    config: Arc<ShareConfig>,
+    options: LinkOptions,
+    metadata: Addr<MetadataActor>,
+    memory: Memory,
+    shared: SharedState,
+    events: UnboundedSender<Event>,
+    coordinator: Pool,
+    leaders: BTreeMap<NodeId, LeaderTask>,
+    connections: u64,
+    poll: Option<Done>,
+    commit: Option<Done>,
+    close: Option<Done>,
+    alarm: Alarm,
+    vital: Vital,
+}
+
+struct LeaderTask {
+    connection: u64,
+    requests: UnboundedSender<ShareRequest>,
+    task: SpawnHandle,
+}
+
+impl ShareActor {
+    /// Creates the actor. `metadata` must send it each [`SnapshotChanged`]. Responses are read into `memory`, the assignment is
+    /// published in `shared`, and `seed` determines the backoff jitter.
+    pub fn new(
+        config: ShareConfig,
+        options: LinkOptions,
+        metadata: Addr<MetadataActor>,
+        memory: Memory,
+        shared: SharedState,
+        events: UnboundedSender<Event>,
+        seed: u64,
+    ) -> Self {
+        let config = Arc::new(config);
+        Self {
+            machine: ShareMachine::new(Arc::clone(&config), now(), seed),
+            config,
+            options,
+            metadata,
+            memory,
+            shared,
+            events,
+            coordinator: Pool::default(),
+            leaders: BTreeMap::new(),
+            connections: 0,
+            poll: None,
+            commit: None,
+            close: None,
+            alarm: Alarm::default(),
+            vital: Vital::default(),
+        }
+    }
+
+    /// Reports a panic of this actor through `vital`.
+    #[must_use]
+    pub fn watched(mut self, vital: Vital) -> Self {
+        self.vital = vital;
+        self
+    }
+
+    fn run(&mut self, input: Input, ctx: &mut Context<Self>) {
+        if self.poll.as_ref().is_none_or(Done::is_closed) {
+            self.machine.withdraw();
+        }
+        for effect in self.machine.handle(now(), input) {
+            self.perform(effect, ctx);
+        }
+        complete(self.commit.take_if(|_| self.machine.is_settled()));
+        if self.machine.is_closed() {
+            complete(self.close.take());
+            self.vital.stopped();
+            return ctx.stop();
+        }
+        self.alarm
+            .set(self.machine.next_timeout(), ctx, |actor, ctx| {
+                actor.alarm.rang();
+                actor.run(Input::Timer, ctx);
+            });
+    }
+
+    fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
+        let group = &*self.config.group_id;
+        match effect {
+            Effect::FindCoordinator(peer) => self.call(peer, ctx, group::find_coordinator),
+            Effect::Heartbeat(peer, heartbeat) => self.call(peer, ctx, async |link, config| {
+                group::heartbeat(link, config, heartbeat).await
+            }),
+            Effect::Connect(node, peer) => self.connect(node, peer, ctx),
+            Effect::Send(node, request) => {
+                if let Some(leader) = self.leaders.get(&node) {
+                    // If the connection has just failed, that event is in the mailbox.
+                    let _ = leader.requests.send(request);
+                }
+            }
+            Effect::Disconnect(node) => {
+                if let Some(leader) = self.leaders.remove(&node) {
+                    ctx.cancel_future(leader.task);
+                }
+            }
+            Effect::Watch(topics) => self.metadata.do_send(topics),
+            Effect::RefreshMetadata(Some(node)) => self.metadata.do_send(RefreshMetadata { node }),
+            Effect::RefreshMetadata(None) => self.metadata.do_send(LeaderUnknown),
+            Effect::Assigned(partitions) => {
+                info!(target: LOG, group, partitions = partitions.len(), "share group assignment changed");
+                self.shared.assign_unbuffered(now(), partitions);
+            }
+            Effect::Emit(event) => {
+                if let Event::Acknowledged(Acknowledged {
+                    partition,
+                    offsets,
+                    result: Err(error),
+                }) = &event
+                {
+                    let offset = offsets.first().map(|(range, _)| range.start);
+                    warn!(target: LOG, group, %partition, offset, %error, "acknowledgement failed; the records may be redelivered");
+                }
+                // The consumer may have been dropped.
+                let _ = self.events.send(event);
+            }
+            Effect::LocksLost(acquisition, count) => {
+                acquisition.is_lost.store(true, Ordering::Relaxed);
+                warn!(
+                    target: LOG, group, partition = %acquisition.partition, count,
+                    "unacknowledged records lost their locks and spent a delivery attempt; unless the connection failed, acknowledge \
+                     or renew within share.record.lock.duration.ms, or lower max.poll.records"
+                );
+            }
+            Effect::Retrying(
+                error @ (ShareError::Partition { .. }
+                | ShareError::Coordinator(WireError::Rejected { .. })),
+            ) => {
+                debug!(target: LOG, group, %error, "retrying with backoff");
+            }
+            Effect::Retrying(error) => warn!(target: LOG, group, %error, "retrying with backoff"),
+            Effect::PollIntervalExceeded => {
+                warn!(target: LOG, group, "no poll within max.poll.interval.ms; leaving the share group until the next poll")
+            }
+            Effect::PollDone => complete(self.poll.take()),
+        }
+    }
+
+    fn call(
+        &mut self,
+        peer: Peer,
+        ctx: &mut Context<Self>,
+        request: impl AsyncFnOnce(&Link, &ShareConfig) -> Result<GroupResponse, WireError> + 'static,
+    ) {
+        self.coordinator.retain(|address| *address == peer.address);
+        let (link, config) = (
+            self.coordinator.link(peer, &self.options),
+            Arc::clone(&self.config),
+        );
+        self.coordinator.keep(now(), link.clone());
+        let response = wrap_future::<_, Self>(async move { request(&link, &config).await });
+        ctx.spawn(response.map(|response, actor, ctx| actor.run(Input::Group(response), ctx)));
+    }
+
+    fn connect(&mut self, node: NodeId, peer: Peer, ctx: &mut Context<Self>) {
+        self.connections += 1;
+        let (connection, actor) = (self.connections, ctx.address());
+        let leader = Leader {
+            peer,
+            config: Arc::clone(&self.config),
+            options: self.options.clone(),
+            memory: self.memory.clone(),
+        };
+        let (requests, queue) = unbounded_channel();
+        let task = ctx.spawn(wrap_future(async move {
+            let report = |event| {
+                actor.do_send(FromLeader {
+                    node,
+                    connection,
+                    event,
+                })
+            };
+            let Err(error) = leader.run(queue, report).await;
+            report(LinkEvent::Failed(error));
+        }));
+        self.leaders.insert(
+            node,
+            LeaderTask {
+                connection,
+                requests,
+                task,
+            },
+        );
+    }
+}
+
+fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
+}
+
+fn complete(command: Option<Done>) {
+    if let Some(done) = command {
+        // The caller may have cancelled.
+        let _ = done.send(());
+    }
+}
+
+impl Actor for ShareActor {
+    type Context = Context<Self>;
+}
+
+impl Drop for ShareActor {
+    fn drop(&mut self) {
+        self.vital.dropped(&self.machine.report(now()));
+    }
+}
+
+impl Handler<ShareCommand> for ShareActor {
+    type Result = ();
+
+    fn handle(&mut self, command: ShareCommand, ctx: &mut Context<Self>) {
+        let input = match command {
+            ShareCommand::Subscribe(topics) => Input::Subscribe(topics),
+            ShareCommand::Poll(acknowledgements, demand, done) => {
+                self.poll = Some(done);
+                Input::Poll(acknowledgements, demand)
+            }
+            ShareCommand::Commit(acknowledgements, done) => {
+                self.commit = Some(done);
+                Input::Acknowledge(acknowledgements)
+            }
+            ShareCommand::Close(timeout, done) => {
+                self.close = Some(done);
+                Input::Close(timeout)
+            }
+        };
+        self.run(input, ctx);
+    }
+}
+
+#[derive(actix::Message)]
+#[rtype(result = "()")]
+struct FromLeader {
+    node: NodeId,
+    connection: u64,
+    event: LinkEvent,
+}
+
+impl Handler<FromLeader> for ShareActor {
+    type Result = ();
+
+    fn handle(
+        &mut self,
+        FromLeader {
+            node,
+            connection,
+            event,
+        }: FromLeader,
+        ctx: &mut Context<Self>,
+    ) {
+        if self
+            .leaders
+            .get(&node)
+            .is_some_and(|leader| leader.connection == connection)
+        {
+            self.run(Input::Link(node, event), ctx);
+        }
+    }
+}
+
+impl Handler<SnapshotChanged> for ShareActor {
+    type Result = ();
+
+    fn handle(&mut self, SnapshotChanged(cluster): SnapshotChanged, ctx: &mut Context<Self>) {
+        self.run(Input::Metadata(cluster), ctx);
+    }
+}
+
+impl Handler<WakeReader> for ShareActor {
+    type Result = ();
+
+    fn handle(&mut self, _: WakeReader, ctx: &mut Context<Self>) {
+        self.run(Input::Interrupt, ctx);
+    }
+}
+
+impl Handler<Inspect<ShareReport>> for ShareActor {
+    type Result = MessageResult<Inspect<ShareReport>>;
+
+    fn handle(&mut self, _: Inspect<ShareReport>, _: &mut Context<Self>) -> Self::Result {
+        MessageResult(self.machine.report(now()))
+    }
+}

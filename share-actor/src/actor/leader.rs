@@ -1,0 +1,139 @@
+//! The connection of a share session. It is never closed for being idle, because that would release the session's locks.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use buffer_actor::Memory;
+use kafka_protocol::messages::ApiKey;
+use kafka_wire::connection::Connection;
+use kafka_wire::control::{LinkOptions, MAX_RESPONSE_BYTES};
+use kafka_wire::share::{ShareRequest, ShareResponse, VERSIONS};
+use kafka_wire::{Peer, RequestHeader, WireError, take_correlation_id};
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::{Instant, timeout};
+
+use crate::ShareConfig;
+use crate::machine::LinkEvent;
+
+pub(super) struct Leader {
+    pub(super) peer: Peer,
+    pub(super) config: Arc<ShareConfig>,
+    pub(super) options: LinkOptions,
+    pub(super) memory: Memory,
+}
+
+impl Leader {
+    /// Connects and serves requests until the first failure.
+    pub(super) async fn run(
+        self,
+        mut requests: UnboundedReceiver<ShareRequest>,
+        report: impl Fn(LinkEvent),
+    ) -> Result<Infallible, WireError> {
+        let LinkOptions {
+            connector,
+            client_id,
+            setup_timeout,
+        } = &self.options;
+        let max_len = self.budget().saturating_add(MAX_RESPONSE_BYTES);
+        let mut connection = Connection::open(
+            &**connector,
+            self.peer.clone(),
+            client_id,
+            max_len,
+            *setup_timeout,
+        )
+        .await?;
+        let choose = |api| connection.versions.choose(api, VERSIONS);
+        let version = choose(ApiKey::ShareFetch)?.min(choose(ApiKey::ShareAcknowledge)?);
+        report(LinkEvent::Connected { version });
+        loop {
+            let request = tokio::select! {
+                biased;
+                // Notices a broker restart between requests.
+                unexpected = connection.reader.read_len() => {
+                    unexpected?;
+                    return Err(WireError::Correlation { peer: self.peer, expected: None, got: 0 });
+                }
+                Some(request) = requests.recv() => request,
+            };
+            let (what, max_wait) = request
+                .fetch
+                .map_or(("ShareAcknowledge", Duration::ZERO), |limits| {
+                    ("ShareFetch", limits.max_wait)
+                });
+            let after = self.config.request_timeout + max_wait;
+            let response = timeout(after, self.call(&mut connection, version, &request)).await;
+            report(LinkEvent::Responded(response.map_err(|_| {
+                WireError::Timeout {
+                    peer: self.peer.clone(),
+                    what,
+                    after,
+                }
+            })??));
+        }
+    }
+
+    async fn call(
+        &self,
+        connection: &mut Connection,
+        version: i16,
+        request: &ShareRequest,
+    ) -> Result<ShareResponse, WireError> {
+        let Connection { reader, writer, .. } = connection;
+        if let Some(authenticator) = &connection.authenticator
+            && connection
+                .authenticate_at
+                .is_some_and(|at| at <= Instant::now())
+        {
+            authenticator.begin(writer);
+            writer.flush().await?;
+            connection.authenticate_at = authenticator.finish(reader, writer).await?;
+        }
+        let (api, peer) = (request.api(), || self.peer.clone());
+        let correlation_id = connection.next_correlation_id;
+        connection.next_correlation_id = correlation_id.checked_add(1).unwrap_or(0);
+        let header = RequestHeader {
+            correlation_id,
+            client_id: &self.options.client_id,
+        };
+        request
+            .encode(
+                version,
+                header,
+                &self.config.group_id,
+                &self.config.member_id,
+                writer.queue(),
+            )
+            .map_err(|error| WireError::Encode {
+                peer: peer(),
+                api,
+                version,
+                reason: error.to_string().into(),
+            })?;
+        writer.flush().await?;
+
+        let mut buffer = self
+            .memory
+            .reply(reader.read_len().await?.min(self.budget()));
+        reader.read_body_into(&mut *buffer).await?;
+        self.memory.charge(buffer.len() as u64);
+        let mut frame = buffer.seal();
+        let got = take_correlation_id(&mut frame).unwrap_or(-1);
+        if got != correlation_id {
+            return Err(WireError::Correlation {
+                peer: peer(),
+                expected: Some(correlation_id),
+                got,
+            });
+        }
+        ShareResponse::decode(api, version, &frame).map_err(|source| WireError::Malformed {
+            peer: peer(),
+            source,
+        })
+    }
+
+    fn budget(&self) -> usize {
+        self.memory.limit().try_into().unwrap_or(usize::MAX)
+    }
+}

@@ -1,0 +1,143 @@
+//! Why a poll or an acknowledgement fails.
+
+use std::sync::Arc;
+
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+use record_batch::BatchError;
+
+/// An error of a share consumer. The consumer remains usable and keeps retrying.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum ShareError {
+    /// The brokers are too old, or have share groups disabled.
+    #[error(
+        "the cluster does not support share groups, which require Kafka 4.2, or 4.1 with the feature share.version=1: {0}"
+    )]
+    Unsupported(WireError),
+    /// A broker rejected the member.
+    #[error("share group {group} rejected this member: {error}; {}", remedy(*error))]
+    #[non_exhaustive]
+    Rejected {
+        /// `group.id`.
+        group: Arc<str>,
+        /// The broker's error code.
+        error: ErrorCode,
+    },
+    /// Requests to the group coordinator keep failing.
+    #[error("the share group's coordinator is unavailable: {0}")]
+    Coordinator(WireError),
+    /// Requests to one leader keep failing. Its partitions are not read.
+    #[error("a share session failed, so the broker's partitions cannot be read: {0}")]
+    Session(WireError),
+    /// One partition cannot be fetched.
+    #[error("{partition}: ShareFetch failed: {error}; {}", remedy(*error))]
+    #[non_exhaustive]
+    Partition {
+        /// The partition.
+        partition: TopicPartition,
+        /// The last error code.
+        error: ErrorCode,
+    },
+    /// A batch cannot be decoded. Its records are released, and the broker drops them at the delivery limit.
+    #[error("{partition}: released the unreadable batch at offset {}: {}", cause.base_offset(), cause.kind())]
+    #[non_exhaustive]
+    CorruptBatch {
+        /// The partition.
+        partition: TopicPartition,
+        /// The batch and its defect.
+        cause: BatchError,
+    },
+    /// A record was acknowledged in implicit mode.
+    #[error("acknowledge requires share.acknowledgement.mode=explicit")]
+    ImplicitMode,
+    /// The operation belongs to consumer groups or manual assignment.
+    #[error(
+        "a share consumer has no offsets, patterns or manual assignment; use the methods of ShareConsumer"
+    )]
+    NotApplicable,
+}
+
+impl ShareError {
+    #[doc(hidden)]
+    pub const fn corrupt_batch(partition: TopicPartition, cause: BatchError) -> Self {
+        Self::CorruptBatch { partition, cause }
+    }
+
+    /// Classifies a failed request. `otherwise` wraps the failures that concern only its broker.
+    pub(crate) fn of_request(
+        error: WireError,
+        group: &Arc<str>,
+        otherwise: fn(WireError) -> Self,
+    ) -> Self {
+        match error {
+            WireError::UnsupportedVersion { .. }
+            | WireError::Rejected {
+                code: ErrorCode::UNSUPPORTED_VERSION,
+                ..
+            } => Self::Unsupported(error),
+            WireError::Rejected { code, .. } if !error.is_retriable() => Self::Rejected {
+                group: Arc::clone(group),
+                error: code,
+            },
+            _ => otherwise(error),
+        }
+    }
+
+    /// Whether the failure may end without intervention.
+    pub fn is_retriable(&self) -> bool {
+        match self {
+            Self::Coordinator(error) | Self::Session(error) => error.is_retriable(),
+            Self::Rejected { error, .. } | Self::Partition { error, .. } => {
+                error.is_retriable()
+                    || matches!(
+                        *error,
+                        ErrorCode::UNKNOWN_SERVER_ERROR
+                            | ErrorCode::FENCED_STATE_EPOCH
+                            | ErrorCode::UNKNOWN_MEMBER_ID
+                            | ErrorCode::FENCED_MEMBER_EPOCH
+                            | ErrorCode::GROUP_MAX_SIZE_REACHED
+                    )
+            }
+            Self::Unsupported(_)
+            | Self::CorruptBatch { .. }
+            | Self::ImplicitMode
+            | Self::NotApplicable => false,
+        }
+    }
+}
+
+const fn remedy(error: ErrorCode) -> &'static str {
+    match error {
+        ErrorCode::GROUP_AUTHORIZATION_FAILED => "grant Read on the group",
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => "grant Read on each subscribed topic",
+        ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::INCONSISTENT_GROUP_PROTOCOL => {
+            "group.id must not be the id of a consumer group"
+        }
+        ErrorCode::GROUP_MAX_SIZE_REACHED => "raise the brokers' group.share.max.size",
+        _ => "see the broker's log",
+    }
+}
+
+/// Why an acknowledgement was not confirmed. The records may be delivered again, to any member.
+#[derive(Debug, Clone, thiserror::Error)]
+#[non_exhaustive]
+pub enum AcknowledgeError {
+    /// It was not sent, because this member no longer holds the lock.
+    #[error(
+        "the lock has expired (share.record.lock.duration.ms) or was lost with its connection, or the record was already acknowledged"
+    )]
+    NotHeld,
+    /// The broker returned an error, such as `INVALID_RECORD_STATE` for an expired lock or `NOT_LEADER_OR_FOLLOWER`.
+    #[error("the broker rejected the acknowledgement: {0}")]
+    Rejected(ErrorCode),
+    /// The connection failed. The broker may have applied it.
+    #[error(transparent)]
+    Disconnected(Box<WireError>),
+    /// The timeout of `close` expired first. The broker may have applied it.
+    #[error("the consumer closed before the broker responded")]
+    Closed,
+    /// The broker cannot renew locks. The lock lasts until its original expiry.
+    #[error("renewing a lock requires Kafka 4.2")]
+    RenewalUnsupported,
+}

@@ -1,0 +1,338 @@
+//! The member as a state machine without clock or I/O: [`ShareMachine::handle`] applies one input and returns the effects.
+
+mod context;
+mod ledger;
+mod membership;
+mod retry;
+mod round;
+mod routes;
+mod session;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_types::{ClusterSnapshot, NodeId};
+use kafka_wire::WireError;
+use kafka_wire::share::ShareResponse;
+use metadata_actor::messages::WatchTopics;
+
+use self::context::Context;
+pub(crate) use self::context::Effect;
+use self::membership::Membership;
+pub(crate) use self::membership::{GroupResponse, Heartbeat};
+use self::retry::Retry;
+use self::routes::Routes;
+use self::session::Session;
+use crate::{
+    AcknowledgeError, Acknowledgements, Demand, Event, PartitionReport, ShareConfig, ShareMetrics,
+    ShareReport,
+};
+
+/// Keeps a deadline from overflowing.
+const LONGEST_CLOSE: Duration = Duration::from_secs(24 * 60 * 60);
+
+#[derive(Debug)]
+pub(crate) enum Input {
+    Subscribe(BTreeSet<Arc<str>>),
+    Poll(Acknowledgements, Demand),
+    Acknowledge(Acknowledgements),
+    /// The poll should end after its current round.
+    Interrupt,
+    Close(Duration),
+    Metadata(Arc<ClusterSnapshot>),
+    Group(Result<GroupResponse, WireError>),
+    Link(NodeId, LinkEvent),
+    Timer,
+}
+
+#[derive(Debug)]
+pub(crate) enum LinkEvent {
+    Connected { version: i16 },
+    Responded(ShareResponse),
+    Failed(WireError),
+}
+
+#[derive(Debug)]
+struct Poll {
+    demand: Demand,
+    /// A poll with a timeout of zero still gets one round.
+    has_fetched: bool,
+    is_interrupted: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct ShareMachine {
+    cx: Context,
+    cluster: Arc<ClusterSnapshot>,
+    watched: WatchTopics,
+    member: Membership,
+    routes: Routes,
+    sessions: BTreeMap<NodeId, Session>,
+    poll: Option<Poll>,
+    /// When the application last subscribed, polled or acknowledged; `None` after `max.poll.interval.ms`.
+    active_at: Option<Instant>,
+    closes_at: Option<Instant>,
+}
+
+impl ShareMachine {
+    pub(crate) fn new(config: Arc<ShareConfig>, now: Instant, seed: u64) -> Self {
+        Self {
+            cx: Context::new(config, now, seed),
+            cluster: Arc::default(),
+            watched: WatchTopics::default(),
+            member: Membership::default(),
+            routes: Routes::default(),
+            sessions: BTreeMap::new(),
+            poll: None,
+            active_at: None,
+            closes_at: None,
+        }
+    }
+
+    /// The caller has dropped its poll.
+    pub(crate) const fn withdraw(&mut self) {
+        self.poll = None;
+    }
+
+    pub(crate) const fn next_timeout(&self) -> Option<Instant> {
+        self.cx.wake_at
+    }
+
+    /// Whether every acknowledgement has its result.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.sessions.values().all(Session::is_settled)
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closes_at.is_some_and(|at| {
+            at <= self.cx.now || (self.sessions.is_empty() && self.member.has_left())
+        })
+    }
+
+    pub(crate) fn handle(&mut self, now: Instant, input: Input) -> Vec<Effect> {
+        (self.cx.now, self.cx.wake_at) = (now, None);
+        self.cx.traffic.messages += 1;
+        let reroutes = matches!(
+            input,
+            Input::Subscribe(_) | Input::Metadata(_) | Input::Group(_)
+        );
+        self.apply(input);
+        let assigned = self.member.assignment.len();
+        let should_be_member = self.should_be_member();
+        self.member
+            .advance(should_be_member, &self.cluster, &mut self.cx);
+        if reroutes || assigned != self.member.assignment.len() {
+            self.reroute();
+        }
+        self.advance_sessions();
+        self.serve_poll();
+        for session in self.sessions.values_mut() {
+            session.flush(&mut self.cx);
+        }
+        std::mem::take(&mut self.cx.effects)
+    }
+
+    fn apply(&mut self, input: Input) {
+        let cx = &mut self.cx;
+        if self.poll.is_some()
+            || matches!(
+                input,
+                Input::Subscribe(_) | Input::Poll(..) | Input::Acknowledge(_)
+            )
+        {
+            self.active_at = Some(cx.now);
+        }
+        match input {
+            Input::Subscribe(topics) => self.member.subscribe(topics),
+            Input::Poll(acknowledgements, demand) => {
+                self.acknowledge(acknowledgements);
+                self.poll = Some(Poll {
+                    demand,
+                    has_fetched: false,
+                    is_interrupted: false,
+                });
+            }
+            Input::Acknowledge(acknowledgements) => self.acknowledge(acknowledgements),
+            Input::Interrupt => self
+                .poll
+                .iter_mut()
+                .for_each(|poll| poll.is_interrupted = true),
+            Input::Close(timeout) => self.closes_at = Some(cx.now + timeout.min(LONGEST_CLOSE)),
+            Input::Metadata(cluster) => self.cluster = cluster,
+            Input::Group(response) => self.member.responded(response, cx),
+            Input::Link(node, event) => match (self.sessions.get_mut(&node), event) {
+                (Some(session), LinkEvent::Connected { version }) => session.connected(version, cx),
+                (Some(session), LinkEvent::Responded(response)) => {
+                    session.responded(response, &mut self.routes, cx)
+                }
+                (Some(session), LinkEvent::Failed(error)) => session.disconnected(error, cx),
+                (None, _) => {}
+            },
+            Input::Timer => {}
+        }
+    }
+
+    /// Queues each acknowledgement on the session that acquired its records, whoever leads the partition now.
+    fn acknowledge(&mut self, acknowledgements: Acknowledgements) {
+        let (mut not_held, mut unsupported) = (Vec::new(), Vec::new());
+        for each in acknowledgements.0 {
+            let session = self.sessions.get_mut(&each.acquisition.node);
+            match session.map(|session| {
+                (
+                    session.can_renew(),
+                    session.ledgers.get_mut(&each.acquisition.key),
+                )
+            }) {
+                Some((false, Some(_))) if each.is_renewal() => unsupported.push(each),
+                Some((_, Some(ledger))) => ledger.acknowledge(each, &mut not_held),
+                _ => not_held.push(each),
+            }
+        }
+        not_held.sort_by_key(|each| each.acquisition.key);
+        self.cx.complete(&not_held, &Err(AcknowledgeError::NotHeld));
+        self.cx
+            .complete(&unsupported, &Err(AcknowledgeError::RenewalUnsupported));
+    }
+
+    /// A member that has stopped polling leaves, because it may be the only one assigned to a partition.
+    fn should_be_member(&mut self) -> bool {
+        if self.member.topics.is_empty() || self.closes_at.is_some() {
+            return false;
+        }
+        let cx = &mut self.cx;
+        if self
+            .active_at
+            .take_if(|at| cx.is_due(*at + cx.config.max_poll_interval))
+            .is_some()
+        {
+            cx.effects.push(Effect::PollIntervalExceeded);
+        }
+        self.active_at.is_some()
+    }
+
+    fn reroute(&mut self) {
+        self.routes
+            .update(&self.member, &self.cluster, &mut self.cx);
+        let watched = WatchTopics {
+            names: self.member.topics.clone(),
+            ids: self
+                .member
+                .assignment
+                .iter()
+                .map(|key| key.topic_id)
+                .collect(),
+            all: false,
+        };
+        if watched != self.watched {
+            self.watched = watched.clone();
+            self.cx.effects.push(Effect::Watch(watched));
+        }
+    }
+
+    fn advance_sessions(&mut self) {
+        let (cx, is_closing) = (&mut self.cx, self.closes_at.is_some());
+        let is_overdue = self.closes_at.is_some_and(|at| cx.is_due(at));
+        let mut leaders = if is_closing {
+            BTreeMap::new()
+        } else {
+            self.routes.by_leader(&self.cluster, cx)
+        };
+        for (node, address) in self
+            .cluster
+            .brokers
+            .iter()
+            .filter(|(node, _)| leaders.contains_key(node))
+        {
+            let session = self
+                .sessions
+                .entry(*node)
+                .or_insert_with(|| Session::new(*node, address.clone(), cx.now));
+            session.address.clone_from(address);
+        }
+        self.sessions.retain(|node, session| {
+            session.wanted = leaders.remove(node);
+            session.advance(is_closing, cx);
+            let ends = is_overdue || session.has_ended();
+            if ends {
+                session.lose_locks(&AcknowledgeError::Closed, cx);
+                cx.effects.push(Effect::Disconnect(*node));
+            }
+            !ends
+        });
+    }
+
+    fn serve_poll(&mut self) {
+        let (Some(poll), cx) = (&mut self.poll, &mut self.cx) else {
+            return;
+        };
+        let has_result = cx.emitted > poll.demand.received || poll.is_interrupted;
+        let is_expired = cx.is_due(poll.demand.deadline);
+        if !(has_result || is_expired && poll.has_fetched) {
+            poll.has_fetched |= round::start(&mut self.sessions, &poll.demand, cx);
+        }
+        // One error stands for all that are due. They follow the round's start, so that they cannot starve the healthy partitions.
+        let partitions = self.routes.0.values_mut().map(|route| &mut route.retry);
+        let sessions = self.sessions.values_mut().map(|session| &mut session.retry);
+        let retries = [&mut self.member.retry]
+            .into_iter()
+            .chain(sessions)
+            .chain(partitions);
+        if let Some(error) = retries
+            .filter_map(Retry::take_report)
+            .min_by_key(|error| error.is_retriable())
+        {
+            poll.is_interrupted = true;
+            cx.effects.push(Effect::Emit(Event::Failed(error)));
+        }
+        let is_in_round = self
+            .sessions
+            .values()
+            .any(|session| session.is_fetching() && session.is_awaited(cx))
+            && !cx.is_due(poll.demand.deadline + round::GRACE);
+        if self.closes_at.is_some()
+            || (!is_in_round && (has_result || is_expired || poll.is_interrupted))
+        {
+            self.poll = None;
+            cx.effects.push(Effect::PollDone);
+        }
+    }
+
+    pub(crate) fn report(&self, now: Instant) -> ShareReport {
+        let (member, config) = (&self.member, &self.cx.config);
+        let ledgers = self
+            .sessions
+            .values()
+            .flat_map(|session| session.ledgers.values());
+        let partitions = self.routes.0.iter().map(|(key, route)| PartitionReport {
+            name: route.name.clone(),
+            leader: route.leader,
+            has_locks: self
+                .sessions
+                .values()
+                .any(|session| session.ledgers.contains_key(key)),
+            failure: route.retry.failure(),
+        });
+        ShareReport {
+            group_id: Arc::clone(&config.group_id),
+            member: (member.epoch > 0).then(|| (Arc::clone(&config.member_id), member.epoch)),
+            coordinator: member.coordinator.as_ref().and_then(|peer| peer.node),
+            failure: member.retry.failure(),
+            partitions: partitions.collect(),
+            sessions: self
+                .sessions
+                .iter()
+                .map(|(node, session)| (*node, session.report(now)))
+                .collect(),
+            metrics: ShareMetrics {
+                locks_held: ledgers
+                    .map(|ledger| ledger.held())
+                    .fold(0, u64::saturating_add),
+                ..self.cx.metrics
+            },
+            traffic: self.cx.traffic.clone(),
+        }
+    }
+}

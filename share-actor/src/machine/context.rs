@@ -1,0 +1,122 @@
+//! The inputs and outputs that all parts of the machine share.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Instant;
+
+use actor_kit::Jitter;
+use kafka_types::{NodeId, Peer, TopicPartition};
+use kafka_wire::share::{AcknowledgeType, ShareRequest};
+use metadata_actor::messages::WatchTopics;
+
+use super::membership::Heartbeat;
+use crate::model::Acknowledgement;
+use crate::{
+    AcknowledgeError, Acknowledged, Acquisition, Event, ShareConfig, ShareError, ShareMetrics,
+    Traffic,
+};
+
+#[derive(Debug)]
+pub(crate) enum Effect {
+    FindCoordinator(Peer),
+    Heartbeat(Peer, Heartbeat),
+    Connect(NodeId, Peer),
+    Send(NodeId, ShareRequest),
+    Disconnect(NodeId),
+    Watch(WatchTopics),
+    /// Names the broker to avoid, if one has failed.
+    RefreshMetadata(Option<NodeId>),
+    Assigned(BTreeSet<TopicPartition>),
+    Emit(Event),
+    /// This many offsets have lost their lock without an acknowledgement.
+    LocksLost(Arc<Acquisition>, u64),
+    Retrying(ShareError),
+    PollIntervalExceeded,
+    PollDone,
+}
+
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) config: Arc<ShareConfig>,
+    pub(super) now: Instant,
+    pub(super) jitter: Jitter,
+    pub(super) effects: Vec<Effect>,
+    pub(super) wake_at: Option<Instant>,
+    pub(super) metrics: ShareMetrics,
+    pub(super) traffic: Traffic,
+    /// The number of [`Event::Fetched`] so far.
+    pub(super) emitted: u64,
+}
+
+impl Context {
+    pub(super) fn new(config: Arc<ShareConfig>, now: Instant, seed: u64) -> Self {
+        Self {
+            config,
+            now,
+            jitter: Jitter::new(seed),
+            effects: Vec::new(),
+            wake_at: None,
+            metrics: ShareMetrics::default(),
+            traffic: Traffic::default(),
+            emitted: 0,
+        }
+    }
+
+    /// Whether `at` has passed. If not, the machine advances again at that time, so no deadline can lack its timer.
+    pub(super) fn is_due(&mut self, at: Instant) -> bool {
+        if self.now < at {
+            self.wake_at = Some(self.wake_at.map_or(at, |other| other.min(at)));
+        }
+        at <= self.now
+    }
+
+    pub(super) fn refresh_metadata(&mut self, avoid: Option<NodeId>) {
+        if !self
+            .effects
+            .iter()
+            .rev()
+            .any(|effect| matches!(effect, Effect::RefreshMetadata(node) if *node == avoid))
+        {
+            self.effects.push(Effect::RefreshMetadata(avoid));
+        }
+    }
+
+    /// Reports the result of acknowledgements, with one event per run of a partition. Gaps are not reported.
+    pub(super) fn complete(
+        &mut self,
+        acknowledgements: &[Acknowledgement],
+        result: &Result<(), AcknowledgeError>,
+    ) {
+        for run in acknowledgements.chunk_by(|a, b| a.acquisition.key == b.acquisition.key) {
+            let offsets: Vec<_> = run
+                .iter()
+                .filter_map(|each| Some((each.offsets.clone(), each.kind?)))
+                .collect();
+            for (range, kind) in &offsets {
+                let total = match kind {
+                    _ if result.is_err() => &mut self.metrics.acknowledgement_errors,
+                    AcknowledgeType::Accept => &mut self.metrics.accepted,
+                    AcknowledgeType::Release => &mut self.metrics.released,
+                    AcknowledgeType::Reject => &mut self.metrics.rejected,
+                    _ => &mut self.metrics.renewed,
+                };
+                count(total, range);
+            }
+            if !offsets.is_empty() {
+                let (partition, result) = (run[0].acquisition.partition.clone(), result.clone());
+                self.effects
+                    .push(Effect::Emit(Event::Acknowledged(Acknowledged {
+                        partition,
+                        offsets,
+                        result,
+                    })));
+            }
+        }
+    }
+}
+
+/// Adds the size of a range, which a broker may have chosen.
+pub(super) const fn count(total: &mut u64, offsets: &Range<i64>) {
+    *total = total.saturating_add(offsets.end.abs_diff(offsets.start));
+}

@@ -1,0 +1,263 @@
+//! The locks that one session holds in one partition, and their acknowledgements.
+//!
+//! One invalid range makes the broker reject all of a partition's acknowledgements, so only held offsets are sent, each once.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_types::ErrorCode;
+use kafka_wire::share::{AcknowledgeType, AcknowledgementBatch};
+
+use super::context::{Context, Effect, count};
+use crate::model::Acknowledgement;
+use crate::{AcknowledgeError, Acquisition};
+
+#[derive(Debug, Clone)]
+struct Lock {
+    acquisition: Arc<Acquisition>,
+    offsets: Range<i64>,
+    /// Counted from the response, so the broker's lock has certainly expired by then.
+    expires_at: Instant,
+    renew_at: Instant,
+}
+
+impl Lock {
+    fn acknowledgement(&self, kind: AcknowledgeType) -> Acknowledgement {
+        Acknowledgement {
+            acquisition: Arc::clone(&self.acquisition),
+            offsets: self.offsets.clone(),
+            kind: Some(kind),
+        }
+    }
+
+    fn lose(self, cx: &mut Context) {
+        count(&mut cx.metrics.locks_lost, &self.offsets);
+        match cx.effects.last_mut() {
+            Some(Effect::LocksLost(last, total)) if Arc::ptr_eq(last, &self.acquisition) => {
+                count(total, &self.offsets)
+            }
+            _ => cx.effects.push(Effect::LocksLost(
+                self.acquisition,
+                self.offsets.end.abs_diff(self.offsets.start),
+            )),
+        }
+    }
+}
+
+/// Leaves time for a second attempt.
+fn renewal_interval(lock_timeout: Duration) -> Duration {
+    lock_timeout / 3
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    /// Unacknowledged offsets, by the end of their range.
+    locks: BTreeMap<i64, Lock>,
+    queued: Vec<Acknowledgement>,
+    sent: Vec<Acknowledgement>,
+    /// The maximum number of ranges per request while an invalid one is being isolated.
+    limit: Option<usize>,
+}
+
+impl Ledger {
+    pub(super) fn is_empty(&self) -> bool {
+        self.locks.is_empty() && self.is_settled()
+    }
+
+    pub(super) const fn is_settled(&self) -> bool {
+        self.queued.is_empty() && self.sent.is_empty()
+    }
+
+    pub(super) fn has_renewals(&self) -> bool {
+        self.queued
+            .iter()
+            .chain(&self.sent)
+            .any(Acknowledgement::is_renewal)
+    }
+
+    pub(super) fn held(&self) -> u64 {
+        let mut total = 0;
+        self.locks
+            .values()
+            .for_each(|lock| count(&mut total, &lock.offsets));
+        total
+    }
+
+    /// Records new locks. If they cover offsets of an earlier acquisition, that one has expired.
+    pub(super) fn acquire(
+        &mut self,
+        acquisition: &Arc<Acquisition>,
+        offsets: Range<i64>,
+        timeout: Duration,
+        cx: &mut Context,
+    ) {
+        while let Some(expired) = self.take_first(&offsets, None) {
+            expired.lose(cx);
+        }
+        let overlaps = |queued: &mut Acknowledgement| {
+            queued.offsets.start < offsets.end && offsets.start < queued.offsets.end
+        };
+        let stale: Vec<_> = self.queued.extract_if(.., overlaps).collect();
+        cx.complete(&stale, &Err(AcknowledgeError::NotHeld));
+        self.lock(Arc::clone(acquisition), offsets, timeout, cx.now);
+    }
+
+    fn lock(
+        &mut self,
+        acquisition: Arc<Acquisition>,
+        offsets: Range<i64>,
+        timeout: Duration,
+        now: Instant,
+    ) {
+        self.insert(Lock {
+            acquisition,
+            offsets,
+            expires_at: now + timeout,
+            renew_at: now + renewal_interval(timeout),
+        });
+    }
+
+    fn insert(&mut self, lock: Lock) {
+        if !lock.offsets.is_empty() {
+            self.locks.insert(lock.offsets.end, lock);
+        }
+    }
+
+    /// Cuts out the first locked range within `offsets`, of the given acquisition or of any.
+    fn take_first(&mut self, offsets: &Range<i64>, of: Option<&Arc<Acquisition>>) -> Option<Lock> {
+        if offsets.is_empty() {
+            return None;
+        }
+        let mut overlapping = self
+            .locks
+            .range(offsets.start + 1..)
+            .take_while(|(_, lock)| lock.offsets.start < offsets.end);
+        let (&end, _) =
+            overlapping.find(|(_, lock)| of.is_none_or(|of| Arc::ptr_eq(of, &lock.acquisition)))?;
+        let lock = self.locks.remove(&end)?;
+        let start = lock.offsets.start;
+        self.insert(Lock {
+            offsets: start..offsets.start,
+            ..lock.clone()
+        });
+        self.insert(Lock {
+            offsets: offsets.end..end,
+            ..lock.clone()
+        });
+        Some(Lock {
+            offsets: start.max(offsets.start)..end.min(offsets.end),
+            ..lock
+        })
+    }
+
+    /// Queues the offsets that are held, and adds the others to `not_held`.
+    pub(super) fn acknowledge(
+        &mut self,
+        mut rest: Acknowledgement,
+        not_held: &mut Vec<Acknowledgement>,
+    ) {
+        while let Some(lock) = self.take_first(&rest.offsets, Some(&rest.acquisition)) {
+            if rest.offsets.start < lock.offsets.start {
+                not_held.push(Acknowledgement {
+                    offsets: rest.offsets.start..lock.offsets.start,
+                    ..rest.clone()
+                });
+            }
+            self.queued.push(Acknowledgement {
+                offsets: lock.offsets.clone(),
+                ..rest.clone()
+            });
+            rest.offsets.start = lock.offsets.end;
+            if rest.is_renewal() {
+                self.insert(lock);
+            }
+        }
+        if !rest.offsets.is_empty() {
+            not_held.push(rest);
+        }
+    }
+
+    pub(super) fn expire(&mut self, cx: &mut Context) {
+        if !self.has_renewals() {
+            let expired: Vec<_> = self
+                .locks
+                .extract_if(.., |_, lock| cx.is_due(lock.expires_at))
+                .collect();
+            expired.into_iter().for_each(|(_, lock)| lock.lose(cx));
+        }
+    }
+
+    /// Renews all locks when the first is due, so that they share a request.
+    pub(super) fn renew(&mut self, timeout: Duration, cx: &mut Context) {
+        if !self.has_renewals() && self.locks.values().any(|lock| cx.is_due(lock.renew_at)) {
+            for lock in self.locks.values_mut() {
+                lock.renew_at = cx.now + renewal_interval(timeout);
+                self.queued
+                    .push(lock.acknowledgement(AcknowledgeType::Renew));
+            }
+        }
+    }
+
+    pub(super) fn release_all(&mut self) {
+        let locks = std::mem::take(&mut self.locks).into_values();
+        self.queued
+            .extend(locks.map(|lock| lock.acknowledgement(AcknowledgeType::Release)));
+    }
+
+    /// Leaves the release of the locks to the end of the session.
+    pub(super) fn abandon_locks(&mut self) {
+        self.locks.clear();
+    }
+
+    /// Takes the ranges for a request, ascending and disjoint. Renewals go first and alone: they must precede the final
+    /// acknowledgement of their record, and a group may forbid them.
+    pub(super) fn send(&mut self) -> Vec<AcknowledgementBatch> {
+        let (renews, limit) = (self.has_renewals(), self.limit.unwrap_or(usize::MAX));
+        self.queued.sort_by_key(|queued| queued.offsets.start);
+        self.queued
+            .dedup_by(|next, first| first.absorb(&next.acquisition, &next.offsets, next.kind));
+        let mut end = 0;
+        let sendable = self.queued.extract_if(.., |queued| {
+            let fits = queued.is_renewal() == renews && queued.offsets.start >= end;
+            if fits {
+                end = queued.offsets.end;
+            }
+            fits
+        });
+        self.sent.extend(sendable.take(limit));
+        self.sent
+            .iter()
+            .map(|sent| (sent.offsets.clone(), sent.kind))
+            .collect()
+    }
+
+    /// Applies the broker's result to the ranges that were sent.
+    pub(super) fn responded(&mut self, code: ErrorCode, timeout: Duration, cx: &mut Context) {
+        let mut sent = std::mem::take(&mut self.sent);
+        if code == ErrorCode::INVALID_RECORD_STATE && sent.len() > 1 {
+            // The broker applied none of them. Halving finds the ranges that are still valid.
+            self.limit = Some(sent.len() / 2);
+            return self.queued.append(&mut sent);
+        }
+        if !code.is_ok() {
+            return cx.complete(&sent, &Err(AcknowledgeError::Rejected(code)));
+        }
+        cx.complete(&sent, &Ok(()));
+        self.limit = self.limit.and_then(|limit| limit.checked_mul(2));
+        for mut rest in sent.into_iter().filter(Acknowledgement::is_renewal) {
+            while let Some(lock) = self.take_first(&rest.offsets, Some(&rest.acquisition)) {
+                rest.offsets.start = lock.offsets.end;
+                self.lock(lock.acquisition, lock.offsets, timeout, cx.now);
+            }
+        }
+    }
+
+    /// The broker has dropped the locks.
+    pub(super) fn lose(mut self, error: &AcknowledgeError, cx: &mut Context) {
+        self.sent.append(&mut self.queued);
+        cx.complete(&self.sent, &Err(error.clone()));
+        self.locks.into_values().for_each(|lock| lock.lose(cx));
+    }
+}

@@ -1,0 +1,181 @@
+//! Finds the coordinator, then joins, stays in and leaves the group with ShareGroupHeartbeat.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_types::{ClusterSnapshot, ErrorCode, Peer};
+use kafka_wire::WireError;
+use kafka_wire::share::PartitionKey;
+
+use super::context::{Context, Effect};
+use super::retry::Retry;
+use crate::ShareError;
+
+const JOIN: i32 = 0;
+const LEAVE: i32 = -1;
+
+/// The coordinator initialises new partitions after a join and assigns them at a later heartbeat. The interval therefore starts
+/// here and grows to the coordinator's.
+const FIRST_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Debug)]
+pub(crate) struct Heartbeat {
+    pub(crate) epoch: i32,
+    /// Sent every time, which makes the coordinator repeat the assignment, so a lost response needs no special case.
+    pub(crate) topics: BTreeSet<Arc<str>>,
+}
+
+#[derive(Debug)]
+pub(crate) enum GroupResponse {
+    Coordinator(Peer),
+    Heartbeat {
+        epoch: i32,
+        interval: Duration,
+        assignment: Option<BTreeSet<PartitionKey>>,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Membership {
+    pub(super) topics: BTreeSet<Arc<str>>,
+    pub(super) assignment: BTreeSet<PartitionKey>,
+    pub(super) coordinator: Option<Peer>,
+    pub(super) epoch: i32,
+    pub(super) retry: Retry,
+    /// When the request in flight was sent.
+    in_flight: Option<Instant>,
+    last_heartbeat: Option<Instant>,
+    interval: Duration,
+    lookups: usize,
+}
+
+impl Membership {
+    pub(super) fn subscribe(&mut self, topics: BTreeSet<Arc<str>>) {
+        self.topics = topics;
+        self.interval = Duration::ZERO;
+        self.retry.end_outage();
+    }
+
+    /// Whether the member is outside the group, with no heartbeat in flight.
+    pub(super) const fn has_left(&self) -> bool {
+        self.epoch == JOIN && (self.in_flight.is_none() || self.coordinator.is_none())
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        should_be_member: bool,
+        cluster: &ClusterSnapshot,
+        cx: &mut Context,
+    ) {
+        if self.in_flight.is_some() {
+            return;
+        }
+        let request = if should_be_member {
+            self.stay(cluster, cx)
+        } else {
+            self.leave()
+        };
+        self.in_flight = request.is_some().then_some(cx.now);
+        cx.effects.extend(request);
+    }
+
+    fn stay(&mut self, cluster: &ClusterSnapshot, cx: &mut Context) -> Option<Effect> {
+        if !self.retry.is_due(cx) {
+            return None;
+        }
+        let Some(coordinator) = &self.coordinator else {
+            let (node, address) = cluster
+                .brokers
+                .iter()
+                .nth(self.lookups.checked_rem(cluster.brokers.len())?)?;
+            self.lookups += 1;
+            return Some(Effect::FindCoordinator(Peer {
+                node: Some(node.0),
+                address: address.clone(),
+            }));
+        };
+        let is_due = self
+            .last_heartbeat
+            .is_none_or(|at| cx.is_due(at + self.interval));
+        is_due.then(|| {
+            Effect::Heartbeat(
+                coordinator.clone(),
+                Heartbeat {
+                    epoch: self.epoch,
+                    topics: self.topics.clone(),
+                },
+            )
+        })
+    }
+
+    /// Makes one attempt. If it fails, the session timeout removes the member.
+    fn leave(&mut self) -> Option<Effect> {
+        let coordinator = self.coordinator.clone().filter(|_| self.epoch != JOIN);
+        self.reset();
+        self.retry.succeed();
+        Some(Effect::Heartbeat(
+            coordinator?,
+            Heartbeat {
+                epoch: LEAVE,
+                topics: BTreeSet::new(),
+            },
+        ))
+    }
+
+    fn reset(&mut self) {
+        self.epoch = JOIN;
+        self.interval = Duration::ZERO;
+        self.assignment.clear();
+    }
+
+    pub(super) fn responded(
+        &mut self,
+        response: Result<GroupResponse, WireError>,
+        cx: &mut Context,
+    ) {
+        let sent_at = self.in_flight.take().unwrap_or(cx.now);
+        match response {
+            Ok(GroupResponse::Coordinator(peer)) => self.coordinator = Some(peer),
+            Ok(GroupResponse::Heartbeat {
+                epoch,
+                interval,
+                assignment,
+            }) => {
+                self.retry.succeed();
+                self.epoch = epoch.max(JOIN);
+                self.last_heartbeat = Some(cx.now);
+                self.interval = (self.interval * 3 / 2).min(interval).max(FIRST_INTERVAL);
+                if let Some(assignment) = assignment {
+                    self.assignment = assignment;
+                }
+            }
+            Err(error) => self.failed(error, sent_at, cx),
+        }
+    }
+
+    fn failed(&mut self, error: WireError, sent_at: Instant, cx: &mut Context) {
+        match error {
+            // The group was deleted. On a join, the same code means that the id belongs to another type of group.
+            WireError::Rejected {
+                code: ErrorCode::GROUP_ID_NOT_FOUND,
+                ..
+            } if self.epoch != JOIN => return self.reset(),
+            WireError::Rejected {
+                code: ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::FENCED_MEMBER_EPOCH,
+                ..
+            } => self.reset(),
+            WireError::Rejected {
+                code: ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE,
+                ..
+            } => self.coordinator = None,
+            WireError::Rejected { .. } => {}
+            _ => {
+                self.coordinator = None;
+                cx.refresh_metadata(None);
+            }
+        }
+        let error = ShareError::of_request(error, &cx.config.group_id, ShareError::Coordinator);
+        self.retry.fail(error, sent_at, cx.config.retry, cx);
+    }
+}

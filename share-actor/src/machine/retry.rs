@@ -1,0 +1,91 @@
+//! Backoff after consecutive failures, and when a poll reports them.
+
+use std::time::{Duration, Instant};
+
+use actor_kit::Backoff;
+use metadata_actor::report_interval;
+
+use super::context::{Context, Effect};
+use crate::ShareError;
+
+/// The backoff after an error that needs an operator. Each one fails a poll, so the configuration cannot shorten it.
+const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct Retry {
+    failures: u32,
+    not_before: Option<Instant>,
+    outage: Option<Outage>,
+}
+
+#[derive(Debug)]
+struct Outage {
+    error: ShareError,
+    since: Instant,
+    lasted: Duration,
+    next_report: Instant,
+    is_reportable: bool,
+}
+
+impl Retry {
+    /// The attempt that began at `started` has failed.
+    pub(super) fn fail(
+        &mut self,
+        error: ShareError,
+        started: Instant,
+        backoff: Backoff,
+        cx: &mut Context,
+    ) {
+        let interval = report_interval(cx.config.api_timeout);
+        let outage = self.outage.get_or_insert_with(|| {
+            cx.effects.push(Effect::Retrying(error.clone()));
+            Outage {
+                error: error.clone(),
+                since: started,
+                lasted: Duration::ZERO,
+                next_report: started + interval,
+                is_reportable: false,
+            }
+        });
+        let mut delay = backoff.delay(self.failures, cx.jitter.next());
+        if !error.is_retriable() {
+            delay = delay.max(REJECTED_BACKOFF);
+        }
+        if !error.is_retriable() || outage.next_report <= cx.now {
+            outage.is_reportable = true;
+            outage.next_report = cx.now + interval;
+        }
+        outage.error = error;
+        outage.lasted = cx.now - outage.since;
+        self.failures = self.failures.saturating_add(1);
+        self.not_before = Some(cx.now + delay.max(Duration::from_millis(1)));
+    }
+
+    pub(super) fn succeed(&mut self) {
+        *self = Self::default();
+    }
+
+    /// Withdraws the failure, but keeps the backoff growing.
+    pub(super) fn end_outage(&mut self) {
+        self.outage = None;
+    }
+
+    pub(super) const fn skip_backoff(&mut self) {
+        self.not_before = None;
+    }
+
+    pub(super) fn is_due(&self, cx: &mut Context) -> bool {
+        self.not_before.is_none_or(|at| cx.is_due(at))
+    }
+
+    pub(super) fn take_report(&mut self) -> Option<ShareError> {
+        let outage = self.outage.as_mut()?;
+        std::mem::take(&mut outage.is_reportable).then(|| outage.error.clone())
+    }
+
+    pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {
+        self.outage
+            .as_ref()
+            .map(|outage| (outage.error.clone(), outage.lasted))
+    }
+}

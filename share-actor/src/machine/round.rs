@@ -1,0 +1,107 @@
+//! Divides a poll's demand among the leaders.
+//!
+//! A round is one ShareFetch to each of some leaders, and the poll waits for all of them. If it returned at the first response, the
+//! other requests would acquire records that the application may never poll for.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use kafka_types::NodeId;
+
+use super::context::Context;
+use super::session::Session;
+use crate::Demand;
+
+/// How late a response may be before the poll continues without it.
+pub(super) const GRACE: Duration = Duration::from_millis(500);
+
+/// The limit for a long poll that delays another leader's records, or acknowledgements on its own connection. While one leader has
+/// records, the others are fetched at this interval.
+const SHORT_WAIT: Duration = Duration::from_millis(100);
+
+/// What a session's recent fetches returned.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    pub(super) has_records: bool,
+    fetched_at: Option<Instant>,
+    /// The lowest number has waited longest for a round.
+    turn: u64,
+    backoff: Duration,
+}
+
+impl Pace {
+    pub(super) fn fetched(
+        &mut self,
+        has_records: bool,
+        sent_at: Instant,
+        max_wait: Duration,
+        now: Instant,
+    ) {
+        // A broker that responds at once without records must not cause a busy loop.
+        self.backoff = if !has_records && now < sent_at + max_wait / 2 {
+            (self.backoff * 2).clamp(Duration::from_millis(1), SHORT_WAIT)
+        } else {
+            Duration::ZERO
+        };
+        (self.has_records, self.fetched_at) = (has_records, Some(now));
+    }
+
+    pub(super) fn is_due(&self, cx: &mut Context) -> bool {
+        self.fetched_at
+            .is_none_or(|at| cx.is_due(at + self.backoff))
+    }
+
+    const fn is_promising(&self) -> bool {
+        self.has_records || self.fetched_at.is_none()
+    }
+}
+
+/// Returns whether any request was sent.
+pub(super) fn start(
+    sessions: &mut BTreeMap<NodeId, Session>,
+    demand: &Demand,
+    cx: &mut Context,
+) -> bool {
+    let mut limits = demand.limits;
+    if limits.max_records == 0 || sessions.values().any(|session| session.is_awaited(cx)) {
+        return false;
+    }
+    let has_one_leader = sessions.len() == 1;
+    let mut ready: Vec<_> = sessions
+        .values_mut()
+        .filter(|session| session.can_fetch(cx))
+        .collect();
+    let Some(first) = ready.first() else {
+        return false;
+    };
+    let longest = if has_one_leader {
+        if first.ledgers.values().any(|ledger| ledger.held() > 0) {
+            SHORT_WAIT
+        } else {
+            Duration::MAX
+        }
+    } else if ready.iter().any(|session| session.pace.is_promising()) {
+        ready.retain(|Session { pace, .. }| {
+            pace.has_records || pace.fetched_at.is_none_or(|at| at + SHORT_WAIT <= cx.now)
+        });
+        Duration::ZERO
+    } else {
+        // With fewer records than leaders, it takes several rounds to visit them all.
+        SHORT_WAIT.div_f64(ready.len().div_ceil(limits.max_records) as f64)
+    };
+    ready.sort_by_key(|session| session.pace.turn);
+    ready.truncate(limits.max_records);
+    limits.max_wait = limits
+        .max_wait
+        .min(longest)
+        .min(demand.deadline.saturating_duration_since(cx.now));
+    let count = ready.len();
+    limits.max_bytes /= count as u64;
+    for (index, session) in ready.into_iter().enumerate() {
+        let total = demand.limits.max_records;
+        limits.max_records = total / count + usize::from(index < total % count);
+        session.fetch(limits, cx);
+        session.pace.turn = cx.traffic.fetch_requests;
+    }
+    true
+}

@@ -1,0 +1,379 @@
+//! The share session with one leader. It has one request in flight, and its locks end with its connection.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kafka_protocol::messages::ApiKey;
+use kafka_types::{Address, ErrorCode, NodeId, Peer};
+use kafka_wire::WireError;
+use kafka_wire::share::{
+    FetchLimits, PartitionKey, PartitionResponse, RENEWAL_SINCE, ShareRequest, ShareResponse,
+};
+
+use super::context::{Context, Effect, count};
+use super::ledger::Ledger;
+use super::retry::Retry;
+use super::round::{GRACE, Pace};
+use super::routes::{Partitions, Routes};
+use crate::{AcknowledgeError, Acquisition, Event, Fetched, SessionReport, ShareError};
+
+const OPEN: i32 = 0;
+const CLOSE: i32 = -1;
+
+/// Kafka's default, for a broker that states none.
+const DEFAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Disconnected,
+    Connecting,
+    Idle,
+    Fetching { max_wait: Duration },
+    Acknowledging,
+}
+
+#[derive(Debug)]
+pub(super) struct Session {
+    node: NodeId,
+    pub(super) address: Address,
+    state: State,
+    /// When the last request or connection attempt began.
+    started: Instant,
+    version: i16,
+    epoch: i32,
+    /// The partitions that the broker has in the session.
+    partitions: Partitions,
+    /// The partitions to fetch; `None` if the broker leads no assigned partition.
+    pub(super) wanted: Option<Partitions>,
+    pub(super) ledgers: BTreeMap<PartitionKey, Ledger>,
+    lock_timeout: Duration,
+    throttled_until: Instant,
+    pub(super) pace: Pace,
+    pub(super) retry: Retry,
+    /// The last failure was a request's, so a new connection does not prove a recovery.
+    has_request_failed: bool,
+}
+
+impl Session {
+    pub(super) fn new(node: NodeId, address: Address, now: Instant) -> Self {
+        Self {
+            node,
+            address,
+            state: State::Disconnected,
+            started: now,
+            version: 0,
+            epoch: OPEN,
+            partitions: Partitions::new(),
+            wanted: None,
+            ledgers: BTreeMap::new(),
+            lock_timeout: DEFAULT_LOCK_TIMEOUT,
+            throttled_until: now,
+            pace: Pace::default(),
+            retry: Retry::default(),
+            has_request_failed: false,
+        }
+    }
+
+    fn peer(&self) -> Peer {
+        Peer {
+            node: Some(self.node.0),
+            address: self.address.clone(),
+        }
+    }
+
+    pub(super) const fn can_renew(&self) -> bool {
+        self.version >= RENEWAL_SINCE
+    }
+
+    pub(super) const fn is_fetching(&self) -> bool {
+        matches!(self.state, State::Fetching { .. })
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.ledgers.values().all(Ledger::is_settled)
+    }
+
+    /// Whether a request is in flight and not yet overdue.
+    pub(super) fn is_awaited(&self, cx: &mut Context) -> bool {
+        match self.state {
+            State::Fetching { max_wait } => !cx.is_due(self.started + max_wait + GRACE),
+            State::Acknowledging => !cx.is_due(self.started + GRACE),
+            State::Disconnected | State::Connecting | State::Idle => false,
+        }
+    }
+
+    pub(super) fn can_fetch(&self, cx: &mut Context) -> bool {
+        self.state == State::Idle
+            && self
+                .wanted
+                .as_ref()
+                .is_some_and(|wanted| !wanted.is_empty())
+            && self.retry.is_due(cx)
+            && cx.is_due(self.throttled_until)
+            && self.pace.is_due(cx)
+    }
+
+    /// Whether the session is closed and no longer needed.
+    pub(super) fn has_ended(&self) -> bool {
+        self.wanted.is_none()
+            && self.ledgers.is_empty()
+            && self.epoch == OPEN
+            && !self.is_fetching()
+    }
+
+    /// Does everything that takes priority over fetching.
+    pub(super) fn advance(&mut self, is_closing: bool, cx: &mut Context) {
+        let renews = cx.config.renews_locks && self.can_renew();
+        self.ledgers.retain(|key, ledger| {
+            ledger.expire(cx);
+            match (is_closing, self.partitions.contains_key(key)) {
+                (true, true) => ledger.abandon_locks(),
+                // Closing a session releases only the partitions in it.
+                (true, false) => ledger.release_all(),
+                (false, _) if renews => ledger.renew(self.lock_timeout, cx),
+                (false, _) => {}
+            }
+            !ledger.is_empty()
+        });
+        match self.state {
+            State::Disconnected if self.wanted.is_some() && self.retry.is_due(cx) => {
+                (self.state, self.started) = (State::Connecting, cx.now);
+                cx.effects.push(Effect::Connect(self.node, self.peer()));
+            }
+            State::Idle
+                if self.wanted.is_none() && self.ledgers.is_empty() && self.epoch != OPEN =>
+            {
+                self.epoch = CLOSE;
+                self.send(ShareRequest::default(), cx);
+            }
+            State::Idle if !self.can_piggyback() => self.flush(cx),
+            _ => {}
+        }
+    }
+
+    /// A ShareFetch that acquires cannot renew, and would add an unwanted partition to the session by acknowledging it.
+    fn can_piggyback(&self) -> bool {
+        let is_wanted = |key| {
+            self.wanted
+                .as_ref()
+                .is_some_and(|wanted| wanted.contains_key(key))
+        };
+        self.ledgers.iter().all(|(key, ledger)| {
+            ledger.is_settled() || (self.epoch != OPEN && is_wanted(key) && !ledger.has_renewals())
+        })
+    }
+
+    /// Sends the queued acknowledgements without acquiring anything.
+    pub(super) fn flush(&mut self, cx: &mut Context) {
+        if self.state == State::Idle && !self.is_settled() {
+            let mut request = ShareRequest::default();
+            // Only a ShareFetch opens a session, and it must carry no acknowledgements.
+            request.fetch = (self.epoch == OPEN).then(FetchLimits::default);
+            self.send(request, cx);
+        }
+    }
+
+    pub(super) fn fetch(&mut self, mut limits: FetchLimits, cx: &mut Context) {
+        let previous = std::mem::replace(
+            &mut self.partitions,
+            self.wanted.clone().unwrap_or_default(),
+        );
+        let partition_bytes = cx
+            .config
+            .max_partition_bytes
+            .saturating_mul(self.partitions.len() as u64);
+        limits.max_bytes = limits.max_bytes.min(partition_bytes).max(1);
+        limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
+        let added = self
+            .partitions
+            .keys()
+            .filter(|key| !previous.contains_key(key));
+        let mut request = ShareRequest::default();
+        request.fetch = Some(limits);
+        request.partitions = added.map(|key| (*key, Vec::new())).collect();
+        request.forgotten = previous
+            .into_keys()
+            .filter(|key| !self.partitions.contains_key(key))
+            .collect();
+        self.send(request, cx);
+    }
+
+    fn send(&mut self, mut request: ShareRequest, cx: &mut Context) {
+        request.epoch = self.epoch;
+        if self.epoch != OPEN {
+            let unsettled = self
+                .ledgers
+                .iter_mut()
+                .filter(|(_, ledger)| !ledger.is_settled());
+            request
+                .partitions
+                .extend(unsettled.map(|(key, ledger)| (*key, ledger.send())));
+        }
+        self.state = request
+            .fetch
+            .map_or(State::Acknowledging, |FetchLimits { max_wait, .. }| {
+                State::Fetching { max_wait }
+            });
+        self.started = cx.now;
+        cx.traffic.fetch_requests += u64::from(self.is_fetching());
+        cx.effects.push(Effect::Send(self.node, request));
+    }
+
+    pub(super) fn connected(&mut self, version: i16, cx: &mut Context) {
+        (self.state, self.version) = (State::Idle, version);
+        cx.traffic.connections += 1;
+        if !self.has_request_failed {
+            self.retry.end_outage();
+        }
+    }
+
+    pub(super) fn disconnected(&mut self, error: WireError, cx: &mut Context) {
+        let state = std::mem::replace(&mut self.state, State::Disconnected);
+        let started = if state == State::Idle {
+            cx.now
+        } else {
+            self.started
+        };
+        self.has_request_failed = !matches!(state, State::Idle | State::Connecting);
+        self.lose_locks(&AcknowledgeError::Disconnected(error.clone().into()), cx);
+        self.reset(cx);
+        let error = ShareError::of_request(error, &cx.config.group_id, ShareError::Session);
+        self.retry.fail(error, started, cx.config.reconnect, cx);
+        cx.refresh_metadata(Some(self.node));
+    }
+
+    pub(super) fn lose_locks(&mut self, error: &AcknowledgeError, cx: &mut Context) {
+        for ledger in std::mem::take(&mut self.ledgers).into_values() {
+            ledger.lose(error, cx);
+        }
+    }
+
+    fn reset(&mut self, cx: &mut Context) {
+        cx.traffic.sessions_lost += u64::from(self.epoch > OPEN);
+        self.epoch = OPEN;
+        self.partitions.clear();
+    }
+
+    pub(super) fn responded(
+        &mut self,
+        response: ShareResponse,
+        routes: &mut Routes,
+        cx: &mut Context,
+    ) {
+        let api = if self.is_fetching() {
+            ApiKey::ShareFetch
+        } else {
+            ApiKey::ShareAcknowledge
+        };
+        let state = std::mem::replace(&mut self.state, State::Idle);
+        self.throttled_until = cx.now + response.throttle;
+        cx.traffic.throttle.record_time(cx.now, response.throttle);
+        if self.epoch == CLOSE {
+            return self.reset(cx);
+        }
+        if !response.error.is_ok() {
+            return self.rejected(api, response.error, cx);
+        }
+        self.retry.succeed();
+        self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+        self.lock_timeout = response.lock_timeout.unwrap_or(self.lock_timeout);
+        let partitions: BTreeMap<_, _> = response
+            .partitions
+            .into_iter()
+            .map(|partition| (partition.key, partition))
+            .collect();
+        for (key, ledger) in &mut self.ledgers {
+            // An omitted partition has confirmed nothing.
+            let code = partitions
+                .get(key)
+                .map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |partition| {
+                    partition.acknowledge_error
+                });
+            ledger.responded(code, self.lock_timeout, cx);
+        }
+        if let State::Fetching { max_wait } = state {
+            for key in self.partitions.keys() {
+                routes.fetched(self.node, key, partitions.get(key), cx);
+            }
+            let bytes: u64 = partitions
+                .into_values()
+                .map(|partition| self.acquire(partition, cx))
+                .sum();
+            self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
+            cx.traffic.fetched(bytes, self.started, cx.now);
+        }
+    }
+
+    /// After a request-level error the broker's epoch is unknown, so the session is opened again. That keeps the locks.
+    fn rejected(&mut self, api: ApiKey, code: ErrorCode, cx: &mut Context) {
+        if code == ErrorCode::SHARE_SESSION_NOT_FOUND || self.epoch == OPEN {
+            self.lose_locks(&AcknowledgeError::Rejected(code), cx);
+        }
+        for ledger in self.ledgers.values_mut() {
+            ledger.responded(code, self.lock_timeout, cx);
+        }
+        self.reset(cx);
+        self.has_request_failed = true;
+        let error = WireError::Rejected {
+            peer: self.peer(),
+            api,
+            code,
+        };
+        let error = ShareError::of_request(error, &cx.config.group_id, ShareError::Session);
+        self.retry.fail(error, self.started, cx.config.retry, cx);
+    }
+
+    /// Returns the bytes that are passed on.
+    fn acquire(&mut self, response: PartitionResponse, cx: &mut Context) -> u64 {
+        let PartitionResponse {
+            key,
+            records,
+            acquired: ranges,
+            fetch_error,
+            ..
+        } = response;
+        let Some(name) = self
+            .partitions
+            .get(&key)
+            .filter(|_| fetch_error.is_ok() && !ranges.is_empty())
+        else {
+            return 0;
+        };
+        let acquisition = Arc::new(Acquisition {
+            partition: name.clone(),
+            key,
+            node: self.node,
+            is_lost: false.into(),
+        });
+        let ledger = self.ledgers.entry(key).or_default();
+        for range in &ranges {
+            ledger.acquire(&acquisition, range.offsets.clone(), self.lock_timeout, cx);
+            if range.delivery_count > 1 {
+                count(&mut cx.metrics.redelivered, &range.offsets);
+            }
+        }
+        let bytes = records.len() as u64;
+        // The locks began between request and response. The second term covers a long poll that exceeds their duration.
+        let deliver_by = (self.started + self.lock_timeout).max(cx.now + self.lock_timeout / 2);
+        cx.emitted += 1;
+        cx.effects.push(Effect::Emit(Event::Fetched(Fetched {
+            acquisition,
+            records,
+            ranges,
+            deliver_by,
+        })));
+        bytes
+    }
+
+    pub(super) fn report(&self, now: Instant) -> SessionReport {
+        SessionReport {
+            is_connected: !matches!(self.state, State::Disconnected | State::Connecting),
+            epoch: self.epoch.max(OPEN),
+            partitions: self.partitions.len(),
+            has_records: self.pace.has_records,
+            throttle: self.throttled_until.saturating_duration_since(now),
+            failure: self.retry.failure(),
+        }
+    }
+}

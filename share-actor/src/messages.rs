@@ -1,0 +1,27 @@
+//! The actor's commands.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use crate::{Acknowledgements, Demand};
+
+/// Completes a command, after its [`Event`](crate::Event)s have been sent.
+pub type Done = oneshot::Sender<()>;
+
+/// Consumer -> Share.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub enum ShareCommand {
+    /// Replace the subscription. An empty one leaves the group.
+    Subscribe(BTreeSet<Arc<str>>),
+    /// Acknowledge, then acquire records. Dropping the receiver withdraws the demand.
+    Poll(Acknowledgements, Demand, Done),
+    /// Acknowledge, and complete when all acknowledgements have a result.
+    Commit(Acknowledgements, Done),
+    /// Finish the acknowledgements, close the sessions, leave the group and stop, within this time.
+    Close(Duration, Done),
+}

@@ -1,0 +1,160 @@
+//! What the actor and the polling task exchange.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+
+use bytes::Bytes;
+use kafka_types::{NodeId, TopicPartition};
+use kafka_wire::share::{AcknowledgeType, AcquiredRange, FetchLimits, PartitionKey};
+
+use crate::{AcknowledgeError, ShareError};
+
+/// The records of one partition in one response. Acknowledgements name it, so that they go to the broker that holds the locks and
+/// never apply to a later delivery. Its identity is its address.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Acquisition {
+    /// The partition.
+    pub partition: TopicPartition,
+    pub(crate) key: PartitionKey,
+    pub(crate) node: NodeId,
+    pub(crate) is_lost: AtomicBool,
+}
+
+impl Acquisition {
+    /// Whether any of its locks has expired or was lost with the session.
+    pub fn is_lost(&self) -> bool {
+        self.is_lost.load(Ordering::Relaxed)
+    }
+}
+
+/// Acquired records, not yet decoded.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Fetched {
+    /// Their origin.
+    pub acquisition: Arc<Acquisition>,
+    /// Whole batches.
+    pub records: Bytes,
+    /// The offsets to deliver or to acknowledge as gaps.
+    pub ranges: Vec<AcquiredRange>,
+    /// From then on the locks may have expired.
+    pub deliver_by: Instant,
+}
+
+/// The request of one poll.
+#[derive(Debug, Clone, Copy)]
+#[non_exhaustive]
+pub struct Demand {
+    pub(crate) limits: FetchLimits,
+    pub(crate) deadline: Instant,
+    pub(crate) received: u64,
+}
+
+impl Demand {
+    /// `limits` cover all brokers together. `received` counts the [`Event::Fetched`] that the caller has taken, so that nothing
+    /// more is acquired while one is on its way.
+    pub const fn new(limits: FetchLimits, deadline: Instant, received: u64) -> Self {
+        Self {
+            limits,
+            deadline,
+            received,
+        }
+    }
+}
+
+/// Actor -> polling task.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// Records were acquired.
+    Fetched(Fetched),
+    /// Acknowledgements have their result.
+    Acknowledged(Acknowledged),
+    /// A poll should return this error.
+    Failed(ShareError),
+}
+
+/// The result of some acknowledgements of one partition.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Acknowledged {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offsets, and how they were acknowledged.
+    pub offsets: Vec<(Range<i64>, AcknowledgeType)>,
+    /// `Ok` if the broker has confirmed them.
+    pub result: Result<(), AcknowledgeError>,
+}
+
+#[derive(Debug, Clone)]
+pub(crate) struct Acknowledgement {
+    pub(crate) acquisition: Arc<Acquisition>,
+    pub(crate) offsets: Range<i64>,
+    /// `None` for a gap.
+    pub(crate) kind: Option<AcknowledgeType>,
+}
+
+impl Acknowledgement {
+    pub(crate) fn is_renewal(&self) -> bool {
+        self.kind == Some(AcknowledgeType::Renew)
+    }
+
+    /// Takes in the offsets that follow it directly. Different acquisitions stay apart, because their locks expire separately.
+    #[inline]
+    pub(crate) fn absorb(
+        &mut self,
+        acquisition: &Arc<Acquisition>,
+        offsets: &Range<i64>,
+        kind: Option<AcknowledgeType>,
+    ) -> bool {
+        let follows = self.offsets.end == offsets.start
+            && self.kind == kind
+            && Arc::ptr_eq(&self.acquisition, acquisition);
+        if follows {
+            self.offsets.end = offsets.end;
+        }
+        follows
+    }
+}
+
+/// Acknowledgements in call order, with consecutive offsets merged.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Acknowledgements(pub(crate) Vec<Acknowledgement>);
+
+impl Acknowledgements {
+    /// Adds offsets, unless the range is empty. A `kind` of `None` marks a gap.
+    #[inline]
+    pub fn push(
+        &mut self,
+        acquisition: &Arc<Acquisition>,
+        offsets: Range<i64>,
+        kind: Option<AcknowledgeType>,
+    ) {
+        if !offsets.is_empty()
+            && !self
+                .0
+                .last_mut()
+                .is_some_and(|last| last.absorb(acquisition, &offsets, kind))
+        {
+            self.0.push(Acknowledgement {
+                acquisition: Arc::clone(acquisition),
+                offsets,
+                kind,
+            });
+        }
+    }
+
+    /// Moves all of `other` to the end.
+    pub fn append(&mut self, other: &mut Self) {
+        self.0.append(&mut other.0);
+    }
+
+    /// Whether there are none.
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
