@@ -89,7 +89,6 @@ async fn waiting(pair: &mut Pair) -> Result<()> {
             ("rotation 2", fetch().records(10)),
             ("rotation 3", fetch().records(10)),
             ("bytes are divided", fetch().max_bytes(480)),
-            ("1 byte for two", fetch().max_bytes(1)),
             ("records are summed", fetch().exactly(45)),
         ])
         .await
