@@ -41,6 +41,7 @@ mod scheduler;
 mod settings;
 mod share_group;
 mod shared;
+mod sorted;
 mod span;
 mod stream;
 mod stuck;

@@ -1,14 +1,30 @@
 //! The waiting records of one partition, in the order in which they may start.
 //!
-//! B-trees release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
+//! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasherDefault, Hasher};
 
+use super::sorted::SortedMap;
 use super::tracker::Receipt;
 
 /// Records with the same value run one after another. A hash collision only costs concurrency.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct OrderKey(pub(super) u64);
+
+/// An [`OrderKey`] is already a keyed hash.
+#[derive(Default)]
+struct Identity(u64);
+
+impl Hasher for Identity {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0 = u64::from_ne_bytes(bytes.try_into().unwrap_or_default());
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// One unfinished record.
 #[derive(Debug)]
@@ -35,25 +51,25 @@ impl<T> Job<T> {
 
 #[derive(Debug)]
 pub(super) struct Queue<T> {
-    ready: BTreeMap<u64, Job<T>>,
+    ready: SortedMap<u64, Job<T>>,
     blocked: BTreeMap<(OrderKey, u64), Job<T>>,
     /// Keys with a job that is ready, running or in backoff.
-    held_keys: BTreeSet<OrderKey>,
+    held_keys: HashSet<OrderKey, BuildHasherDefault<Identity>>,
     ready_retries: usize,
 }
 
 impl<T> Queue<T> {
-    pub(super) const fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
-            ready: BTreeMap::new(),
+            ready: SortedMap::default(),
             blocked: BTreeMap::new(),
-            held_keys: BTreeSet::new(),
+            held_keys: HashSet::default(),
             ready_retries: 0,
         }
     }
 
     pub(super) fn has_ready(&self) -> bool {
-        !self.ready.is_empty()
+        self.ready.len() > 0
     }
 
     /// The jobs that are ready for their first attempt.
@@ -82,7 +98,7 @@ impl<T> Queue<T> {
 
     /// Takes the oldest ready job, and others that may follow it in a batch of `size`, oldest first.
     pub(super) fn pop(&mut self, size: usize) -> Option<(Job<T>, Vec<Job<T>>)> {
-        let (_, first) = self.ready.pop_first()?;
+        let first = self.ready.pop_first()?;
         self.ready_retries -= usize::from(first.is_retry());
         let mut rest: Vec<Job<T>> = Vec::new();
         // The next job of each key in the batch.
@@ -94,9 +110,9 @@ impl<T> Queue<T> {
                 successors.insert(next.sequence, key);
             }
             let oldest = successors.keys().next().copied().unwrap_or(u64::MAX);
-            let next = match self.ready.first_entry() {
-                Some(ready) if *ready.key() < oldest && !ready.get().is_retry() => {
-                    Some(ready.remove())
+            let next = match self.ready.first() {
+                Some((sequence, ready)) if *sequence < oldest && !ready.is_retry() => {
+                    self.ready.pop_first()
                 }
                 _ => successors
                     .pop_first()
@@ -123,13 +139,17 @@ impl<T> Queue<T> {
             self.make_ready(next);
         } else {
             self.held_keys.remove(&key);
+            if self.held_keys.capacity() > 64 + 8 * self.held_keys.len() {
+                self.held_keys.shrink_to_fit();
+            }
         }
     }
 
     /// Removes all waiting jobs. Their keys stay held until they are released.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
         self.ready_retries = 0;
-        let ready = std::mem::take(&mut self.ready).into_values();
-        ready.chain(std::mem::take(&mut self.blocked).into_values())
+        let mut ready = std::mem::take(&mut self.ready);
+        std::iter::from_fn(move || ready.pop_first())
+            .chain(std::mem::take(&mut self.blocked).into_values())
     }
 }

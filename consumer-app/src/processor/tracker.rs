@@ -3,12 +3,12 @@
 //! Only unfinished records are stored. Every other offset below the position counts as finished, which covers transaction markers
 //! and compacted records.
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Instant;
 
 use super::metadata::Finished;
+use super::sorted::SortedMap;
 
 /// An offset to read next, with the leader epoch of the record before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +41,7 @@ struct Unfinished {
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     position: Option<Position>,
-    unfinished: BTreeMap<i64, Unfinished>,
+    unfinished: SortedMap<i64, Unfinished>,
     /// What an earlier owner finished at or after the position.
     restored: VecDeque<Range<i64>>,
     restored_epoch: Option<i32>,
@@ -76,7 +76,7 @@ impl Tracker {
     /// on may name other records now, and are forgotten. Earlier records are not delivered again, so they stay unfinished.
     pub(super) fn observe(&mut self, offset: i64) {
         if !self.is_unordered && self.position.is_none_or(|known| offset < known.offset) {
-            self.unfinished.split_off(&offset);
+            self.unfinished.truncate(offset);
             *self = Self {
                 unfinished: std::mem::take(&mut self.unfinished),
                 position: Some(Position {
@@ -147,16 +147,16 @@ impl Tracker {
     }
 
     pub(super) fn finish(&mut self, receipt: Receipt) {
-        if let Entry::Occupied(record) = self.unfinished.entry(receipt.offset)
-            && record.get().rewinds == receipt.rewinds
+        if let Some(record) = self.unfinished.remove(receipt.offset)
+            && record.rewinds != receipt.rewinds
         {
-            record.remove();
+            self.unfinished.insert(receipt.offset, record);
         }
     }
 
     /// The lowest unfinished offset, and when its record was received.
     pub(super) fn oldest(&self) -> Option<(i64, Instant)> {
-        let (offset, record) = self.unfinished.first_key_value()?;
+        let (offset, record) = self.unfinished.first()?;
         Some((*offset, record.since))
     }
 
@@ -164,7 +164,7 @@ impl Tracker {
         let next = self.position?;
         let mut position = self
             .unfinished
-            .first_key_value()
+            .first()
             .map_or(next, |(offset, record)| Position {
                 offset: *offset,
                 leader_epoch: record.previous_epoch,

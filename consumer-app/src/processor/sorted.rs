@@ -1,0 +1,117 @@
+//! A sorted map for entries that mostly arrive and leave in key order, which then costs no more than a queue.
+
+use std::collections::{BTreeMap, VecDeque};
+
+/// Smaller queues are not worth shrinking.
+const MIN_CAPACITY: usize = 16;
+
+#[derive(Debug)]
+pub(super) struct SortedMap<K, V> {
+    /// The entries that were overtaken or arrived late. All precede those of `tail`.
+    head: BTreeMap<K, V>,
+    tail: VecDeque<(K, V)>,
+}
+
+impl<K, V> Default for SortedMap<K, V> {
+    fn default() -> Self {
+        Self {
+            head: BTreeMap::new(),
+            tail: VecDeque::new(),
+        }
+    }
+}
+
+impl<K: Ord + Copy, V> SortedMap<K, V> {
+    pub(super) fn len(&self) -> usize {
+        self.head.len() + self.tail.len()
+    }
+
+    pub(super) fn insert(&mut self, key: K, value: V) {
+        let last = self
+            .tail
+            .back()
+            .map(|(key, _)| key)
+            .or_else(|| self.head.keys().next_back());
+        if last.is_none_or(|last| *last < key) {
+            self.tail.push_back((key, value));
+        } else {
+            self.overtake(|other| other <= key);
+            self.head.insert(key, value);
+        }
+    }
+
+    pub(super) fn remove(&mut self, key: K) -> Option<V> {
+        self.overtake(|other| other < key);
+        self.pop_tail_if(|other| other == key)
+            .map(|(_, value)| value)
+            .or_else(|| self.head.remove(&key))
+    }
+
+    /// Removes `key` and all later ones.
+    pub(super) fn truncate(&mut self, key: K) {
+        self.head.split_off(&key);
+        self.tail.retain(|(other, _)| *other < key);
+    }
+
+    pub(super) fn pop_first(&mut self) -> Option<V> {
+        self.head
+            .pop_first()
+            .or_else(|| self.pop_tail_if(|_| true))
+            .map(|(_, value)| value)
+    }
+
+    pub(super) fn first(&self) -> Option<(&K, &V)> {
+        self.head
+            .first_key_value()
+            .or_else(|| self.tail.front().map(|(key, value)| (key, value)))
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.head.keys().chain(self.tail.iter().map(|(key, _)| key))
+    }
+
+    fn overtake(&mut self, is_overtaken: impl Fn(K) -> bool) {
+        while let Some((key, value)) = self.pop_tail_if(&is_overtaken) {
+            self.head.insert(key, value);
+        }
+    }
+
+    /// Also returns unused capacity, which the budget does not count.
+    fn pop_tail_if(&mut self, condition: impl Fn(K) -> bool) -> Option<(K, V)> {
+        if self.tail.capacity() > MIN_CAPACITY.max(4 * self.tail.len()) {
+            self.tail.shrink_to_fit();
+        }
+        self.tail.pop_front_if(|(key, _)| condition(*key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_behaves_like_a_b_tree() {
+        let mut random = fastrand::Rng::with_seed(1);
+        let (mut ours, mut model) = (SortedMap::default(), BTreeMap::new());
+        for step in 0..20_000 {
+            let key = step / 4 - random.i32(0..8) * random.i32(0..2);
+            match random.u8(0..20) {
+                0 => {
+                    ours.truncate(key);
+                    model.split_off(&key);
+                }
+                1..4 => assert_eq!(ours.pop_first(), model.pop_first().map(|(_, value)| value)),
+                4..9 => assert_eq!(ours.remove(key), model.remove(&key)),
+                _ => {
+                    ours.insert(key, step);
+                    model.insert(key, step);
+                }
+            }
+            assert!(ours.keys().eq(model.keys()));
+            assert_eq!(
+                (ours.len(), ours.first()),
+                (model.len(), model.first_key_value())
+            );
+        }
+    }
+}
