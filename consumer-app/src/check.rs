@@ -121,7 +121,14 @@ impl Check {
             Arc::new(TracedTransport(transport))
         });
         let plan = match plan {
-            Ok(plan) => plan,
+            Ok(plan) => {
+                let share_keys = plan.config.errors_outside_share_group();
+                warnings
+                    .extend(share_keys.map(|error| {
+                        Subject::Client.finding(Step::Config, Status::Warning, error)
+                    }));
+                plan
+            }
             Err(error) => {
                 let mut report = match error {
                     Error::Config(errors) => Report::invalid_config(errors),

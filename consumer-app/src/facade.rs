@@ -22,7 +22,6 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::producer::GetProducer;
 pub(crate) use self::settings::{bootstrap, reader as reader_options, reconnect, retry};
-pub(crate) use self::share::SharePlan;
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 use self::wiring::{Direct, Wiring};
 use crate::builder::Plan;
@@ -134,8 +133,8 @@ pub(crate) fn start(mut plan: Plan, ended: oneshot::Sender<()>) -> Result<Starte
     let group = group.map(|group| wiring.start_coordinator(contexts.coordinator, group));
     let group = group.transpose()?;
     let group = group.map(|port| GroupPort { listener, ..port });
-    if let Some(share) = &wiring.plan.membership.share {
-        wiring.start_share(contexts.share, share);
+    if let Some(events) = &wiring.plan.membership.share {
+        wiring.start_share(contexts.share, events.clone());
     }
     wiring.start_buffer(contexts.buffer);
     let sessions = Rc::clone(&wiring);

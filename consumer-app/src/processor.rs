@@ -98,8 +98,8 @@ impl<S> Processor<S> {
     }
 
     /// Joins `group.id` as a [share group](crate::share), which implies [`Order::Unordered`]. The processor acquires records only
-    /// for free handlers, renews their locks until they are finished, and then accepts them; skipped records are rejected. A record
-    /// in backoff counts against the [`concurrency`](Self::concurrency).
+    /// for free slots, renews their locks until they are finished, and then accepts them; skipped records are rejected. A record
+    /// in backoff counts against the [`concurrency`](Self::concurrency). `enable.auto.commit` must not be set.
     pub fn share_group(mut self) -> Self {
         self.settings.is_share_group = true;
         self

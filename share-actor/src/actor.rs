@@ -166,6 +166,7 @@ impl ShareActor {
             }
             Effect::Retrying(
                 error @ (ShareError::Partition { .. }
+                | ShareError::CorruptBatch { .. }
                 | ShareError::Coordinator(WireError::Rejected { .. })),
             ) => {
                 debug!(target: LOG, group, %error, "retrying with backoff");
@@ -174,6 +175,10 @@ impl ShareActor {
             Effect::PollIntervalExceeded => {
                 warn!(target: LOG, group, "no poll within max.poll.interval.ms; leaving the share group until the next poll")
             }
+            Effect::OldBroker(peer) => warn!(
+                target: LOG, group, %peer,
+                "this broker acquires whole batches and cannot renew locks, so it may drop records that were never processed; upgrade to Kafka 4.2"
+            ),
             Effect::PollDone => complete(self.poll.take()),
         }
     }
@@ -261,6 +266,7 @@ impl Handler<ShareCommand> for ShareActor {
                 self.commit = Some(done);
                 Input::Acknowledge(acknowledgements)
             }
+            ShareCommand::Unreadable(error) => Input::Unreadable(error),
             ShareCommand::Close(timeout, done) => {
                 self.close = Some(done);
                 Input::Close(timeout)

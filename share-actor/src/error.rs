@@ -39,7 +39,8 @@ pub enum ShareError {
         /// The last error code.
         error: ErrorCode,
     },
-    /// A batch cannot be decoded. Its records are released, and the broker drops them at the delivery limit.
+    /// A batch cannot be decoded. Its records are released, and this member leaves the partition to the others for 30 s. The broker
+    /// drops the records at the delivery limit.
     #[error("{partition}: released the unreadable batch at offset {}: {}", cause.base_offset(), cause.kind())]
     #[non_exhaustive]
     CorruptBatch {
@@ -128,8 +129,10 @@ pub enum AcknowledgeError {
         "the lock has expired (share.record.lock.duration.ms) or was lost with its connection, or the record was already acknowledged"
     )]
     NotHeld,
-    /// The broker returned an error, such as `INVALID_RECORD_STATE` for an expired lock or `NOT_LEADER_OR_FOLLOWER`.
-    #[error("the broker rejected the acknowledgement: {0}")]
+    /// The broker returned an error, such as `INVALID_RECORD_STATE` for an expired lock or `UNKNOWN_TOPIC_OR_PARTITION` from a former leader.
+    #[error(
+        "the broker rejected the acknowledgement: {0}; the lock may have expired, or the leader moved"
+    )]
     Rejected(ErrorCode),
     /// The connection failed. The broker may have applied it.
     #[error(transparent)]

@@ -25,10 +25,10 @@ use self::membership::Membership;
 pub(crate) use self::membership::{GroupResponse, Heartbeat};
 use self::retry::Retry;
 use self::routes::Routes;
-use self::session::Session;
+use self::session::{Application, Session};
 use crate::{
-    AcknowledgeError, Acknowledgements, Demand, Event, PartitionReport, ShareConfig, ShareMetrics,
-    ShareReport,
+    AcknowledgeError, Acknowledgements, Demand, Event, PartitionReport, ShareConfig, ShareError,
+    ShareMetrics, ShareReport,
 };
 
 /// Keeps a deadline from overflowing.
@@ -39,6 +39,7 @@ pub(crate) enum Input {
     Subscribe(BTreeSet<Arc<str>>),
     Poll(Acknowledgements, Demand),
     Acknowledge(Acknowledgements),
+    Unreadable(ShareError),
     /// The poll should end after its current round.
     Interrupt,
     Close(Duration),
@@ -161,6 +162,7 @@ impl ShareMachine {
                 .iter_mut()
                 .for_each(|poll| poll.is_interrupted = true),
             Input::Close(timeout) => self.closes_at = Some(cx.now + timeout.min(LONGEST_CLOSE)),
+            Input::Unreadable(error) => self.routes.unreadable(error, cx),
             Input::Metadata(cluster) => self.cluster = cluster,
             Input::Group(response) => self.member.responded(response, cx),
             Input::Link(node, event) => match (self.sessions.get_mut(&node), event) {
@@ -252,9 +254,14 @@ impl ShareMachine {
                 .or_insert_with(|| Session::new(*node, address.clone(), cx.now));
             session.address.clone_from(address);
         }
+        let application = match self.active_at {
+            _ if is_closing => Application::Closing,
+            Some(_) => Application::Active,
+            None => Application::Absent,
+        };
         self.sessions.retain(|node, session| {
             session.wanted = leaders.remove(node);
-            session.advance(is_closing, cx);
+            session.advance(application, cx);
             let ends = is_overdue || session.has_ended();
             if ends {
                 session.lose_locks(&AcknowledgeError::Closed, cx);
@@ -287,10 +294,12 @@ impl ShareMachine {
             poll.is_interrupted = true;
             cx.effects.push(Effect::Emit(Event::Failed(error)));
         }
+        // Acknowledgements in flight delay the first round, but must not prevent it.
+        let awaits_round = !has_result && !poll.has_fetched && poll.demand.limits.max_records > 0;
         let is_in_round = self
             .sessions
             .values()
-            .any(|session| session.is_fetching() && session.is_awaited(cx))
+            .any(|session| (awaits_round || session.is_fetching()) && session.is_awaited(cx))
             && !cx.is_due(poll.demand.deadline + round::GRACE);
         if self.closes_at.is_some()
             || (!is_in_round && (has_result || is_expired || poll.is_interrupted))

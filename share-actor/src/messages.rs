@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 
-use crate::{Acknowledgements, Demand};
+use crate::{Acknowledgements, Demand, ShareError};
 
 /// Completes a command, after its [`Event`](crate::Event)s have been sent.
 pub type Done = oneshot::Sender<()>;
@@ -22,6 +22,8 @@ pub enum ShareCommand {
     Poll(Acknowledgements, Demand, Done),
     /// Acknowledge, and complete when all acknowledgements have a result.
     Commit(Acknowledgements, Done),
+    /// Back off from the partition of this [`ShareError::CorruptBatch`].
+    Unreadable(ShareError),
     /// Finish the acknowledgements, close the sessions, leave the group and stop, within this time.
     Close(Duration, Done),
 }

@@ -40,8 +40,8 @@ pub struct Fetched {
     pub records: Bytes,
     /// The offsets to deliver or to acknowledge as gaps.
     pub ranges: Vec<AcquiredRange>,
-    /// From then on the locks may have expired.
-    pub deliver_by: Instant,
+    /// From then on the locks may have expired; `None` if the actor renews them.
+    pub deliver_by: Option<Instant>,
 }
 
 /// The request of one poll.

@@ -6,7 +6,6 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::warn;
 
 use super::ConsumerBuilder;
-use crate::facade::SharePlan;
 use crate::{Result, ShareConsumer};
 
 impl ConsumerBuilder {
@@ -37,24 +36,25 @@ impl ConsumerBuilder {
         Ok(ShareConsumer::new(self.spawn_local()?, events))
     }
 
-    /// Leaves the acknowledgements and half of `buffer.memory` to a processor, and renews its locks.
+    /// Makes a share consumer renew its locks in the background, until the records are acknowledged or the application exceeds
+    /// `max.poll.interval.ms`. A record that is never acknowledged then stays locked, and eventually stops its partition.
+    #[must_use]
+    pub const fn renew_share_locks(mut self) -> Self {
+        self.membership.renews_locks = true;
+        self
+    }
+
+    /// Leaves the acknowledgements and half of `buffer.memory` to a processor.
     pub(crate) fn for_share_processor(mut self) -> (Self, UnboundedReceiver<Event>) {
         self.config.commit_manually();
         self.config.halve_buffer_memory();
-        let (events, receiver) = unbounded_channel();
-        self.membership.share = Some(SharePlan {
-            events,
-            renews_locks: true,
-        });
-        (self, receiver)
+        let events = self.join_share_group();
+        (self.renew_share_locks(), events)
     }
 
     fn join_share_group(&mut self) -> UnboundedReceiver<Event> {
         let (events, receiver) = unbounded_channel();
-        self.membership.share = Some(SharePlan {
-            events,
-            renews_locks: false,
-        });
+        self.membership.share = Some(events);
         receiver
     }
 

@@ -40,6 +40,10 @@ impl Interrupt {
         Ok(Self(receiver))
     }
 
+    pub(super) fn is_set(&self) -> bool {
+        *self.0.borrow()
+    }
+
     /// Waits for the first signal; at once if it has come.
     pub(super) async fn wait(&mut self) {
         if self.0.wait_for(|&set| set).await.is_err() {

@@ -8,14 +8,8 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::settings;
 use super::wiring::{Direct, Wiring};
 
-#[derive(Clone)]
-pub(crate) struct SharePlan {
-    pub(crate) events: UnboundedSender<Event>,
-    pub(crate) renews_locks: bool,
-}
-
 impl Wiring<Direct> {
-    pub(super) fn start_share(&self, context: Context<ShareActor>, plan: &SharePlan) {
+    pub(super) fn start_share(&self, context: Context<ShareActor>, events: UnboundedSender<Event>) {
         let (config, ports) = (&self.plan.config, self.ports.clone());
         let member_id = BASE64_URL_SAFE_NO_PAD.encode(fastrand::u128(..).to_be_bytes());
         let mut share = ShareConfig::new(
@@ -31,14 +25,14 @@ impl Wiring<Direct> {
         share.api_timeout = config.default_api_timeout();
         share.retry = settings::retry(config);
         share.reconnect = settings::reconnect(config);
-        share.renews_locks = plan.renews_locks;
+        share.renews_locks = self.plan.membership.renews_locks;
         let actor = ShareActor::new(
             share,
             self.link_options(),
             ports.metadata,
             ports.memory,
             ports.shared,
-            plan.events.clone(),
+            events,
             fastrand::u64(..),
         );
         context.run(actor.watched(self.vital("share")));

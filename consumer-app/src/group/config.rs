@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use coordinator_actor::assign::{Assignor, CooperativeSticky, Range, RoundRobin, Sticky};
 use coordinator_actor::{GroupConfig, GroupProtocol};
+use tokio::sync::mpsc::UnboundedSender;
 
 use super::Callbacks;
 use crate::config::{self, ConsumerConfig};
-use crate::facade::{SharePlan, bootstrap, reconnect, retry};
+use crate::facade::{bootstrap, reconnect, retry};
 
 /// What a key cannot say.
 #[derive(Clone, Default)]
@@ -16,7 +17,8 @@ pub(crate) struct Membership {
     pub(crate) assignors: Vec<Arc<dyn Assignor>>,
     pub(crate) listener: Option<Arc<dyn Callbacks>>,
     /// Makes `group.id` a share group.
-    pub(crate) share: Option<SharePlan>,
+    pub(crate) share: Option<UnboundedSender<share_actor::Event>>,
+    pub(crate) renews_locks: bool,
 }
 
 /// `None` without a consumer group.

@@ -129,8 +129,12 @@ fn diagnose(reports: &Reports, partition: &PartitionReport) -> Diagnosis {
     if let Some(error) = session.and_then(|session| lasting(&session.failure)) {
         return PartitionStatus::BrokerUnavailable.because(error);
     }
-    if let Some(ShareError::Partition { error, .. }) = lasting(&partition.failure) {
-        return PartitionStatus::of_code(*error).because(error);
+    match lasting(&partition.failure) {
+        Some(ShareError::Partition { error, .. }) => {
+            return PartitionStatus::of_code(*error).because(error);
+        }
+        Some(error) => return PartitionStatus::Failing.because(error),
+        None => {}
     }
     let status = match session.filter(|session| session.epoch > 0) {
         _ if reports.poll_idle >= GRACE => PartitionStatus::NotPolling,

@@ -1,11 +1,13 @@
 //! One handler call, from its start to a success, a retry, a skip, a dead letter or a stop.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::task::coop;
 use tracing::{Instrument, Span, warn};
 
 use super::dead_letter::{AnySink, summary};
@@ -14,10 +16,9 @@ use super::error::{Mark, Outage, Unavailable};
 use super::queue::Job;
 use super::scheduler::{Outcome, Work};
 use super::settings::LastResort;
-use super::shared::Shared;
-use super::{BoxError, DeadLetter, Delivery, Failure, ProcessorError, ProcessorMetrics, span};
+use super::shared::{Finish, Shared};
+use super::{BoxError, DeadLetter, Delivery, Failure, ProcessorError, span};
 use crate::metrics::application::clock;
-use crate::share::AcknowledgeType;
 
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
 pub(super) struct Attempt {
@@ -58,23 +59,36 @@ impl Attempt {
         std::iter::once(self.first.clone()).chain(rest)
     }
 
-    /// Calls a handler and acts on its result.
-    pub(super) async fn run<F, E>(self, handler: impl FnOnce(&Self) -> F)
+    /// Calls a handler and acts on its result, for as long as each success finds another record ready.
+    pub(super) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F)
     where
         F: Future<Output = Result<(), E>>,
         E: Into<BoxError>,
     {
-        let call = async { handler(&self).await.map_err(Into::into) };
-        match self
-            .supervise(call, self.shared.settings.handler_timeout)
-            .await
-        {
-            Some(Ok(())) => self.succeed(),
-            Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
-                self.shared.fail(ProcessorError::HandlerUnavailable(error));
+        loop {
+            let call = async { handler(&self).await.map_err(Into::into) };
+            match self
+                .supervise(call, self.shared.settings.handler_timeout)
+                .await
+            {
+                Some(Ok(())) => {}
+                Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
+                    return self.shared.fail(ProcessorError::HandlerUnavailable(error));
+                }
+                Some(Err(failure)) => return self.fail(failure),
+                None => return,
             }
-            Some(Err(failure)) => self.fail(failure),
-            None => {}
+            // A task that is about to yield takes no record, and `consume_budget` does not yield otherwise.
+            let may_continue = coop::has_budget_remaining();
+            let finished = self.work.take();
+            self.work = self.shared.with(|state| {
+                state.finish(finished?, Finish::Succeeded);
+                may_continue.then(|| state.scheduler.start())?
+            });
+            let Some(work) = &self.work else { return };
+            self.first = delivery(&work.first);
+            self.span = span::process(&self);
+            coop::consume_budget().await;
         }
     }
 
@@ -87,54 +101,45 @@ impl Attempt {
         if self.first.is_cancelled() {
             return None;
         }
-        let expired = async {
-            tokio::time::sleep(timeout?).await;
-            // Checked here, because dropping the call ends its lookups.
-            if self
-                .deliveries()
-                .any(|record| record.lookups().load(Ordering::Relaxed) > 0)
-            {
-                let outage =
-                    Outage::new("handler_timeout expired while waiting for the schema registry");
-                return Some(Failure::Error(outage.into()));
-            }
-            timeout.map(Failure::TimedOut)
-        };
-        let raced = async {
+        // Built lazily, so a call that completes at once pays for neither the timer nor the cancellation.
+        let interrupted = pin!(async {
+            let expired = async {
+                tokio::time::sleep(timeout?).await;
+                // Checked here, because dropping the call ends its lookups.
+                if self
+                    .deliveries()
+                    .any(|record| record.lookups().load(Ordering::Relaxed) > 0)
+                {
+                    let outage = Outage::new(
+                        "handler_timeout expired while waiting for the schema registry",
+                    );
+                    return Some(Failure::Error(outage.into()));
+                }
+                timeout.map(Failure::TimedOut)
+            };
             tokio::select! {
                 biased;
-                result = call => Some(result.map_err(Failure::Error)),
                 () = self.first.cancelled() => None,
                 Some(failure) = expired => Some(Err(failure)),
             }
-        };
+        });
+        let raced = pin!(async {
+            tokio::select! {
+                biased;
+                result = call => Some(result.map_err(Failure::Error)),
+                result = interrupted => result,
+            }
+        });
         let caught = AssertUnwindSafe(raced.instrument(self.span.clone()))
             .catch_unwind()
             .await;
         caught.unwrap_or_else(|payload| Some(Err(Failure::panicked(&*payload))))
     }
 
-    pub(super) fn succeed(self) {
-        self.finish(AcknowledgeType::Accept, |totals| &mut totals.succeeded);
-    }
-
-    fn finish(
-        mut self,
-        kind: AcknowledgeType,
-        total: impl FnOnce(&mut ProcessorMetrics) -> &mut u64,
-    ) {
-        let count = self.len() as u64;
-        let Some(work) = self.work.take() else { return };
-        self.shared.with(|state| {
-            *total(&mut state.totals) += count;
-            let locks = std::iter::once(&work.first)
-                .chain(&work.rest)
-                .filter_map(|job| job.record.lock.as_ref());
-            state
-                .acknowledgements
-                .extend(locks.map(|lock| (lock.receipt.clone(), kind)));
-            state.scheduler.settle(work, Outcome::Finished);
-        });
+    pub(super) fn finish(mut self, how: Finish) {
+        if let Some(work) = self.work.take() {
+            self.shared.with(|state| state.finish(work, how));
+        }
     }
 
     pub(super) fn fail(mut self, failure: Failure) {
@@ -167,7 +172,7 @@ impl Attempt {
             // A delivery may be dropped before the application has seen it.
             LastResort::Skip if !matches!(failure, Failure::Dropped) => {
                 log("skipping the record");
-                self.finish(AcknowledgeType::Reject, |totals| &mut totals.skipped);
+                self.finish(Finish::Skipped);
             }
             LastResort::Stop | LastResort::Skip => self.shared.fail(ProcessorError::RecordFailed {
                 partition,
@@ -208,8 +213,7 @@ impl Attempt {
             .supervise(async { sink.write_boxed(letter).await }, None)
             .await
         {
-            // A reject could make the broker write a second dead letter.
-            Some(Ok(())) => self.finish(AcknowledgeType::Accept, |totals| &mut totals.dead_letters),
+            Some(Ok(())) => self.finish(Finish::DeadLettered),
             Some(Err(cause)) => self.shared.fail(ProcessorError::DeadLetterFailed {
                 partition: self.first.topic_partition().clone(),
                 offset: self.first.offset(),

@@ -7,7 +7,6 @@ use bytes::Bytes;
 use tokio::sync::SetOnce;
 
 use super::BoxError;
-use super::share_group::Lock;
 use crate::decode::decode_field;
 use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicPartition};
 
@@ -27,7 +26,7 @@ pub(super) struct Received {
     /// The number of schema lookups that are running for it.
     pub(super) lookups: AtomicU32,
     /// In a share group.
-    pub(super) lock: Option<Box<Lock>>,
+    pub(super) delivery_count: Option<u16>,
 }
 
 /// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
@@ -46,7 +45,7 @@ impl Delivery {
     /// In a [share group](super::Processor::share_group), how often the broker has delivered the record, from 1. Retries do not
     /// increase it.
     pub fn delivery_count(&self) -> Option<u16> {
-        self.received.lock.as_ref().map(|lock| lock.delivery_count)
+        self.received.delivery_count
     }
 
     pub(crate) fn lookups(&self) -> &AtomicU32 {

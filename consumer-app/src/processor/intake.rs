@@ -148,7 +148,7 @@ impl<'a> Intake<'a> {
                     assignment: Arc::clone(assignment),
                     record,
                     lookups: 0.into(),
-                    lock: None,
+                    delivery_count: None,
                 }),
                 key,
                 bytes,

@@ -209,6 +209,15 @@ impl<T> Scheduler<T> {
             .saturating_sub(waiting)
     }
 
+    /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
+    pub(super) fn stream_vacancies(&self) -> usize {
+        if self.turns.is_empty() {
+            self.vacancies().min(self.running.max(1))
+        } else {
+            0
+        }
+    }
+
     pub(super) const fn free_bytes(&self) -> u64 {
         self.budget.free()
     }

@@ -1,6 +1,7 @@
 //! The scheduler behind a lock, and the signals between the driver and the handlers. No application code runs under the lock.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use actor_kit::Jitter;
@@ -9,11 +10,11 @@ use tokio::sync::{Notify, SetOnce};
 use tracing::{error, warn};
 
 use super::delivery::{Assignment, Received};
-use super::scheduler::{Limits, Scheduler, Work};
+use super::scheduler::{Limits, Outcome, Scheduler, Work};
 use super::settings::{LastResort, Settings};
 use super::{ProcessorError, ProcessorMetrics, metadata};
 use crate::metrics::application::clock;
-use crate::share::{AcknowledgeType, Receipt};
+use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, OffsetAndMetadata, TopicPartition};
 
 pub(super) struct Shared {
@@ -27,6 +28,8 @@ pub(super) struct Shared {
     pub(super) intake_changed: Notify,
     /// The earliest backoff has changed.
     pub(super) retry_changed: Notify,
+    /// The application waits for the next item of the stream.
+    pub(super) is_stream_waiting: AtomicBool,
     work_ready: Notify,
     state: Mutex<State>,
 }
@@ -40,12 +43,37 @@ pub(super) struct State {
     pub(super) sent: BTreeMap<TopicPartition, OffsetAndMetadata>,
     pub(super) metadata_limit: usize,
     /// In a share group, the finished records that the consumer has yet to acknowledge.
-    pub(super) acknowledgements: Vec<(Receipt, AcknowledgeType)>,
+    pub(super) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
     pub(super) totals: ProcessorMetrics,
     pub(super) jitter: Jitter,
     /// No record may start any more, not even to complete a drain.
     pub(super) is_halted: bool,
     pub(super) error: Option<ProcessorError>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) enum Finish {
+    Succeeded,
+    Skipped,
+    DeadLettered,
+}
+
+impl State {
+    pub(super) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish) {
+        let (total, kind) = match how {
+            Finish::Succeeded => (&mut self.totals.succeeded, AcknowledgeType::Accept),
+            Finish::Skipped => (&mut self.totals.skipped, AcknowledgeType::Reject),
+            // A reject could make the broker write a second dead letter.
+            Finish::DeadLettered => (&mut self.totals.dead_letters, AcknowledgeType::Accept),
+        };
+        *total += 1 + work.rest.len() as u64;
+        if work.first.record.delivery_count.is_some() {
+            let jobs = std::iter::once(&work.first).chain(&work.rest);
+            self.acknowledgements
+                .extend(jobs.map(|job| (Arc::clone(&job.record), kind)));
+        }
+        self.scheduler.settle(work, Outcome::Finished);
+    }
 }
 
 impl Shared {
@@ -69,6 +97,7 @@ impl Shared {
             stopping: SetOnce::new(),
             intake_changed: Notify::new(),
             retry_changed: Notify::new(),
+            is_stream_waiting: false.into(),
             work_ready: Notify::new(),
             state: Mutex::new(State {
                 scheduler: Scheduler::new(limits),

@@ -2,11 +2,13 @@
 
 use std::ops::Deref;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::stream::{self, Stream, StreamExt};
 use tracing::Span;
 
 use super::attempt::Attempt;
+use super::shared::Finish;
 use super::{BoxError, Delivery, Failure, Processor, ProcessorError};
 
 impl<S: Future + Send + 'static> Processor<S> {
@@ -20,12 +22,13 @@ impl<S: Future + Send + 'static> Processor<S> {
     /// # Errors
     /// The settings are invalid, or include a [`handler_timeout`](Self::handler_timeout).
     pub async fn stream(
-        self,
+        mut self,
     ) -> Result<
         impl Stream<Item = Result<PendingDelivery, ProcessorError>> + Send + Unpin + 'static,
         ProcessorError,
     > {
         self.reject_handler_timeout()?;
+        self.settings.is_stream = true;
         let (running, shutdown) = self.start().await?;
         let shared = Arc::clone(&running.shared);
         // A task, because the stream is not polled while the application is busy.
@@ -39,9 +42,14 @@ impl<S: Future + Send + 'static> Processor<S> {
         let deliveries = stream::unfold(Some(running), |running| async {
             let mut running = running?;
             let shared = Arc::clone(&running.shared);
+            shared.is_stream_waiting.store(true, Ordering::Relaxed);
+            if shared.settings.is_share_group {
+                shared.intake_changed.notify_one();
+            }
             tokio::select! {
                 biased;
                 attempt = Attempt::next(&shared) => {
+                    shared.is_stream_waiting.store(false, Ordering::Relaxed);
                     let pending = PendingDelivery { record: attempt.first.clone(), span: attempt.span.clone(), attempt: Some(attempt) };
                     Some((Ok(pending), Some(running)))
                 }
@@ -65,7 +73,7 @@ impl PendingDelivery {
     /// Marks the record as finished. Has no effect on commits once its partition has been released.
     pub fn ack(mut self) {
         if let Some(attempt) = self.attempt.take() {
-            attempt.succeed();
+            attempt.finish(Finish::Succeeded);
         }
     }
 

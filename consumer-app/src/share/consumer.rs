@@ -15,6 +15,7 @@ use tracing::warn;
 use super::reader::{Outbox, ShareReader};
 use super::{
     AcknowledgeType, Acknowledged, CommitResults, Receipt, ShareError, ShareRecord, ShareRecords,
+    Unconfirmed,
 };
 use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
 use crate::facade::reader_options;
@@ -42,6 +43,8 @@ pub struct ShareConsumer {
     /// Reported once the acquired records are delivered.
     failure: Option<ShareError>,
     results: CommitResults,
+    /// The first failure since the last poll began or a commit returned.
+    unconfirmed: Option<Unconfirmed>,
     callback: Option<Callback>,
     /// In implicit mode, until the warning about held records has been logged.
     held: Option<HeldToken>,
@@ -65,6 +68,7 @@ impl ShareConsumer {
             },
             failure: None,
             results: CommitResults::default(),
+            unconfirmed: None,
             callback: None,
             held: is_implicit.then(HeldToken::default),
         }
@@ -91,6 +95,7 @@ impl ShareConsumer {
         }
         self.check_open()?;
         if topics.is_empty() {
+            self.stop_reading();
             return self.base.unsubscribe().await;
         }
         let subscription = Subscription::Topics(topics.clone());
@@ -132,12 +137,11 @@ impl ShareConsumer {
         mode: ShareAcquireMode,
         timeout: Duration,
     ) -> Result<ShareRecords> {
+        self.unconfirmed = None;
         self.warn_if_held();
         self.accept_delivered();
         if let Err(error) = self.base.check_pollable(timeout).await {
-            self.receive();
-            self.reader.release_all(&mut self.outbox);
-            self.commit_async();
+            self.stop_reading();
             return Err(error);
         }
         let mut now = clock();
@@ -148,7 +152,11 @@ impl ShareConsumer {
             self.receive();
             self.check_open()?;
             let (mut records, unreadable) = self.reader.read(count, now, &mut self.outbox);
-            self.failure = unreadable.or(self.failure.take());
+            for error in unreadable {
+                self.base
+                    .send_to_share(ShareCommand::Unreadable(error.clone()));
+                self.failure = Some(error);
+            }
             let failure = if records.is_empty() {
                 self.take_failure()
             } else {
@@ -206,6 +214,7 @@ impl ShareConsumer {
         let settled = self.flush().await;
         self.receive();
         settled.map_err(|_| self.base.ports.status.gone())?;
+        self.unconfirmed = None;
         Ok(take(&mut self.results))
     }
 
@@ -225,11 +234,9 @@ impl ShareConsumer {
     /// does not accept the last poll's records: [`commit`](Self::commit) first.
     ///
     /// # Errors
-    /// [`Error::Unconfirmed`] if an acknowledgement fails during the close; [`Error::Closed`] or [`Error::Failed`] if there were
+    /// [`Error::Unconfirmed`] if an acknowledgement has failed since the last poll or commit; [`Error::Closed`] or [`Error::Failed`] if there were
     /// acknowledgements to send and the actors had already stopped. The consumer is closed in any case.
     pub async fn close(&mut self, timeout: Duration) -> Result<()> {
-        self.receive();
-        self.results = CommitResults::default();
         let (has_pending, gone) = (!self.outbox.ready.is_empty(), self.base.ports.status.gone());
         let settled = self.flush();
         self.base.close(timeout).await?;
@@ -237,7 +244,9 @@ impl ShareConsumer {
         if has_pending && settled.await.is_err() {
             return Err(gone);
         }
-        Ok(take(&mut self.results).into_result()?)
+        self.unconfirmed
+            .take()
+            .map_or(Ok(()), |failure| Err(failure.into()))
     }
 
     #[inline]
@@ -254,6 +263,13 @@ impl ShareConsumer {
             .ready
             .push(acquisition, offset..offset.saturating_add(1), Some(kind));
         Ok(())
+    }
+
+    /// Releases the undelivered records and sends the pending acknowledgements.
+    fn stop_reading(&mut self) {
+        self.receive();
+        self.reader.release_all(&mut self.outbox);
+        self.flush();
     }
 
     fn accept_delivered(&mut self) {
@@ -303,6 +319,10 @@ impl ShareConsumer {
                     if let Some(callback) = &mut self.callback {
                         callback(&acknowledged);
                     }
+                    self.unconfirmed = self
+                        .unconfirmed
+                        .take()
+                        .or_else(|| Unconfirmed::of(&acknowledged));
                     self.results.add(acknowledged);
                 }
                 Event::Failed(error) => self.failure = self.failure.take().or(Some(error)),

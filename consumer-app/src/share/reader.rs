@@ -63,23 +63,24 @@ impl ShareReader {
         }
     }
 
-    /// Returns up to `limit` records, and the first unreadable batch among them.
+    /// Returns up to `limit` records, and the first unreadable batch of each partition.
     pub(super) fn read(
         &mut self,
         limit: usize,
         now: Instant,
         outbox: &mut Outbox,
-    ) -> (ShareRecords, Option<ShareError>) {
-        let (mut output, mut failure) = (ShareRecords::default(), None);
+    ) -> (ShareRecords, Vec<ShareError>) {
+        let (mut output, mut failures) = (ShareRecords::default(), Vec::new());
         while let Some(part) = self.backlog.front_mut() {
             // Another member may have accepted these records by now.
             if part.acquisition.is_lost() {
                 self.backlog.pop_front();
                 continue;
             }
-            if part.deliver_by <= now {
+            if part.deliver_by.is_some_and(|at| at <= now) {
                 part.release(outbox);
             }
+            let mut failure = None;
             let (mark, unread) = (output.records.mark(), part.bytes.len());
             while let Some(range) = part.ranges.front().cloned()
                 && output.len() < limit
@@ -102,6 +103,7 @@ impl ShareReader {
                     }
                 }
             }
+            failures.extend(failure);
             let (records, bytes) = output.records.pushed_since(mark);
             let fetched_bytes = (unread - part.bytes.len()) as u64;
             part.state.consumed(
@@ -117,14 +119,14 @@ impl ShareReader {
             }
             self.backlog.pop_front();
         }
-        (output, failure)
+        (output, failures)
     }
 }
 
 /// The unread rest of one partition's response.
 struct Part {
     acquisition: Arc<Acquisition>,
-    deliver_by: Instant,
+    deliver_by: Option<Instant>,
     state: Arc<PartitionState>,
     bytes: Bytes,
     ranges: VecDeque<AcquiredRange>,

@@ -54,3 +54,13 @@ pub struct Unconfirmed {
     /// The first failure.
     pub cause: AcknowledgeError,
 }
+
+impl Unconfirmed {
+    pub(crate) fn of(acknowledged: &Acknowledged) -> Option<Self> {
+        let cause = acknowledged.result.clone().err()?;
+        Some(Self {
+            partition: acknowledged.partition.clone(),
+            cause,
+        })
+    }
+}

@@ -33,6 +33,8 @@ pub(crate) enum Effect {
     LocksLost(Arc<Acquisition>, u64),
     Retrying(ShareError),
     PollIntervalExceeded,
+    /// It supports only v1.
+    OldBroker(Peer),
     PollDone,
 }
 

@@ -77,6 +77,12 @@ impl Ledger {
             .any(Acknowledgement::is_renewal)
     }
 
+    pub(super) fn has_releases(&self) -> bool {
+        self.queued
+            .iter()
+            .any(|queued| queued.kind == Some(AcknowledgeType::Release))
+    }
+
     pub(super) fn held(&self) -> u64 {
         let mut total = 0;
         self.locks

@@ -1,7 +1,9 @@
 //! The leader and the backoff of each assigned partition.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
+use actor_kit::Backoff;
 use kafka_types::{ClusterSnapshot, ErrorCode, NodeId, TopicPartition};
 use kafka_wire::share::{PartitionKey, PartitionResponse};
 
@@ -9,6 +11,12 @@ use super::context::{Context, Effect};
 use super::membership::Membership;
 use super::retry::Retry;
 use crate::ShareError;
+
+/// Without it, a member that cannot read a partition would use up the delivery attempts of its records at network speed.
+const UNREADABLE_BACKOFF: Backoff = Backoff {
+    base: Duration::from_secs(30),
+    max: Duration::from_secs(30),
+};
 
 pub(super) type Partitions = BTreeMap<PartitionKey, TopicPartition>;
 
@@ -105,6 +113,16 @@ impl Routes {
             }
         }
         leaders
+    }
+
+    pub(super) fn unreadable(&mut self, error: ShareError, cx: &mut Context) {
+        if let ShareError::CorruptBatch { partition, .. } = &error
+            && let Some(route) = self.0.values_mut().find(|route| route.name == *partition)
+        {
+            route.retry.fail(error, cx.now, UNREADABLE_BACKOFF, cx);
+            // The reader has reported it.
+            route.retry.take_report();
+        }
     }
 
     /// `node` has served a ShareFetch for the partition. An incremental response omits partitions with nothing to report.

@@ -33,6 +33,14 @@ enum State {
     Acknowledging,
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Application {
+    Active,
+    /// It has exceeded `max.poll.interval.ms`.
+    Absent,
+    Closing,
+}
+
 #[derive(Debug)]
 pub(super) struct Session {
     node: NodeId,
@@ -123,8 +131,10 @@ impl Session {
     }
 
     /// Does everything that takes priority over fetching.
-    pub(super) fn advance(&mut self, is_closing: bool, cx: &mut Context) {
-        let renews = cx.config.renews_locks && self.can_renew();
+    pub(super) fn advance(&mut self, application: Application, cx: &mut Context) {
+        let is_closing = application == Application::Closing;
+        let renews =
+            application == Application::Active && cx.config.renews_locks && self.can_renew();
         self.ledgers.retain(|key, ledger| {
             ledger.expire(cx);
             match (is_closing, self.partitions.contains_key(key)) {
@@ -152,7 +162,8 @@ impl Session {
         }
     }
 
-    /// A ShareFetch that acquires cannot renew, and would add an unwanted partition to the session by acknowledging it.
+    /// A ShareFetch that acquires cannot renew, and would add an unwanted partition to the session by acknowledging it. Its long
+    /// poll would not notice the records that it releases.
     fn can_piggyback(&self) -> bool {
         let is_wanted = |key| {
             self.wanted
@@ -160,7 +171,11 @@ impl Session {
                 .is_some_and(|wanted| wanted.contains_key(key))
         };
         self.ledgers.iter().all(|(key, ledger)| {
-            ledger.is_settled() || (self.epoch != OPEN && is_wanted(key) && !ledger.has_renewals())
+            ledger.is_settled()
+                || (self.epoch != OPEN
+                    && is_wanted(key)
+                    && !ledger.has_renewals()
+                    && !ledger.has_releases())
         })
     }
 
@@ -221,6 +236,9 @@ impl Session {
     }
 
     pub(super) fn connected(&mut self, version: i16, cx: &mut Context) {
+        if version < RENEWAL_SINCE && version != self.version {
+            cx.effects.push(Effect::OldBroker(self.peer()));
+        }
         (self.state, self.version) = (State::Idle, version);
         cx.traffic.connections += 1;
         if !self.has_request_failed {
@@ -356,6 +374,7 @@ impl Session {
         let bytes = records.len() as u64;
         // The locks began between request and response. The second term covers a long poll that exceeds their duration.
         let deliver_by = (self.started + self.lock_timeout).max(cx.now + self.lock_timeout / 2);
+        let deliver_by = Some(deliver_by).filter(|_| !(cx.config.renews_locks && self.can_renew()));
         cx.emitted += 1;
         cx.effects.push(Effect::Emit(Event::Fetched(Fetched {
             acquisition,

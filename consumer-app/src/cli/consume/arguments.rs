@@ -40,7 +40,8 @@ pub(crate) struct Arguments {
     /// Join this group as kcat does: with kcat's output, and -o overrides the committed offsets.
     #[arg(short = 'G', value_name = "GROUP", conflicts_with_all = ["partition", "group"], value_parser = NonEmptyStringValueParser::new())]
     pub(super) kcat_group: Option<String>,
-    /// Join this share group and accept the printed records. The group's own settings determine the start and the isolation level.
+    /// Join this share group and accept the printed records. Limit them with --max-records, not with head: what is written to a
+    /// pipe counts as printed. The group's own settings determine the start and the isolation level.
     #[arg(
         long,
         value_name = "GROUP",

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::bail;
 use consumer_app::ShareConsumer;
 use consumer_app::share::{AcknowledgeType, ShareRecords};
+use tokio::time::sleep;
 
 use super::printer::Printer;
 use super::{Arguments, CLOSE, End, POLL, now};
@@ -16,12 +17,21 @@ use crate::cli::{connect, log, stdout};
 /// How long the command may be silent before it suggests a reason.
 const FIRST_RECORD_WAIT: Duration = Duration::from_secs(5);
 
+/// How long the current poll may continue after a signal. Cancelling it would waste the delivery attempts of its records.
+const INTERRUPT_WAIT: Duration = Duration::from_secs(2);
+
 pub(super) async fn run(
     arguments: &Arguments,
     printer: Printer,
-    mut interrupt: Interrupt,
+    interrupt: Interrupt,
 ) -> anyhow::Result<()> {
-    let consumer = connect::build_share(arguments.connection.builder(&arguments.own()?)?).await?;
+    let consumer = connect::build_share(
+        arguments
+            .connection
+            .builder(&arguments.own()?)?
+            .renew_share_locks(),
+    )
+    .await?;
     let handle = consumer.handle();
     let _inspector = arguments.inspect.start(&handle)?;
     let mut run = Run {
@@ -35,11 +45,15 @@ pub(super) async fn run(
         run.printer.decoder =
             super::registry::Decoder::if_needed(&arguments.format, handle.config())?;
     }
+    let overdue = async {
+        interrupt.clone().wait().await;
+        sleep(INTERRUPT_WAIT).await;
+    };
     let mut end = tokio::select! {
         biased;
-        () = interrupt.wait() => Ok(End::Interrupted),
+        () = overdue => Ok(End::Interrupted),
         () = stdout::closed() => Ok(End::ReaderGone),
-        end = run.follow(arguments) => end,
+        end = run.follow(arguments, &interrupt) => end,
     };
     // After a failed write, nothing shows how much of the last poll was printed.
     if !end.as_ref().is_err_and(|error| error.is::<io::Error>()) {
@@ -65,7 +79,11 @@ struct Run {
 
 impl Run {
     /// Polls and prints until a limit is reached. Cancel-safe.
-    async fn follow(&mut self, arguments: &Arguments) -> anyhow::Result<End> {
+    async fn follow(
+        &mut self,
+        arguments: &Arguments,
+        interrupt: &Interrupt,
+    ) -> anyhow::Result<End> {
         let handle = self.consumer.handle();
         for topic in arguments.topics() {
             handle.partitions_for(topic).await?;
@@ -77,6 +95,9 @@ impl Run {
         let mut idle_since = now();
         let mut hint_after = Some(FIRST_RECORD_WAIT.min(max_idle));
         while !self.printer.has_all() {
+            if interrupt.is_set() {
+                return Ok(End::Interrupted);
+            }
             let left = arguments.max_records().unwrap_or(u64::MAX) - self.printer.writer.records();
             let timeout = POLL.min(max_idle.saturating_sub(now() - idle_since));
             self.records = self
@@ -111,6 +132,7 @@ impl Run {
             }
             (idle_since, hint_after) = (now(), None);
         }
+        self.consumer.commit().await?.into_result()?;
         Ok(End::Done)
     }
 

@@ -2,6 +2,7 @@
 
 use consumer_app::processor::Order;
 use consumer_app::testing;
+use futures_util::StreamExt;
 use test_broker::ShareRecordState::{Accepted, Acquired, Available, Rejected};
 
 use super::*;
@@ -116,5 +117,40 @@ fn an_order_is_an_error() {
             .error()
             .await;
         assert!(error.to_string().contains("no order"), "{error}");
+    });
+}
+
+#[test]
+fn a_stream_acquires_only_when_it_is_polled() {
+    run(async {
+        let broker = keyed(1, 20, 1);
+        let mut stream = worker(&broker).local().stream().await.unwrap();
+        for taken in 0..3 {
+            sleep(SECOND).await;
+            assert_eq!(
+                (attempts(&broker), in_state(&broker, Accepted).len()),
+                (taken, taken)
+            );
+            stream.next().await.unwrap().unwrap().ack();
+        }
+    });
+}
+
+#[test]
+fn a_running_handler_takes_over_the_redelivery_of_its_record() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        let service = Service::start(worker(&broker), |_| async {
+            sleep(SECOND * 5).await;
+            Ok(())
+        });
+        sleep(SECOND * 2).await;
+        broker.inject(
+            test_broker::Fault::close()
+                .on(test_broker::ApiKey::ShareFetch)
+                .times(1),
+        );
+        until(|| in_state(&broker, Accepted) == [0]).await;
+        assert_eq!((attempts(&broker), service.stop().await.len()), (2, 1));
     });
 }

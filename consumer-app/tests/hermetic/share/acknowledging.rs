@@ -41,7 +41,7 @@ fn implicit_mode_accepts_at_the_next_poll_or_commit_but_not_at_close() {
 }
 
 #[test]
-fn each_type_has_its_effect_and_reaches_the_callback_and_the_metrics() {
+fn b209_each_type_has_its_effect_and_reaches_the_callback_and_the_metrics() {
     run(async {
         let broker = broker_with(&[4]);
         let mut consumer = member(&broker, &[EXPLICIT]).await;
@@ -202,5 +202,40 @@ fn dropping_sends_explicit_acknowledgements_and_close_reports_unconfirmed_ones()
             .unwrap();
         assert!(matches!(closed, Err(Error::Unconfirmed(_))), "{closed:?}");
         consumer.close(SECOND).await.unwrap();
+    });
+}
+
+#[test]
+fn unsubscribing_sends_acknowledgements_and_close_reports_an_earlier_failure() {
+    run(async {
+        let broker = broker_with(&[1]);
+        let mut consumer = member(&broker, &[EXPLICIT]).await;
+        let records = poll(&mut consumer).await;
+        acknowledge(&mut consumer, &records, Accept);
+        acknowledge(&mut consumer, &records, Reject);
+        consumer.subscribe([""; 0]).await.unwrap();
+        sleep(SECOND).await;
+        assert_eq!(in_state(&broker, Accepted), [0]);
+        assert!(matches!(
+            consumer.close(SECOND).await,
+            Err(Error::Unconfirmed(_))
+        ));
+    });
+}
+
+#[test]
+fn background_renewal_ends_with_the_poll_interval() {
+    run(async {
+        let broker = broker_with(&[1]);
+        let mut consumer = testing::share_builder(&broker, "g")
+            .renew_share_locks()
+            .spawn_share_local()
+            .unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        poll(&mut consumer).await;
+        sleep(SECOND * 290).await;
+        assert_eq!(in_state(&broker, Acquired), [0]);
+        sleep(SECOND * 50).await;
+        assert!(in_state(&broker, Acquired).is_empty());
     });
 }

@@ -153,3 +153,16 @@ fn responses_stay_within_the_budget() {
         assert_eq!(consumer.handle().metrics().await.unwrap().memory_used, 0);
     });
 }
+
+#[test]
+fn acknowledgements_in_flight_do_not_starve_short_polls() {
+    run(async {
+        let broker = broker_with(&[4]);
+        let mut consumer = member(&broker, &[("max.poll.records", "1")]).await;
+        poll(&mut consumer).await;
+        for _ in 0..3 {
+            consumer.commit_async();
+            assert_eq!(consumer.poll(Duration::ZERO).await.unwrap().len(), 1);
+        }
+    });
+}

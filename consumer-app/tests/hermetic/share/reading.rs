@@ -121,7 +121,15 @@ fn a_corrupt_batch_is_reported_and_released_without_affecting_the_others() {
             matches!(error, Error::Share(ShareError::CorruptBatch { .. })),
             "{error}"
         );
-        assert_eq!(deliveries(&poll(&mut consumer).await), [(0, 2), (1, 2)]);
+        assert!(
+            poll(&mut consumer).await.is_empty(),
+            "the partition is in backoff"
+        );
+        assert!(!consumer.handle().health().await.is_ready());
+        assert_eq!(
+            deliveries(&consumer.poll(SECOND * 60).await.unwrap()),
+            [(0, 2), (1, 2)]
+        );
     });
 }
 
@@ -139,12 +147,15 @@ fn no_damaged_byte_turns_a_record_into_a_gap() {
             );
             let mut consumer = member(&broker, &[]).await;
             let mut delivered = 0;
-            for _ in 0..4 {
-                delivered += consumer
-                    .poll(SECOND / 2)
-                    .await
-                    .map_or(0, |records| records.len());
+            for _ in 0..3 {
+                if delivered < 2 {
+                    delivered += consumer
+                        .poll(SECOND * 40)
+                        .await
+                        .map_or(0, |records| records.len());
+                }
             }
+            commit(&mut consumer).await.unwrap();
             assert_eq!(
                 (delivered, in_state(&broker, Accepted)),
                 (2, vec![0, 1]),
