@@ -412,6 +412,7 @@ fn b208_the_values_are_those_of_the_table() {
                 |other: &consumer_app::MetricValue<'_>| std::ptr::eq(other.definition, definition);
             let values: Vec<_> = metrics.iter().filter(same).collect();
             let expected = match definition.scope() {
+                _ if definition.name().starts_with("share-") => 0,
                 MetricScope::Client | MetricScope::Topic => 1,
                 // nothing was given of the other one
                 MetricScope::Partition if definition.name() == "records-lag-avg" => 1,
