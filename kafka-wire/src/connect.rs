@@ -62,7 +62,8 @@ pub trait Connect: Send + Sync {
     /// Like [`connect`](Self::connect), for a stream that a [`FrameReader`](super::frame::FrameReader) reads directly. A large
     /// read of such a stream may wait until its buffer can be filled, which saves wake-ups.
     ///
-    /// A wrapper may forward this method only if it passes reads through unchanged. The default is always correct.
+    /// A wrapper may forward this method only if its large reads request no more bytes than are certain to arrive.
+    /// The default is always correct.
     ///
     /// # Errors
     ///

@@ -122,7 +122,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(&self.ahead[body])
     }
 
-    /// Appends what is left of the current body to `buf`, from the stream straight into its spare capacity. A `buf` with too
+    /// Appends what is left of the current body to `buf`; a large one is read straight into its spare capacity. A `buf` with too
     /// little of that grows as bytes arrive, never by what the length claims.
     ///
     /// # Errors
@@ -134,16 +134,24 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             let text = format!("no room for a body of {} bytes", self.body_left);
             return Err(self.lost(io::Error::new(io::ErrorKind::InvalidInput, text)));
         }
-        let ready = self.body_left.min(self.end - self.start);
-        buf.put_slice(&self.ahead[self.start..self.start + ready]);
-        self.start += ready;
-        self.body_left -= ready;
-        while self.body_left > 0 {
-            let mut rest = (&mut *buf).limit(self.body_left);
-            let read = self.io.read_buf(&mut rest).await;
-            self.took(read)?;
+        loop {
+            let ready = self.body_left.min(self.end - self.start);
+            buf.put_slice(&self.ahead[self.start..self.start + ready]);
+            self.start += ready;
+            self.body_left -= ready;
+            if self.body_left == 0 {
+                return Ok(());
+            }
+            if self.body_left < READ_AHEAD {
+                // A read with room to spare shows Tokio that the socket is drained, which saves a read that fails with EAGAIN.
+                let read = self.io.read(&mut self.ahead).await;
+                (self.start, self.end) = (0, self.received(read)?);
+            } else {
+                let mut rest = (&mut *buf).limit(self.body_left);
+                let read = self.io.read_buf(&mut rest).await;
+                self.body_left -= self.received(read)?;
+            }
         }
-        Ok(())
     }
 
     /// Reads what is left of the current body and forgets it.
@@ -158,7 +166,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         while self.body_left > 0 {
             let most = self.body_left.min(self.ahead.len());
             let read = self.io.read(&mut self.ahead[..most]).await;
-            self.took(read)?;
+            self.body_left -= self.received(read)?;
         }
         Ok(())
     }
@@ -168,13 +176,10 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         &self.peer
     }
 
-    fn took(&mut self, read: io::Result<usize>) -> Result<(), WireError> {
+    fn received(&self, read: io::Result<usize>) -> Result<usize, WireError> {
         match read.map_err(|error| self.lost(error))? {
             0 => Err(self.truncated(self.body_left, self.body_len)),
-            count => {
-                self.body_left -= count;
-                Ok(())
-            }
+            count => Ok(count),
         }
     }
 

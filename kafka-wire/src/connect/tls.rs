@@ -1,6 +1,7 @@
 //! TLS over any connector (`security.protocol=SSL` or `SASL_SSL`).
 
 mod certificate;
+mod ciphertext;
 mod client_keys;
 mod explain;
 mod rejection;
@@ -16,7 +17,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use rustls::SupportedProtocolVersion;
-use tokio::io::BufReader;
 use tokio_rustls::TlsConnector;
 
 pub use rustls::ClientConfig;
@@ -24,12 +24,12 @@ pub use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, pem,
 };
 
+use self::ciphertext::Ciphertext;
 use self::client_keys::{ClientKeys, Withheld};
 use self::stream::TlsStream;
 use self::trust::Trust;
 use self::verifier::BrokerVerifier;
 use super::{Connect, ConnectFuture, SetupHistory, Stream};
-use crate::frame::READ_AHEAD;
 use crate::sasl::{Credentials, Provider};
 
 const LOG_TARGET: &str = "session_actor::wire::connect::tls";
@@ -138,19 +138,31 @@ impl TlsConnect {
         }
     }
 
-    async fn handshake(&self, host: &str, port: u16) -> io::Result<Stream> {
+    async fn handshake(&self, host: &str, port: u16, framed: bool) -> io::Result<Stream> {
         let name = server_name(host)?;
-        let below = self.below.connect(host, port).await?;
-        let below = BufReader::with_capacity(READ_AHEAD, below);
+        let below = if framed {
+            self.below.connect_framed(host, port)
+        } else {
+            self.below.connect(host, port)
+        };
+        let below = Ciphertext::new(below.await?);
         let (shaken, withheld) = Withheld::capture(self.connector.connect(name, below)).await;
         let inner = shaken.map_err(|error| explain::handshake(error, withheld.as_ref()))?;
-        Ok(Box::new(TlsStream { inner, withheld }))
+        Ok(Box::new(TlsStream {
+            inner,
+            withheld,
+            framed,
+        }))
     }
 }
 
 impl Connect for TlsConnect {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
-        Box::pin(self.handshake(host, port))
+        Box::pin(self.handshake(host, port, false))
+    }
+
+    fn connect_framed<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(self.handshake(host, port, true))
     }
 
     fn setup_history(&self) -> Option<&SetupHistory> {

@@ -275,3 +275,13 @@ async fn writing_to_a_peer_that_went_away_is_an_error() {
         "{error}"
     );
 }
+
+#[tokio::test]
+async fn the_read_that_ends_a_small_body_has_room_for_the_next_frame() {
+    let stream = [frame(b"first"), frame(b"second")].concat();
+    let io = (&stream[..6]).chain(&stream[6..]);
+    let mut reader = reader(Counted { io, reads: 0 });
+    assert_eq!(body(&mut reader).await.expect("a frame"), b"first");
+    assert_eq!(body(&mut reader).await.expect("a frame"), b"second");
+    assert_eq!(reader.io.reads, 2);
+}

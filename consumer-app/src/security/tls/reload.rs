@@ -64,6 +64,10 @@ impl Connect for Reloading {
         Box::pin(async move { self.latest().await.connect(host, port).await })
     }
 
+    fn connect_framed<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move { self.latest().await.connect_framed(host, port).await })
+    }
+
     fn setup_history(&self) -> Option<&SetupHistory> {
         self.below.setup_history()
     }

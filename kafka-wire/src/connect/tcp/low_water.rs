@@ -26,7 +26,7 @@ sockopt_impl!(
     i32
 );
 
-/// A [`TcpStream`] that is read by a [`FrameReader`](crate::frame::FrameReader) and nothing else.
+/// A [`TcpStream`] that is read by a [`FrameReader`](crate::frame::FrameReader), directly or through TLS.
 ///
 /// A broker sends a reply of megabytes as fast as it is read, so who takes what is there is woken some twenty times a reply, and each time is a
 /// system call and mostly a switch of threads. A read with room for more than [`READ_AHEAD`] is one of a body, and as much as there is room for will

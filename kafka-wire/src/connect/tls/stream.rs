@@ -4,21 +4,46 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::client;
 
+use super::ciphertext::Ciphertext;
 use super::client_keys::Withheld;
 use super::explain;
-use crate::connect::Stream;
+use crate::frame::READ_AHEAD;
+
+/// The most plaintext in one TLS record (RFC 8446, section 5.1).
+const MAX_RECORD: usize = 1 << 14;
 
 /// A stream whose errors say what to do. With TLS 1.3 a broker that does not like our certificate says so only here, since the handshake
 /// is over for us before it has looked (RFC 8446, section 4.4.2.4).
 pub(super) struct TlsStream {
-    pub(super) inner: client::TlsStream<BufReader<Stream>>,
+    pub(super) inner: client::TlsStream<Ciphertext>,
     pub(super) withheld: Option<Withheld>,
+    /// A read with room for more than [`READ_AHEAD`] is for a frame's body, so that much will arrive.
+    pub(super) framed: bool,
 }
 
 impl TlsStream {
+    /// Reads one record of a body that will fill `buf`.
+    fn poll_read_body(
+        &mut self,
+        context: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        // rustls reads only when it has no plaintext, so it holds less than one record. Encryption never shortens the rest.
+        self.inner.get_mut().0.expected = buf.remaining().saturating_sub(MAX_RECORD);
+        let read = Pin::new(&mut self.inner)
+            .poll_fill_buf(context)
+            .map_ok(|plaintext| {
+                let count = plaintext.len().min(buf.remaining());
+                buf.put_slice(&plaintext[..count]);
+                count
+            });
+        self.inner.get_mut().0.expected = 0;
+        read.map_ok(|count| Pin::new(&mut self.inner).consume(count))
+    }
+
     fn explain(&self, error: io::Error) -> io::Error {
         explain::later(error, self.withheld.as_ref())
     }
@@ -30,7 +55,11 @@ impl AsyncRead for TlsStream {
         context: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let read = ready!(Pin::new(&mut self.inner).poll_read(context, buf));
+        let read = if self.framed && buf.remaining() > READ_AHEAD {
+            ready!(self.poll_read_body(context, buf))
+        } else {
+            ready!(Pin::new(&mut self.inner).poll_read(context, buf))
+        };
         Poll::Ready(match read {
             // a broker that was killed says no goodbye; frames say their length, so nothing can be cut off unseen
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),

@@ -1,3 +1,5 @@
+mod reads;
+
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -342,19 +344,19 @@ impl Connect for Nobody {
 }
 
 /// Connects once, to whatever a test does at the other end.
-struct Once(Mutex<Option<DuplexStream>>);
+struct Once(Mutex<Option<Stream>>);
 
 impl Once {
     fn new() -> (Self, DuplexStream) {
         let (ours, theirs) = duplex(1 << 16);
-        (Self(Mutex::new(Some(ours))), theirs)
+        (Self(Mutex::new(Some(Box::new(ours)))), theirs)
     }
 }
 
 impl Connect for Once {
     fn connect<'a>(&'a self, _host: &'a str, _port: u16) -> ConnectFuture<'a> {
         let stream = self.0.lock().unwrap().take().unwrap();
-        Box::pin(async move { Ok(Box::new(stream) as Stream) })
+        Box::pin(async move { Ok(stream) })
     }
 }
 
