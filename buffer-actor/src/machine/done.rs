@@ -216,6 +216,7 @@ impl<D> BufferMachine<D> {
             return;
         }
         partition.failures = 0;
+        partition.fetch_limit.fit(fetched.largest_batch);
         self.replies += 1;
         partition.served = self.replies;
         partition.blocked = fetched.flaw == Flaw::Corrupt;

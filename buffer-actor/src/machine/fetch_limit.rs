@@ -32,6 +32,11 @@ impl FetchLimit {
         full_fetch.min(self.bytes.into())
     }
 
+    /// Makes room for a batch of this size. A broker exceeds the limit only for the first partition of a response (KIP-74).
+    pub(super) fn fit(&mut self, batch: u32) {
+        self.bytes = self.bytes.max(batch);
+    }
+
     pub(super) const fn paused(&mut self) {
         self.leases = 0;
     }

@@ -170,32 +170,32 @@ impl<D> BufferMachine<D> {
         newest.max_by_key(|origin| origin.ticket)
     }
 
-    /// Drops what paused partitions have of the reply, the newest that they have. Returns of how many partitions it was.
+    /// Drops what paused partitions have of the reply, the newest that they have. Returns how many of these parts were never leased.
     fn drop_paused_of(&mut self, origin: Origin) -> u32 {
         let of_it = self
             .partitions
             .iter()
             .filter(|(_, partition)| partition.paused && partition.newest_origin() == Some(origin));
         let ids: Vec<PartitionId> = of_it.map(|(id, _)| id).collect();
-        for &id in &ids {
-            self.drop_newest(id);
-        }
-        ids.len() as u32
+        ids.into_iter()
+            .map(|id| u32::from(self.drop_newest(id)))
+            .sum()
     }
 
-    fn drop_newest(&mut self, id: PartitionId) {
+    /// Returns whether it dropped a completed fetch that was never leased.
+    fn drop_newest(&mut self, id: PartitionId) -> bool {
         let epoch = self.next_epoch();
         let Some(partition) = self.partitions.get_mut(id) else {
-            return;
+            return false;
         };
         let is_data = |item: &Item<D>| matches!(item, Item::Data(_));
         let Some(index) = partition.queue.iter().rposition(is_data) else {
-            return;
+            return false;
         };
         // nothing may stay behind what is dropped: the position goes back to its beginning
         let dropped = partition.queue.split_off(index);
         let Some(Item::Data(completed)) = dropped.front() else {
-            return;
+            return false;
         };
         let bytes = u64::from(completed.bytes);
         partition.position = Position::At(completed.from);
@@ -207,6 +207,7 @@ impl<D> BufferMachine<D> {
         partition.epoch = epoch;
         partition.release();
         self.counters.dropped_paused += 1;
+        index > 0 || !std::mem::take(&mut partition.requeued)
     }
 
     pub(super) fn discard_overdue(&mut self, now: Instant, effects: &mut Effects<D>) {

@@ -109,6 +109,8 @@ pub(super) struct Partition<D> {
     pub(super) queue: VecDeque<Item<D>>,
     /// Bytes in `queue`: what read-ahead is measured by.
     pub(super) queued_bytes: u64,
+    /// The first completed fetch in `queue` was leased before, so the reader or the application may still hold its memory.
+    pub(super) requeued: bool,
     /// Bytes of it that the reader has and did not finish.
     pub(super) leased_bytes: u64,
     /// The reader has unread data of it.
@@ -164,6 +166,7 @@ impl<D> Partition<D> {
             blocked: false,
             queue: VecDeque::new(),
             queued_bytes: 0,
+            requeued: false,
             leased_bytes: 0,
             held_by_reader: false,
             still_held: false,
@@ -262,6 +265,7 @@ impl<D> Partition<D> {
         self.validity = Validity::Valid;
         self.blocked = false;
         self.queue.clear();
+        self.requeued = false;
         self.queued_bytes = 0;
         self.leased_bytes = 0;
         self.held_by_reader = false;

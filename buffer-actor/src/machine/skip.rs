@@ -56,6 +56,7 @@ impl<D> BufferMachine<D> {
         };
         if let Some(leased) = leased {
             partition.queue.push_front(Item::Data(leased));
+            partition.requeued = true;
         }
         partition.queue.retain_mut(|item| match item {
             Item::Data(completed) if completed.next > offset => {
@@ -66,7 +67,10 @@ impl<D> BufferMachine<D> {
                 }
                 true
             }
-            _ => false,
+            _ => {
+                partition.requeued = false;
+                false
+            }
         });
         self.queued_bytes -= partition.queued_bytes;
         partition.queued_bytes = partition.queue.iter().map(completed_bytes).sum();

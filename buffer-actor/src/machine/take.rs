@@ -174,6 +174,7 @@ impl<D> BufferMachine<D> {
         }
         let bytes = u64::from(completed.bytes);
         partition.queue.push_front(Item::Data(completed));
+        partition.requeued = true;
         partition.queued_bytes += bytes;
         self.queued_bytes += bytes;
         self.list(id);
@@ -200,6 +201,7 @@ impl<D> BufferMachine<D> {
                 continue;
             };
             let was_at_credit = partition.is_at_credit(full_fetch);
+            partition.requeued = false;
             partition.fetch_limit.leased();
             let bytes = super::completed_bytes(&item);
             partition.queued_bytes -= bytes;

@@ -434,3 +434,45 @@ fn bytes_come_back_whole_after_every_way_in_which_a_request_ends() {
     world.release(300);
     assert_eq!(world.machine.memory_used(), 0);
 }
+
+#[test]
+fn an_evicted_fetch_that_was_leased_is_free_only_when_it_is_released() {
+    for by_seek in [true, false] {
+        let mut world = World::new(small(8 << 20), 2);
+        let first = world.reserve(Lane::Session).unwrap();
+        world.done(&first, vec![data(&first.asks[0], 10, 2 * MIB)]);
+        let Some(Item::Data(leased)) = world.take().pop() else {
+            panic!("no records were leased");
+        };
+        world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
+        if by_seek {
+            world.run(|machine, _, out| assert!(machine.skip_to(&tp(0), 5, Some(leased), out)));
+        } else {
+            world.request(Vec::new(), vec![leased], None);
+        }
+        let ticket = world.reserve(Lane::Session).unwrap().ticket;
+        world.run(|machine, now, effects| machine.need_more(now, ticket, 5 << 20, effects));
+        let counters = world.machine.counters();
+        assert_eq!(counters.dropped_paused, 1);
+        assert_eq!(counters.overdrawn_replies, 1, "by seek: {by_seek}");
+    }
+}
+
+#[test]
+fn a_reduced_fetch_size_grows_to_the_largest_batch() {
+    let mut world = World::new(small(4 << 20), 2);
+    let first = world.reserve(Lane::Session).unwrap();
+    world.done(&first, vec![data(&first.asks[0], 10, 1024)]);
+    world.machine.charge(4 << 20);
+    world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
+    let second = world.reserve(Lane::Session);
+    let second = second.or(grant(world.release(4 << 20))).unwrap();
+    world.fail(&second);
+    assert_eq!(world.machine.fetch_bytes(world.ids[0]), Some(512 << 10));
+
+    world.run(|machine, _, effects| machine.pause([&tp(0)], false, effects).unwrap());
+    let third = world.reserve(Lane::Session).unwrap();
+    let ask = third.asks.iter().find(|ask| ask.partition == world.ids[0]);
+    world.done(&third, vec![data(ask.unwrap(), 1, 900_000)]);
+    assert_eq!(world.machine.fetch_bytes(world.ids[0]), Some(900_000));
+}
