@@ -85,6 +85,7 @@ pub struct PartitionState {
     /// Bytes of it that the reader or the application has.
     lent: AtomicU64,
     lease: Mutex<Option<Completed<FetchedRecords>>>,
+    read_mark: lease::ReadMark,
 }
 
 impl PartitionState {
@@ -94,6 +95,7 @@ impl PartitionState {
             consumed,
             lags: Mutex::default(),
             lease: Mutex::default(),
+            read_mark: lease::ReadMark::default(),
             lent: AtomicU64::new(0),
             data_epoch: AtomicU64::new(0),
             paused: AtomicBool::new(false),

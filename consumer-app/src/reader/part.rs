@@ -12,7 +12,7 @@ use buffer_actor::{
 use bytes::Bytes;
 use kafka_wire::fetch::IsolationLevel;
 use record_batch::{
-    BatchError, BatchRun, Compression, DecodedBatch, Decoder, RecordCursor, RunLimits,
+    BatchError, BatchRun, Compression, ControlType, DecodedBatch, Decoder, RecordCursor, RunLimits,
     TransactionFilter, Verdict, entries,
 };
 
@@ -37,6 +37,8 @@ pub(super) struct Part {
     filter: TransactionFilter,
     /// Where in the records field the next entry begins, bytes.
     at: usize,
+    /// Bytes of the records field that were counted as consumed before a seek or pause ended an earlier lease.
+    counted: usize,
     /// The next offset to give.
     position: i64,
     /// The offset after the last record that was read, until that is delivered.
@@ -127,6 +129,7 @@ impl Part {
         Self {
             shared: Some(state.share_lease(&completed)),
             bytes: lend(completed.data.bytes.clone(), &state),
+            counted: state.already_read(completed.origin.ticket),
             state,
             isolation,
             filter,
@@ -228,6 +231,8 @@ impl Part {
             }
             records.moved(&self.state, self.position, leader_epoch);
             self.count(now, records, mark, at);
+            self.state
+                .mark_read(self.completed.origin.ticket, self.at.max(self.counted));
             self.state.observe_lag(now, self.position, self.known_end());
         }
         step
@@ -241,7 +246,7 @@ impl Part {
             Portion {
                 records: count as u64,
                 bytes: bytes as u64,
-                fetched_bytes: (self.at - at) as u64,
+                fetched_bytes: self.at.saturating_sub(at.max(self.counted)) as u64,
             },
         );
     }
@@ -423,8 +428,13 @@ impl Part {
                 Verdict::Skip => {}
                 Verdict::ReadMarker => {
                     let mut buffers = BatchBuffers::new(memory, &self.state);
-                    let marker = decoder.decode(&rest, &entry, &mut buffers)?;
-                    self.filter.marker(&header, marker.control_type()?);
+                    let marker = decoder.decode(&rest, &entry, &mut buffers);
+                    let control_type = match marker.and_then(|marker| marker.control_type()) {
+                        // A seek has passed it. The broker listed the transaction that it ends as aborted.
+                        Err(_) if header.is_before(self.position) => Some(ControlType::Abort),
+                        decoded => decoded?,
+                    };
+                    self.filter.marker(&header, control_type);
                 }
                 Verdict::Deliver => {
                     let length = entry.range().len();

@@ -1,7 +1,9 @@
 //! The bytes that seeks and pauses make the consumer fetch again.
 
+use std::time::Duration;
+
 use consumer_app::Consumer;
-use test_broker::BatchBuilder;
+use test_broker::{BatchBuilder, Fault};
 
 use crate::support::delivered::Delivered;
 use crate::support::traffic::fetches;
@@ -148,4 +150,70 @@ fn fetches_regain_their_size_when_the_pauses_end() {
         assert!(limits[0] < 40_000, "{limits:?}");
         assert_eq!(limits.last(), Some(&200_000), "{limits:?}");
     });
+}
+
+#[test]
+fn a_forward_seek_passes_a_corrupt_abort_marker() {
+    run(async {
+        let broker = broker(1);
+        let data = || {
+            BatchBuilder::new()
+                .producer(7, 0, 0)
+                .transactional()
+                .record("v")
+        };
+        let batches = [
+            BatchBuilder::new().record("v"),
+            data(),
+            BatchBuilder::end_transaction(7, 0, false),
+            data(),
+            BatchBuilder::end_transaction(7, 0, true),
+        ];
+        let mut end = 0;
+        for (offset, batch) in (0..).zip(batches) {
+            let batch = batch.base_offset(offset).build();
+            end += batch.len();
+            if offset == 2 {
+                broker.inject(Fault::flip_records(end - 1, 1));
+            }
+            broker.append_raw("t", 0, &batch).unwrap();
+        }
+        let settings = [
+            ("max.poll.records", "1"),
+            ("isolation.level", "read_committed"),
+        ];
+        let mut consumer = reader_of(&broker, 1, &settings).await;
+        assert_eq!(offsets(&poll(&mut consumer).await), [0]);
+        consumer.seek(&tp(0), 3).await.unwrap();
+        assert_eq!(offsets(&poll(&mut consumer).await), [3]);
+    });
+}
+
+#[test]
+fn batches_count_as_consumed_once_despite_seeks_and_pauses() {
+    let consumed = |seeks: bool, pauses: bool| {
+        run(async {
+            let broker = broker(1);
+            produce_many(&broker, 0, 5, 10);
+            let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;
+            while let Some(last @ ..49) = offsets(&poll(&mut consumer).await).pop() {
+                if seeks {
+                    consumer.seek(&tp(0), last + 2).await.unwrap();
+                }
+                if pauses {
+                    consumer.pause(&[tp(0)]).await.unwrap();
+                    assert!(consumer.poll(Duration::ZERO).await.unwrap().is_empty());
+                    consumer.resume(&[tp(0)]).await.unwrap();
+                }
+            }
+            let metrics = consumer.metrics().await.unwrap();
+            metrics
+                .topics
+                .values()
+                .map(|topic| topic.total.fetched_bytes)
+                .sum::<u64>()
+        })
+    };
+    let once = consumed(false, false);
+    assert_eq!([consumed(true, false), consumed(false, true)], [once; 2]);
 }
