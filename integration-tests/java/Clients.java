@@ -1,7 +1,9 @@
 import com.fasterxml.jackson.databind.JsonNode;
+import java.util.Map;
 import java.util.Properties;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.KafkaShareConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
@@ -33,6 +35,12 @@ final class Clients {
         Properties all = properties();
         all.putAll(properties);
         return new KafkaConsumer<>(all, new ByteArrayDeserializer(), new ByteArrayDeserializer());
+    }
+
+    KafkaShareConsumer<byte[], byte[]> shareConsumer(Map<String, String> settings) {
+        Properties all = properties();
+        all.putAll(settings);
+        return new KafkaShareConsumer<>(all, new ByteArrayDeserializer(), new ByteArrayDeserializer());
     }
 
     /** Adds the fields of a JSON object, which is how a test passes client properties of its own. */

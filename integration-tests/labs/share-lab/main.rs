@@ -1,0 +1,159 @@
+//! Benchmarks share consumers on one Apache Kafka broker. In each pass a new group accepts the whole topic, and the clients take
+//! turns. Prints a Markdown table, and fails if a target is missed.
+
+mod clients;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use anyhow::{Result, ensure};
+use clap::Parser;
+use integration_tests::kafka::{Cluster, Key, Partitioning, ProduceSpec};
+
+use clients::{Client, Clients, Pass};
+
+const TOPIC: &str = "jobs";
+const MODES: [&str; 2] = ["record_limit", "batch_optimized"];
+
+/// Measures the share consumer's CPU time, throughput and memory, beside Java and franz-go.
+#[derive(Debug, Parser)]
+struct Arguments {
+    /// An optimized build of the command line.
+    #[arg(long, default_value = "target/release/consumer-app")]
+    binary: PathBuf,
+    /// The 100-byte records in the topic.
+    #[arg(long, default_value_t = 1_000_000)]
+    records: u64,
+    /// max.poll.records of every client.
+    #[arg(long, default_value_t = 500)]
+    max_records: u32,
+    /// Our buffer.memory.
+    #[arg(long, default_value_t = 64)]
+    budget_mib: u32,
+    /// Java's unmeasured passes per mode, which also warm up the broker.
+    #[arg(long, default_value_t = 6)]
+    warmup: u32,
+    /// Measured passes per client and mode.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+}
+
+impl Arguments {
+    fn budget(&self) -> u64 {
+        u64::from(self.budget_mib) << 20
+    }
+}
+
+/// The medians and the peak memory of one client's passes in one mode.
+struct Summary {
+    cpu_ns: f64,
+    records_per_s: f64,
+    rss_mb: f64,
+}
+
+impl Summary {
+    fn of(passes: &[Pass], records: u64) -> Self {
+        let ranked = |rank: usize, field: fn(&Pass) -> f64| {
+            let mut values: Vec<f64> = passes.iter().map(field).collect();
+            *values.select_nth_unstable_by(rank, f64::total_cmp).1
+        };
+        Self {
+            cpu_ns: ranked(passes.len() / 2, |pass| pass.cpu_s) * 1e9 / records as f64,
+            records_per_s: records as f64 / ranked(passes.len() / 2, |pass| pass.wall_s),
+            rss_mb: ranked(passes.len() - 1, |pass| pass.max_rss as f64) / 1e6,
+        }
+    }
+}
+
+/// Returns whether all targets are met.
+fn report(mode: &str, summaries: &[Summary; Client::ALL.len()], rss_limit_mb: f64) -> bool {
+    println!("\n| `{mode}` | CPU ns per record | records/s | peak RSS, MB |\n|---|---|---|---|");
+    for (client, summary) in Client::ALL.iter().zip(summaries) {
+        let Summary {
+            cpu_ns,
+            records_per_s,
+            rss_mb,
+        } = summary;
+        println!(
+            "| {} | {cpu_ns:.0} | {records_per_s:.0} | {rss_mb:.1} |",
+            client.name()
+        );
+    }
+    let [ours, others @ ..] = summaries;
+    let cpu = others
+        .iter()
+        .map(|other| ours.cpu_ns / other.cpu_ns)
+        .fold(0.0, f64::max);
+    let rate = others
+        .iter()
+        .map(|other| ours.records_per_s / other.records_per_s)
+        .fold(f64::MAX, f64::min);
+    let met = [cpu <= 0.5, rate >= 1.0, ours.rss_mb <= rss_limit_mb];
+    let [cpu_verdict, rate_verdict, rss_verdict] =
+        met.map(|is_met| if is_met { "met" } else { "**missed**" });
+    println!(
+        "| target | {cpu:.2} of the best, at most 0.5: {cpu_verdict} | {rate:.2} of the best, at least 1: {rate_verdict} | at most {rss_limit_mb:.1}: {rss_verdict} |"
+    );
+    !met.contains(&false)
+}
+
+fn main() -> Result<ExitCode> {
+    let arguments = Arguments::parse();
+    let records = arguments.records;
+    ensure!(
+        arguments.binary.is_file(),
+        "{} does not exist; run `cargo build --release`, or pass --binary",
+        arguments.binary.display()
+    );
+    let kafka = Cluster::builder()
+        .short_share_timeouts()
+        .jvm_option("-XX:TieredStopAtLevel=4")
+        .jvm_option("-Xmx1g")
+        .start()?;
+    kafka.create_topic(TOPIC, 4, 1, &[])?;
+    let produced = kafka.produce(ProduceSpec {
+        keys: vec![Key::Numbered {
+            distinct: records,
+            size: 10,
+        }],
+        partitioning: Partitioning::RoundRobin,
+        batch_size: 65_536,
+        linger_ms: 50,
+        ..ProduceSpec::new(TOPIC, records)
+    })?;
+    let mut clients = Clients::start(&kafka, &arguments)?;
+    let idle = clients.read(Client::Ours, MODES[0], 1)?.max_rss;
+    println!("Our RSS after one record: {:.1} MB", idle as f64 / 1e6);
+    let rss_limit_mb = 1.1 * (idle + arguments.budget()) as f64 / 1e6;
+
+    let mut read = |client: Client, mode| {
+        let (name, pass) = (client.name(), clients.read(client, mode, records)?);
+        eprintln!(
+            "{mode}, {name}: {:.3} s, {:.3} s of CPU",
+            pass.wall_s, pass.cpu_s
+        );
+        ensure!(
+            pass.checksum == produced.all.checksum().to_string(),
+            "{name} did not receive each record once"
+        );
+        Ok(pass)
+    };
+    for mode in (0..arguments.warmup).flat_map(|_| MODES) {
+        read(Client::Java, mode)?;
+    }
+    let mut is_met = true;
+    for mode in MODES {
+        let mut passes = Client::ALL.map(|_| Vec::new());
+        for _ in 0..arguments.rounds {
+            for (client, passes) in Client::ALL.into_iter().zip(&mut passes) {
+                passes.push(read(client, mode)?);
+            }
+        }
+        is_met &= report(
+            mode,
+            &passes.map(|passes| Summary::of(&passes, records)),
+            rss_limit_mb,
+        );
+    }
+    Ok(u8::from(!is_met).into())
+}
