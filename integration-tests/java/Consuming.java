@@ -31,6 +31,13 @@ final class Consuming {
         return Map.of("total", total, "partitions", partitions);
     }
 
+    /** The partition and offset of each record. */
+    Object offsets(JsonNode arguments, Deadline deadline) throws Exception {
+        List<long[]> offsets = new ArrayList<>();
+        readAll(arguments, deadline, partition -> { }, record -> offsets.add(new long[] {record.partition(), record.offset()}));
+        return offsets;
+    }
+
     /** The records themselves, with all that the Java client says of them. */
     Object records(JsonNode arguments, Deadline deadline) throws Exception {
         List<Object> records = new ArrayList<>();

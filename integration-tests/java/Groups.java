@@ -4,6 +4,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.apache.kafka.clients.admin.ConsumerGroupDescription;
+import org.apache.kafka.clients.admin.ListShareGroupOffsetsSpec;
 
 /** Groups, as the admin client describes them. */
 final class Groups {
@@ -11,6 +12,14 @@ final class Groups {
 
     Groups(Clients clients) {
         this.clients = clients;
+    }
+
+    Object shareLag(JsonNode arguments, Deadline deadline) throws Exception {
+        String name = arguments.get("group").asText();
+        Map<String, Long> lag = new HashMap<>();
+        clients.admin().listShareGroupOffsets(Map.of(name, new ListShareGroupOffsetsSpec())).all().get().get(name)
+            .forEach((partition, info) -> lag.put(partition.toString(), info == null ? null : info.lag().orElse(null)));
+        return lag;
     }
 
     Object describe(JsonNode arguments, Deadline deadline) throws Exception {

@@ -52,10 +52,12 @@ public final class Helper {
             Map.entry("list_offsets", topics::listOffsets),
             Map.entry("committed", topics::committed),
             Map.entry("describe_group", groups::describe),
+            Map.entry("share_lag", groups::shareLag),
             Map.entry("produce", producing::produce),
             Map.entry("produce_records", producing::produceRecords),
             Map.entry("end_transaction", producing::endTransaction),
             Map.entry("consume", consuming::consume),
+            Map.entry("offsets", consuming::offsets),
             Map.entry("records", consuming::records),
             Map.entry("metrics", metrics::read));
 

@@ -22,6 +22,8 @@ mod groups {
     pub(crate) mod resume;
     pub(crate) mod revoked;
     pub(crate) mod rough;
+    pub(crate) mod share;
+    pub(crate) mod share_faults;
     pub(crate) mod shared;
     pub(crate) mod statics;
     pub(crate) mod wrong;

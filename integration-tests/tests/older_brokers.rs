@@ -6,13 +6,54 @@ mod dead_letters;
 use std::time::Duration;
 
 use anyhow::Result;
-use consumer_app::Consumer;
-use integration_tests::kafka::{Cluster, Codec, OlderRelease, Outcome, ProduceSpec, Transactions};
+use consumer_app::share::{AcknowledgeError, AcknowledgeType};
+use consumer_app::{Consumer, ShareConsumer};
+use integration_tests::kafka::{
+    Cluster, Codec, OlderRelease, Outcome, Partitioning, ProduceSpec, Transactions,
+};
 use integration_tests::{Tally, read_to};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const LOGIN: &str = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="a" password="b" user_a="b";"#;
 const STATIC_MEMBER: (&str, &str) = ("group.instance.id", "one");
+
+#[tokio::test]
+async fn kafka_4_1_has_share_groups_without_renewal() -> Result<()> {
+    use AcknowledgeType::{Accept, Reject, Release, Renew};
+    let kafka = Cluster::builder()
+        .older(OlderRelease::V4_1)
+        .short_share_timeouts()
+        .start()?;
+    kafka.create_topic("jobs", 1, 1, &[])?;
+    kafka.produce(ProduceSpec {
+        partitioning: Partitioning::Fixed(0),
+        records_per_batch: Some(3),
+        ..ProduceSpec::new("jobs", 3)
+    })?;
+    kafka.alter_group_configs("jobs", &[("share.auto.offset.reset", Some("earliest"))])?;
+    let mut consumer = share_consumer(&kafka, "jobs").await?;
+    // The broker acquires the whole batch, and the client applies the record limit.
+    for (delivery, kind) in [
+        ((0, 1), Accept),
+        ((1, 1), Reject),
+        ((2, 1), Release),
+        ((2, 2), Accept),
+    ] {
+        let records = consumer.poll_at_most(1, LIMIT).await?;
+        assert_eq!(records.len(), 1);
+        let record = records.iter().next().unwrap();
+        assert_eq!((record.offset(), record.delivery_count()), delivery);
+        consumer.acknowledge(&record, Renew)?;
+        let error = consumer.commit().await?.into_result().unwrap_err();
+        assert!(
+            matches!(error.cause, AcknowledgeError::RenewalUnsupported),
+            "{error}"
+        );
+        consumer.acknowledge(&record, kind)?;
+        consumer.commit().await?.into_result()?;
+    }
+    Ok(consumer.close(LIMIT).await?)
+}
 
 #[tokio::test]
 async fn kafka_3_9() -> Result<()> {
@@ -33,7 +74,7 @@ async fn kafka_2_1() -> Result<()> {
     Ok(())
 }
 
-/// Starts a broker and checks what holds for every release.
+/// Starts a broker and checks what holds for every release before 4.0.
 async fn check(release: OlderRelease) -> Result<Cluster> {
     let kafka = Cluster::builder()
         .older(release)
@@ -49,7 +90,22 @@ async fn check(release: OlderRelease) -> Result<Cluster> {
     let result = resumes(&kafka, ("group.protocol", "consumer")).await;
     let error = result.unwrap_err().to_string();
     assert!(error.contains("group.protocol=classic"), "{error}");
+    let result = share_consumer(&kafka, "codecs").await?.poll(LIMIT).await;
+    let error = result.unwrap_err().to_string();
+    assert!(error.contains("does not support share groups"), "{error}");
     Ok(kafka)
+}
+
+/// The group has the name of the topic.
+async fn share_consumer(kafka: &Cluster, topic: &str) -> Result<ShareConsumer> {
+    let mut consumer = Consumer::builder()
+        .bootstrap_servers(kafka.bootstrap_servers())
+        .group_id(topic)
+        .set("share.acknowledgement.mode", "explicit")
+        .build_share()
+        .await?;
+    consumer.subscribe([topic]).await?;
+    Ok(consumer)
 }
 
 async fn reads_committed_records_over_sasl(kafka: &Cluster) -> Result<()> {

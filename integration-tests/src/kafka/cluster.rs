@@ -316,6 +316,8 @@ impl Cluster {
             let file = node.properties.to_string_lossy();
             let mut arguments = vec!["format", "-t", CLUSTER_ID, "-c", &file];
             arguments.extend((node.id == 1).then_some("--standalone"));
+            arguments
+                .extend((older == Some(OlderRelease::V4_1)).then_some("--feature=share.version=1"));
             let java = self.broker_jars.java();
             self.run_tool(java, "kafka.tools.StorageTool", &arguments)?;
             return Ok(());

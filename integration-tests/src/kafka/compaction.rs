@@ -47,18 +47,19 @@ impl Cluster {
             .into_iter()
             .filter(|(_, offset)| *offset > 0)
         {
-            let leader = description
+            let described = description
                 .partitions
                 .get(&partition)
-                .and_then(|partition| partition.leader);
-            let leader = leader
+                .filter(|partition| partition.leader.is_some())
                 .ok_or_else(|| not_compacted(format!("partition {partition} has no leader")))?;
-            logs.push(Log {
-                topic,
-                partition,
-                end: offset,
-                data: self.data(leader)?,
-            });
+            for replica in &described.isr {
+                logs.push(Log {
+                    topic,
+                    partition,
+                    end: offset,
+                    data: self.data(*replica)?,
+                });
+            }
         }
 
         // a segment is closed by a record that is `segment.ms` younger than the segment's first one
@@ -78,6 +79,7 @@ impl Cluster {
                     "no new segment was begun in the partitions {open:?}"
                 )));
             }
+            open.dedup();
             let fillers: Vec<ExplicitRecord> = open.into_iter().map(filler).collect();
             self.produce_records(topic, Codec::None, &fillers)?;
         }
@@ -104,13 +106,13 @@ impl Cluster {
     }
 }
 
-/// A partition's log at its leader.
+/// A partition's log on an in-sync replica. Each replica compacts independently.
 struct Log<'a> {
     topic: &'a str,
     partition: i32,
     /// Its end offset when compaction was asked for.
     end: i64,
-    /// The leader's `log.dirs`.
+    /// The replica's `log.dirs`.
     data: &'a Path,
 }
 

@@ -1,6 +1,6 @@
 //! A topic as the Java consumer reads it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -107,6 +107,16 @@ impl Cluster {
     pub fn java_consume(&self, what: impl Into<ConsumeSpec>) -> Result<Consumed> {
         let spec = what.into();
         self.helper.call("consume", &spec.topic, json!(spec), LONG)
+    }
+
+    /// The partition and offset of every record that the Java consumer reads.
+    ///
+    /// # Errors
+    ///
+    /// As [`java_consume`](Self::java_consume).
+    pub fn java_offsets(&self, what: impl Into<ConsumeSpec>) -> Result<BTreeSet<(i32, i64)>> {
+        let spec = what.into();
+        self.helper.call("offsets", &spec.topic, json!(spec), LONG)
     }
 
     /// Reads a whole topic of at most 100,000 records with the Java consumer, per partition in order.

@@ -1,5 +1,7 @@
 //! Groups, as the cluster describes them.
 
+use std::collections::BTreeMap;
+
 use serde::Deserialize;
 use serde_json::json;
 
@@ -51,6 +53,16 @@ impl Cluster {
     /// [`Error::Command`](super::Error::Command) if Kafka rejects a setting.
     pub fn alter_group_configs(&self, group: &str, configs: &[(&str, Option<&str>)]) -> Result<()> {
         self.alter_configs("GROUP", group, configs)
+    }
+
+    /// The number of offsets that a share group has not finished, by `TOPIC-PARTITION`; `None` if Kafka does not know it yet.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Command`](super::Error::Command) with the class of the Java exception.
+    pub fn share_lag(&self, group: &str) -> Result<BTreeMap<String, Option<i64>>> {
+        self.helper
+            .call("share_lag", group, json!({"group": group}), QUICK)
     }
 
     /// Describes a group of consumers.

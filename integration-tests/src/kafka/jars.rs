@@ -56,8 +56,11 @@ impl Jars {
         Self::of(&compiled(&[source], &jars)?, jars)
     }
 
-    pub(crate) fn fetch_broker(version: &str) -> Result<Self> {
-        let broker = dependencies("older-broker/pom.xml", &[&format!("-Dkafka={version}")])?;
+    pub(crate) fn fetch_broker(version: &str, scala: &str) -> Result<Self> {
+        let broker = dependencies(
+            "older-broker/pom.xml",
+            &[&format!("-Dkafka={version}"), &format!("-Dscala={scala}")],
+        )?;
         Self::of(&classes(&kafka()?)?, broker)
     }
 

@@ -17,19 +17,22 @@ pub enum OlderRelease {
     V2_8,
     /// 3.9.1, with KRaft.
     V3_9,
+    /// 4.1.1, with its preview of share groups enabled.
+    V4_1,
 }
 
 impl OlderRelease {
     pub(crate) fn jars(self) -> Result<Jars> {
-        Jars::fetch_broker(match self {
-            Self::V2_1 => "2.1.1",
-            Self::V2_8 => "2.8.2",
-            Self::V3_9 => "3.9.1",
-        })
+        match self {
+            Self::V2_1 => Jars::fetch_broker("2.1.1", "2.12"),
+            Self::V2_8 => Jars::fetch_broker("2.8.2", "2.12"),
+            Self::V3_9 => Jars::fetch_broker("3.9.1", "2.12"),
+            Self::V4_1 => Jars::fetch_broker("4.1.1", "2.13"),
+        }
     }
 
     pub(crate) fn needs_zookeeper(self) -> bool {
-        self != Self::V3_9
+        matches!(self, Self::V2_1 | Self::V2_8)
     }
 }
 

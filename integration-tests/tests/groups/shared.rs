@@ -13,6 +13,7 @@ pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
         .property("group.consumer.min.heartbeat.interval.ms", "300")
         .property("group.consumer.heartbeat.interval.ms", "300")
         .property("group.consumer.migration.policy", "bidirectional")
+        .short_share_timeouts()
         .start()
         .unwrap_or_else(|error| panic!("{error}"))
 });

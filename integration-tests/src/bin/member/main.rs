@@ -8,8 +8,11 @@
 //! order. Logs to stderr as RUST_LOG says.
 //!
 //! With `processor.events=FILE` it runs a processor instead, prints each finished record, and appends its handler calls to that file.
+//! With `share.events=FILE` it joins a share group; see [`share`].
 
+mod events;
 mod processor;
+mod share;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -40,22 +43,32 @@ async fn main() -> Result<()> {
     };
     let mut builder = Consumer::builder()
         .bootstrap_servers(servers)
-        .group_id(group)
-        .auto_offset_reset(OffsetReset::Earliest);
-    let mut events = None;
+        .group_id(group);
+    let (mut events, mut share_events) = (None, None);
     for property in properties {
         let (key, value) = property.split_once('=').context("KEY=VALUE")?;
         match key {
             "processor.events" => events = Some(value),
+            "share.events" => share_events = Some(value),
             _ => builder = builder.set(key, value),
         }
+    }
+    let setting = |prefix| {
+        properties
+            .iter()
+            .find_map(|property| property.strip_prefix(prefix))
+    };
+    if let Some(events) = share_events {
+        let mode = setting("share.acknowledgement.mode=");
+        return share::run(builder, topic, events, mode, end.recv()).await;
+    }
+    if setting("auto.offset.reset=").is_none() {
+        builder = builder.auto_offset_reset(OffsetReset::Earliest);
     }
     if let Some(events) = events {
         return processor::run(builder, topic, events, end.recv()).await;
     }
-    let commits = properties
-        .iter()
-        .any(|property| property == "enable.auto.commit=false");
+    let commits = setting("enable.auto.commit=") == Some("false");
     if commits {
         builder = builder.rebalance_listener(CommitOnRevoke);
     }

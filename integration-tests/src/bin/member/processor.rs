@@ -1,8 +1,5 @@
 //! The member as a processor with uneven handler times and transient failures.
 
-use std::fs::File;
-use std::io::Write;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -10,15 +7,15 @@ use consumer_app::processor::Delivery;
 use consumer_app::{ConsumerBuilder, RebalanceContext, RebalanceListener, TopicPartition};
 use tokio::time::sleep;
 
+use crate::events::Events;
+
 pub(crate) async fn run(
     builder: ConsumerBuilder,
     topic: &str,
     path: &str,
     shutdown: impl Future,
 ) -> Result<()> {
-    let events = Events(Arc::new(
-        File::options().append(true).create(true).open(path)?,
-    ));
+    let events = Events::open(path)?;
     let processor = builder
         .rebalance_listener(events.clone())
         .processor([topic])
@@ -65,19 +62,6 @@ struct Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.events.append(self.outcome, &self.subject);
-    }
-}
-
-/// Lines of `EVENT PID PARTITION [OFFSET KEY]`. All members append to one file, which orders their events without a clock.
-#[derive(Clone)]
-struct Events(Arc<File>);
-
-impl Events {
-    fn append(&self, event: &str, subject: &str) {
-        let line = format!("{event} {} {subject}", std::process::id());
-        // SIGKILL can cut a write at a page boundary, which 64-byte lines never cross.
-        let written = (&*self.0).write_all(format!("{line:63}\n").as_bytes());
-        written.expect("the event file is writable");
     }
 }
 

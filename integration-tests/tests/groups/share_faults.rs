@@ -1,0 +1,398 @@
+//! Our share consumers and Java's read a compacted, transactional topic on three brokers, while leaders move and processes die.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use integration_tests::kafka::Outcome::{Abort, Commit};
+use integration_tests::kafka::{
+    Cluster, Codec, ConsumeSpec, Isolation, Jars, Key, Partitioning, Process, ProduceSpec,
+    Transactions,
+};
+
+use super::member::LIMIT;
+
+/// The topic and the group.
+const NAME: &str = "jobs";
+/// Fewer than members, so that each partition is shared.
+const PARTITIONS: i32 = 3;
+const RECORDS: usize = 200_000;
+/// The records accepted between two faults. At least as many again are waiting when a fault starts.
+const STRIDE: usize = 10_000;
+const DELIVERY_LIMIT: u16 = 10;
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    MoveLeaders(&'static str),
+    KillMembers,
+    Stop(i32),
+    Kill(i32),
+    Start(i32),
+}
+
+const FAULTS: [Fault; 9] = [
+    Fault::MoveLeaders(NAME),
+    Fault::KillMembers,
+    Fault::Kill(3),
+    Fault::Start(3),
+    Fault::MoveLeaders("__consumer_offsets"),
+    Fault::MoveLeaders(NAME),
+    Fault::Stop(2),
+    Fault::Start(2),
+    Fault::MoveLeaders(NAME),
+];
+
+#[test]
+fn committed_records_are_accepted_and_never_delivered_after_the_confirmation() -> Result<()> {
+    let kafka = Cluster::builder()
+        .nodes(3)
+        .short_share_timeouts()
+        .property("broker.session.timeout.ms", "6000")
+        .property("broker.heartbeat.interval.ms", "300")
+        .property("log.cleaner.backoff.ms", "500")
+        .property("min.insync.replicas", "2")
+        .property("share.coordinator.state.topic.min.isr", "2")
+        .start()?;
+    kafka.alter_group_configs(
+        NAME,
+        &[
+            ("share.auto.offset.reset", Some("earliest")),
+            ("share.isolation.level", Some("read_committed")),
+            (
+                "share.delivery.count.limit",
+                Some(&DELIVERY_LIMIT.to_string()),
+            ),
+            ("share.session.timeout.ms", Some("6000")),
+        ],
+    )?;
+    let folder = tempfile::tempdir()?.keep();
+    println!("events and logs: {}", folder.display());
+    let result = run(&kafka, &folder);
+    for node in 1..=3 {
+        fs::copy(kafka.log(node)?, folder.join(format!("broker-{node}.log")))?;
+    }
+    result?;
+    Ok(fs::remove_dir_all(folder)?)
+}
+
+fn run(kafka: &Cluster, folder: &Path) -> Result<()> {
+    let mut written = write_compacted(kafka)?;
+    let mut group = Group::start(kafka, folder)?;
+    for fault in FAULTS {
+        let target = group.history.accepted.len() + STRIDE;
+        if written < target + STRIDE {
+            written += add_backlog(kafka, Codec::None)?;
+        }
+        group.wait(|history| Ok(history.accepted.len() >= target))?;
+        println!(
+            "{fault:?} at {} of {written} records",
+            group.history.accepted.len()
+        );
+        match fault {
+            Fault::MoveLeaders(topic) => move_leaders(kafka, topic)?,
+            Fault::KillMembers => group.replace_ours()?,
+            Fault::Stop(node) => kafka.stop(node)?,
+            Fault::Kill(node) => kafka.kill(node)?,
+            Fault::Start(node) => kafka.start_node(node)?,
+        }
+        group.history.read()?;
+    }
+    // Every member must recover; the others would hide one that has stalled.
+    group.history.active.clear();
+    let total = RECORDS.max(written + STRIDE);
+    while written < total {
+        written += add_backlog(kafka, Codec::Zstd)?;
+    }
+    group.wait(|history| Ok(history.accepted.len() >= written))?;
+    group
+        .wait(|_| {
+            Ok(kafka
+                .share_lag(NAME)?
+                .into_values()
+                .eq([Some(0); PARTITIONS as usize]))
+        })
+        .with_context(|| format!("lag: {:?}", kafka.share_lag(NAME)))?;
+    let history = group.close()?;
+
+    let committed = kafka.java_offsets(read_committed())?;
+    let lost = Vec::from_iter(committed.difference(&history.accepted).take(20));
+    ensure!(lost.is_empty(), "never accepted: {lost:?}");
+    let aborted = history
+        .delivered
+        .keys()
+        .find(|record| !committed.contains(record));
+    ensure!(
+        aborted.is_none(),
+        "delivered, but not committed: {aborted:?}"
+    );
+    let confirmed = history.confirmed.intersection(&committed).count();
+    let repeated = history
+        .delivered
+        .values()
+        .filter(|times| **times > 1)
+        .count();
+    ensure!(confirmed > 0 && repeated > 0, "events are missing");
+    println!(
+        "{written} records in {} offsets: {confirmed} confirmations observed, {repeated} records redelivered",
+        kafka.end_offsets(NAME)?.values().sum::<i64>()
+    );
+    Ok(())
+}
+
+fn read_committed() -> ConsumeSpec {
+    ConsumeSpec {
+        isolation: Isolation::ReadCommitted,
+        ..ConsumeSpec::new(NAME)
+    }
+}
+
+/// Aborts every fifth transaction, and repeats the key of every fourth record. Returns the number of committed records.
+fn write(kafka: &Cluster, records: usize, codec: Codec) -> Result<usize> {
+    let mut keys = vec![
+        Key::Numbered {
+            distinct: records as u64,
+            size: 8
+        };
+        3
+    ];
+    keys.push(Key::Bytes(b"repeated".into()));
+    let produced = kafka.produce(ProduceSpec {
+        keys,
+        codec,
+        partitioning: Partitioning::RoundRobin,
+        linger_ms: 20,
+        transactions: Some(Transactions {
+            id: NAME.into(),
+            records_each: 1_000,
+            outcomes: vec![Commit, Commit, Abort, Commit, Commit],
+            leave_open: false,
+        }),
+        ..ProduceSpec::new(NAME, records as u64)
+    })?;
+    Ok(produced.committed.records.try_into()?)
+}
+
+/// Commits two strides of records. An open transaction hides them until all are written, or the members could keep up.
+fn add_backlog(kafka: &Cluster, codec: Codec) -> Result<usize> {
+    kafka.produce(ProduceSpec {
+        partitioning: Partitioning::RoundRobin,
+        transactions: Some(Transactions {
+            id: "gate".into(),
+            records_each: 30,
+            outcomes: vec![Abort],
+            leave_open: true,
+        }),
+        properties: [("transaction.timeout.ms".into(), "300000".into())].into(),
+        ..ProduceSpec::new(NAME, 30)
+    })?;
+    let written = write(kafka, 2 * STRIDE * 5 / 4, codec)?;
+    kafka.end_transaction("gate", Abort)?;
+    Ok(written)
+}
+
+/// Compaction leaves gaps inside batches and in place of aborted ones. It is then disabled, so that the expected records are fixed.
+fn write_compacted(kafka: &Cluster) -> Result<usize> {
+    let compaction = [
+        ("cleanup.policy", "compact"),
+        ("segment.ms", "1000"),
+        ("min.cleanable.dirty.ratio", "0.01"),
+        ("max.compaction.lag.ms", "1000"),
+    ];
+    kafka.create_topic(NAME, PARTITIONS, 3, &compaction)?;
+    let written = write(kafka, RECORDS / 2, Codec::Lz4)?;
+    kafka.compact(NAME)?;
+    kafka.alter_topic_configs(NAME, &compaction.map(|(key, _)| (key, None)))?;
+    let left = kafka.java_offsets(read_committed())?.len();
+    ensure!(left < written, "compaction removed no committed record");
+    Ok(left)
+}
+
+/// Shifts the leaders by one broker from that of partition 0, so that each broker leads a partition.
+fn move_leaders(kafka: &Cluster, topic: &str) -> Result<()> {
+    let partitions = kafka.describe_topic(topic)?.partitions;
+    let first = partitions[&0].leader.context("no leader")?;
+    for partition in partitions.into_keys() {
+        kafka.move_leader(topic, partition, (first + partition) % 3 + 1)?;
+    }
+    Ok(())
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Client {
+    Explicit,
+    Implicit,
+    Processor,
+    Java,
+}
+
+struct Group<'a> {
+    kafka: &'a Cluster,
+    folder: &'a Path,
+    members: Vec<(Client, Process)>,
+    history: History,
+}
+
+impl<'a> Group<'a> {
+    fn start(kafka: &'a Cluster, folder: &'a Path) -> Result<Self> {
+        let history = History::new(File::create_new(folder.join("events"))?);
+        let mut group = Self {
+            kafka,
+            folder,
+            members: Vec::new(),
+            history,
+        };
+        for client in [
+            Client::Java,
+            Client::Explicit,
+            Client::Implicit,
+            Client::Processor,
+        ] {
+            group.join(client)?;
+        }
+        Ok(group)
+    }
+
+    fn join(&mut self, client: Client) -> Result<()> {
+        let (common, events) = (
+            [self.kafka.bootstrap_servers(), NAME, NAME],
+            self.folder.join("events"),
+        );
+        let mut command;
+        if client == Client::Java {
+            command = Jars::fetch()?.java();
+            command.arg("ShareMember").args(common).arg(events);
+        } else {
+            command = Command::new(env!("CARGO_BIN_EXE_member"));
+            command.args(common).arg("max.poll.records=100");
+            command.arg(format!("share.events={}", events.display()));
+            command.args(match client {
+                Client::Explicit => Some("share.acknowledgement.mode=explicit"),
+                Client::Implicit => Some("share.acknowledgement.mode=implicit"),
+                Client::Processor | Client::Java => None,
+            });
+        }
+        let log = self.folder.join(format!("{client:?}.log"));
+        let process = Process::spawn(&command, &log, &log)?;
+        println!("{client:?} is process {}", process.pid());
+        self.members.push((client, process));
+        Ok(())
+    }
+
+    fn take_ours(&mut self) -> Vec<(Client, Process)> {
+        self.members
+            .extract_if(.., |(client, _)| *client != Client::Java)
+            .collect()
+    }
+
+    fn replace_ours(&mut self) -> Result<()> {
+        for (client, mut process) in self.take_ours() {
+            process.signal("KILL")?;
+            self.join(client)?;
+        }
+        Ok(())
+    }
+
+    /// Fails if a member exits, or if no record is accepted for [`LIMIT`].
+    fn wait(&mut self, is_done: impl Fn(&History) -> Result<bool>) -> Result<()> {
+        let mut progressed = Instant::now();
+        while !is_done(&self.history)? {
+            let accepted = self.history.accepted.len();
+            ensure!(
+                progressed.elapsed() < LIMIT,
+                "stalled at {accepted} records"
+            );
+            for (client, process) in &mut self.members {
+                ensure!(process.ended()?.is_none(), "{client:?} exited");
+            }
+            thread::sleep(Duration::from_millis(100));
+            self.history.read()?;
+            if self.history.accepted.len() > accepted {
+                progressed = Instant::now();
+            }
+        }
+        Ok(())
+    }
+
+    fn close(mut self) -> Result<History> {
+        for (client, process) in &self.members {
+            ensure!(
+                self.history.active.contains(&process.pid()),
+                "{client:?} received nothing after the last fault"
+            );
+        }
+        for (client, mut process) in self.take_ours() {
+            process.signal("TERM")?;
+            let status = process.wait(LIMIT)?;
+            ensure!(
+                status.is_some_and(|status| status.success()),
+                "{client:?} closed with {status:?}"
+            );
+        }
+        self.history.read()?;
+        Ok(self.history)
+    }
+}
+
+/// The members' events, by partition and offset.
+struct History {
+    file: BufReader<File>,
+    line: String,
+    delivered: BTreeMap<(i32, i64), u32>,
+    accepted: BTreeSet<(i32, i64)>,
+    confirmed: BTreeSet<(i32, i64)>,
+    /// The processes that have received records.
+    active: BTreeSet<u32>,
+}
+
+impl History {
+    fn new(file: File) -> Self {
+        Self {
+            file: BufReader::new(file),
+            line: String::new(),
+            delivered: BTreeMap::new(),
+            accepted: BTreeSet::new(),
+            confirmed: BTreeSet::new(),
+            active: BTreeSet::new(),
+        }
+    }
+
+    fn read(&mut self) -> Result<()> {
+        while self.file.read_line(&mut self.line)? > 0 && self.line.ends_with('\n') {
+            let line = std::mem::take(&mut self.line);
+            self.add(&line).context(line)?;
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, line: &str) -> Result<()> {
+        match line.split_whitespace().collect::<Vec<_>>()[..] {
+            ["delivered", member, partition, offset, count] => {
+                let record = (partition.parse()?, offset.parse()?);
+                ensure!(
+                    !self.confirmed.contains(&record),
+                    "delivered after a confirmed accept"
+                );
+                // A lag of 0 would also cover a record that was dropped at the limit.
+                ensure!(
+                    count.parse::<u16>()? < DELIVERY_LIMIT,
+                    "reached the delivery limit"
+                );
+                *self.delivered.entry(record).or_default() += 1;
+                self.active.insert(member.parse()?)
+            }
+            ["accepted", _, partition, offset] => {
+                self.accepted.insert((partition.parse()?, offset.parse()?))
+            }
+            ["confirmed", _, partition, offset] => {
+                self.confirmed.insert((partition.parse()?, offset.parse()?))
+            }
+            _ => bail!("invalid event"),
+        };
+        Ok(())
+    }
+}
