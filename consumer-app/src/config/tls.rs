@@ -2,12 +2,12 @@
 
 mod kinds;
 
-use self::kinds::{CONTEXT, IDENTIFICATION, UnlessEmpty, VersionList, Versions};
+use self::kinds::{CONTEXT, IDENTIFICATION, VersionList, Versions};
 use super::ConsumerConfig;
 use super::choice::{EndpointIdentification, StoreType, TlsVersion};
 use super::feature::Feature;
 use super::key::{ConfigKey, Field, Nature, Slot};
-use super::kind::{Kind, ListOf, OneOf, Optional, Password, Shown, Text, shown_by_copy};
+use super::kind::{Kind, ListOf, OneOf, Optional, OrEmpty, Password, Shown, Text, shown_by_copy};
 use super::secret::Secret;
 use super::section::{returned, section};
 
@@ -71,35 +71,35 @@ section! {
 
     /// librdkafka's form of `ssl.truststore.location`; `probe` selects the system trust store.
     "ssl.ca.location" => pub ssl_ca_location: Option<String> as Option<&str>
-        = UnlessEmpty(Optional(Text::ANY)), None;
+        = OrEmpty(Optional(Text::ANY)), None;
 
     /// librdkafka's form of `ssl.truststore.certificates`.
     "ssl.ca.pem" => pub ssl_ca_pem: Option<Secret> as Option<&Secret>
-        = UnlessEmpty(Password), None;
+        = OrEmpty(Password), None;
 
     /// PEM file with the client's certificate chain (librdkafka).
     "ssl.certificate.location" => pub ssl_certificate_location: Option<String> as Option<&str>
-        = UnlessEmpty(Optional(Text::ANY)), None;
+        = OrEmpty(Optional(Text::ANY)), None;
 
     /// librdkafka's form of `ssl.keystore.certificate.chain`.
     "ssl.certificate.pem" => pub ssl_certificate_pem: Option<Secret> as Option<&Secret>
-        = UnlessEmpty(Password), None;
+        = OrEmpty(Password), None;
 
     /// PEM file with the client's private key (librdkafka).
     "ssl.key.location" => pub ssl_key_location: Option<String> as Option<&str>
-        = UnlessEmpty(Optional(Text::ANY)), None;
+        = OrEmpty(Optional(Text::ANY)), None;
 
     /// librdkafka's form of `ssl.keystore.key`.
     "ssl.key.pem" => pub ssl_key_pem: Option<Secret> as Option<&Secret>
-        = UnlessEmpty(Password), None;
+        = OrEmpty(Password), None;
 
     /// File with certificate revocation lists; a broker's certificate then needs a current CRL from its issuer (librdkafka).
     "ssl.crl.location" => pub ssl_crl_location: Option<String> as Option<&str>
-        = UnlessEmpty(Optional(Text::ANY)), None;
+        = OrEmpty(Optional(Text::ANY)), None;
 
     /// Enabled key exchange groups, such as `X25519:P-256` (librdkafka).
     "ssl.curves.list" => pub ssl_curves_list: Option<String> as Option<&str>
-        = UnlessEmpty(Optional(Text::ANY)), None;
+        = OrEmpty(Optional(Text::ANY)), None;
 }
 
 /// The passwords of the typed builder methods bypass `set`, which trims its value.

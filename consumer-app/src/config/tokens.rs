@@ -10,9 +10,11 @@ use std::time::Duration;
 use super::ConsumerConfig;
 use super::feature::Feature;
 use super::key::{ConfigKey, Field, Nature, Slot};
-use super::kind::{Flag, Kind, LibrdkafkaFlag, Number, Optional, Password, Shown, Span, Text};
+use super::kind::{
+    Flag, Kind, LibrdkafkaFlag, Number, Optional, OrEmpty, Password, Shown, Span, Text,
+};
 use super::sasl::kinds::{
-    ALGORITHMS, GRANT_TYPES, GrantType, OrEmpty, RETRIEVERS, Retriever, SigningAlgorithm,
+    ALGORITHMS, GRANT_TYPES, GrantType, RETRIEVERS, Retriever, SigningAlgorithm,
 };
 use super::secret::Secret;
 use super::section::{returned, section};

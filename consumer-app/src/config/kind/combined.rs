@@ -56,3 +56,30 @@ impl<K: Kind> Kind for ListOf<K> {
         Some(items.collect::<Vec<_>>().join(","))
     }
 }
+
+/// An optional value for which the empty text means unset.
+pub(in crate::config) struct OrEmpty<K>(pub(in crate::config) K);
+
+impl<T, K: Kind<Value = Option<T>>> Kind for OrEmpty<K> {
+    type Value = Option<T>;
+
+    fn type_name(&self) -> &'static str {
+        self.0.type_name()
+    }
+
+    fn allowed(&self) -> String {
+        self.0.allowed()
+    }
+
+    fn parse(&self, text: &str) -> Result<Option<T>, Refusal> {
+        if text.is_empty() {
+            Ok(None)
+        } else {
+            self.0.parse(text)
+        }
+    }
+
+    fn write(&self, value: &Option<T>) -> Option<String> {
+        self.0.write(value)
+    }
+}

@@ -102,30 +102,3 @@ impl Kind for VersionList {
         Some(names.join(","))
     }
 }
-
-/// An optional value that an empty text unsets.
-pub(super) struct UnlessEmpty<K>(pub(super) K);
-
-impl<T, K: Kind<Value = Option<T>>> Kind for UnlessEmpty<K> {
-    type Value = Option<T>;
-
-    fn type_name(&self) -> &'static str {
-        self.0.type_name()
-    }
-
-    fn allowed(&self) -> String {
-        self.0.allowed()
-    }
-
-    fn parse(&self, text: &str) -> Result<Option<T>, Refusal> {
-        if text.is_empty() {
-            Ok(None)
-        } else {
-            self.0.parse(text)
-        }
-    }
-
-    fn write(&self, value: &Option<T>) -> Option<String> {
-        self.0.write(value)
-    }
-}
