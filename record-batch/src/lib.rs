@@ -3,7 +3,7 @@
 //! It reads one partition's `records` field from a Fetch response, without I/O, at three levels:
 //!
 //! 1. [`scan`] and [`entries`] read only headers: the batches, the next offset to fetch, and what a [`TransactionFilter`] skips.
-//! 2. [`Decoder::decode`] verifies one batch's CRC, decompresses it and validates its records. Skipped batches are never decoded.
+//! 2. [`Decoder::decode`] verifies one batch's CRC, decompresses it and validates its records. Aborted batches are never decoded.
 //! 3. [`DecodedBatch::records`] yields borrowed records, without allocating or failing. Iteration can stop at any record and
 //!    resume from a [`RecordCursor`].
 //!

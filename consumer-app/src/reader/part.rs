@@ -425,6 +425,10 @@ impl Part {
             // producer whose abort stands there for one that goes on aborting.
             match self.filter.judge(&header) {
                 Verdict::Deliver if header.is_before(self.position) => {}
+                // A damaged attribute must not make a batch of records pass for a marker.
+                Verdict::Skip if header.is_control() && !header.is_before(self.position) => {
+                    decoder.decode(&rest, &entry, &mut BatchBuffers::new(memory, &self.state))?;
+                }
                 Verdict::Skip => {}
                 Verdict::ReadMarker => {
                     let mut buffers = BatchBuffers::new(memory, &self.state);

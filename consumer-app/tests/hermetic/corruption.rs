@@ -295,3 +295,21 @@ fn f050_a_corrupt_batch_is_an_error_after_a_pause_as_well() {
         }
     });
 }
+
+#[test]
+fn a_flipped_control_bit_is_an_error_instead_of_hiding_the_batch() {
+    const ATTRIBUTES: usize = 22;
+    run(async {
+        let broker = broker(1);
+        produce_many(&broker, 0, 3, 1);
+        let size = usize::try_from(broker_bytes(&broker).await).unwrap() / 3;
+        broker.inject(Fault::flip_records(size + ATTRIBUTES, 0x20));
+        let mut consumer = reader_of(&broker, 1, &[]).await;
+        assert_eq!(offsets(&poll(&mut consumer).await), [0]);
+        let error = poll_error(&mut consumer).await;
+        assert!(
+            matches!(error, Error::CorruptBatch { position: 1, .. }),
+            "{error}"
+        );
+    });
+}
