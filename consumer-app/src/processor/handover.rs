@@ -57,6 +57,8 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
             let drain_timeout = shared.settings.drain_timeout.min(interval / 2);
             match hand_back(shared, partitions, drain_timeout, interval / 4).await {
                 Ok(()) => {}
+                // A shutdown has overtaken this revocation, and its own commit decides the result.
+                Err(_) if shared.consumer.ports.status.is_closed() => {}
                 Err(error) if shared.stopping.initialized() => shared.fail(error.into()),
                 Err(error) => shared.tolerate(error),
             }

@@ -249,3 +249,18 @@ fn p11_a_removal_during_shutdown_is_an_error() {
         assert!(error.contains("no longer in the group"), "{error}");
     });
 }
+
+#[test]
+fn a_shutdown_that_overtakes_a_revocation_reports_its_own_commit() {
+    run(async {
+        let broker = keyed(2, 1, 1);
+        let first = Service::start(processor(&broker), succeed);
+        until(|| committed(&broker, 0) == 1 && committed(&broker, 1) == 1).await;
+        let fault = broker.inject(Fault::silence().on(ApiKey::OffsetCommit));
+        let _second = Service::start(processor(&broker), succeed);
+        until(|| broker.fault_hits(fault) > 0).await;
+        drop(first.stop);
+        let error = first.task.await.unwrap().unwrap_err();
+        assert!(error.to_string().contains("timed out"), "{error}");
+    });
+}
