@@ -160,7 +160,7 @@ fn a_share_consumer_allocates_nothing_per_record_or_acknowledgement() {
                 {
                     let poll = pin!(consumer.poll(Duration::from_secs(5)));
                     assert!(poll.now_or_never().is_none());
-                    tokio::time::sleep(Duration::from_secs(1)).await;
+                    tokio::time::sleep(Duration::from_millis(500)).await;
                 }
                 let counted = measure(|| {
                     let polled = consumer

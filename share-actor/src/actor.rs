@@ -156,6 +156,7 @@ impl ShareActor {
                 // The consumer may have been dropped.
                 let _ = self.events.send(event);
             }
+            Effect::Remind(acquisition) => acquisition.has_reminder.store(true, Ordering::Relaxed),
             Effect::LocksLost(acquisition, count) => {
                 acquisition.is_lost.store(true, Ordering::Relaxed);
                 warn!(

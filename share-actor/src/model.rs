@@ -21,9 +21,18 @@ pub struct Acquisition {
     pub(crate) key: PartitionKey,
     pub(crate) node: NodeId,
     pub(crate) is_lost: AtomicBool,
+    pub(crate) has_reminder: AtomicBool,
 }
 
 impl Acquisition {
+    /// Whether pending acknowledgements should be sent now. The actor sets this periodically while locks are held, so that a slow
+    /// loop sends them in time without reading a clock.
+    #[inline]
+    pub fn take_reminder(&self) -> bool {
+        self.has_reminder.load(Ordering::Relaxed)
+            && self.has_reminder.swap(false, Ordering::Relaxed)
+    }
+
     /// Whether any of its locks has expired or was lost with the session.
     pub fn is_lost(&self) -> bool {
         self.is_lost.load(Ordering::Relaxed)

@@ -11,7 +11,7 @@ use super::secret::HIDDEN;
 #[non_exhaustive]
 pub enum ConfigError {
     /// No known client has the key.
-    #[error("{key}: unknown key{}", suggestion(*.did_you_mean))]
+    #[error("{key}: unknown key{}", unknown_key_advice(.key, *.did_you_mean))]
     UnknownKey {
         /// The key as given, shortened when it is long.
         key: String,
@@ -114,6 +114,15 @@ impl ConfigError {
             default: key.default_value(),
         }
     }
+}
+
+fn unknown_key_advice(key: &str, similar: Option<&str>) -> String {
+    let is_share = |key: &str| key.starts_with("share.");
+    if is_share(key) && !similar.is_some_and(is_share) {
+        return "; settings of a share group are made with kafka-configs.sh --entity-type groups"
+            .to_owned();
+    }
+    suggestion(similar)
 }
 
 fn suggestion(key: Option<&str>) -> String {

@@ -52,7 +52,7 @@ impl StuckWatch {
                         offset = record.offset,
                         age = ?record.age,
                         paused = record.is_partition_full,
-                        "an unfinished record blocks the committed offset; check the handler, handler_timeout and max_attempts"
+                        "an unfinished record holds back its partition; check the handler, handler_timeout and max_attempts"
                     );
                 }
                 next.insert(id, intervals);

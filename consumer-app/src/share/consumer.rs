@@ -184,7 +184,8 @@ impl ShareConsumer {
         }
     }
 
-    /// Notes the outcome of a record. The next poll, commit or close sends it. After [`Renew`](AcknowledgeType::Renew) the record
+    /// Notes the outcome of a record. The next poll, commit or close sends it; in a slow loop, this call sends the
+    /// pending ones about once a second. After [`Renew`](AcknowledgeType::Renew) the record
     /// needs another acknowledgement, and is not returned again. Only the first of the other types counts.
     ///
     /// # Errors
@@ -262,6 +263,9 @@ impl ShareConsumer {
         self.outbox
             .ready
             .push(acquisition, offset..offset.saturating_add(1), Some(kind));
+        if acquisition.take_reminder() {
+            self.flush();
+        }
         Ok(())
     }
 

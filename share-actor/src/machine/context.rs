@@ -31,6 +31,7 @@ pub(crate) enum Effect {
     Emit(Event),
     /// This many offsets have lost their lock without an acknowledgement.
     LocksLost(Arc<Acquisition>, u64),
+    Remind(Arc<Acquisition>),
     Retrying(ShareError),
     PollIntervalExceeded,
     /// It supports only v1.

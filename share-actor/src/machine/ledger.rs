@@ -14,6 +14,8 @@ use super::context::{Context, Effect, count};
 use crate::model::Acknowledgement;
 use crate::{AcknowledgeError, Acquisition};
 
+const REMINDERS_PER_LOCK: u32 = 30;
+
 #[derive(Debug, Clone)]
 struct Lock {
     acquisition: Arc<Acquisition>,
@@ -59,6 +61,7 @@ pub(super) struct Ledger {
     sent: Vec<Acknowledgement>,
     /// The maximum number of ranges per request while an invalid one is being isolated.
     limit: Option<usize>,
+    reminded_at: Option<Instant>,
 }
 
 impl Ledger {
@@ -192,6 +195,20 @@ impl Ledger {
                 .extract_if(.., |_, lock| cx.is_due(lock.expires_at))
                 .collect();
             expired.into_iter().for_each(|(_, lock)| lock.lose(cx));
+        }
+    }
+
+    /// See [`Acquisition::take_reminder`].
+    pub(super) fn remind(&mut self, timeout: Duration, cx: &mut Context) {
+        self.reminded_at = (!self.locks.is_empty()).then(|| self.reminded_at.unwrap_or(cx.now));
+        let interval = (timeout / REMINDERS_PER_LOCK).max(Duration::from_millis(1));
+        while self.reminded_at.is_some_and(|at| cx.is_due(at + interval)) {
+            self.reminded_at = Some(cx.now);
+            cx.effects.extend(
+                self.locks
+                    .values()
+                    .map(|lock| Effect::Remind(Arc::clone(&lock.acquisition))),
+            );
         }
     }
 

@@ -137,6 +137,7 @@ impl Session {
             application == Application::Active && cx.config.renews_locks && self.can_renew();
         self.ledgers.retain(|key, ledger| {
             ledger.expire(cx);
+            ledger.remind(self.lock_timeout, cx);
             match (is_closing, self.partitions.contains_key(key)) {
                 (true, true) => ledger.abandon_locks(),
                 // Closing a session releases only the partitions in it.
@@ -363,6 +364,7 @@ impl Session {
             key,
             node: self.node,
             is_lost: false.into(),
+            has_reminder: false.into(),
         });
         let ledger = self.ledgers.entry(key).or_default();
         for range in &ranges {

@@ -26,6 +26,7 @@ fn acquisition() -> Arc<Acquisition> {
         key: PartitionKey::default(),
         node: NodeId(1),
         is_lost: false.into(),
+        has_reminder: false.into(),
     })
 }
 

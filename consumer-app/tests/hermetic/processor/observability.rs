@@ -86,7 +86,7 @@ fn p07_a_blocking_offset_is_logged_and_exported() {
         })
     });
     assert!(
-        log.contains("blocks the committed offset") && log.contains("partition=t-0 offset=5"),
+        log.contains("holds back its partition") && log.contains("partition=t-0 offset=5"),
         "{log}"
     );
     for (name, value) in [

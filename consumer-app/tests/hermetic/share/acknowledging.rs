@@ -153,8 +153,8 @@ fn a_lock_that_expires_in_transit_does_not_fail_the_other_ranges() {
                 .on(ApiKey::ShareAcknowledge)
                 .times(1),
         );
-        acknowledge(&mut consumer, &old, Accept);
         acknowledge(&mut consumer, &new, Accept);
+        acknowledge(&mut consumer, &old, Accept);
         assert!(matches!(
             commit(&mut consumer).await,
             Err(AcknowledgeError::Rejected(ErrorCode::INVALID_RECORD_STATE))
@@ -237,5 +237,19 @@ fn background_renewal_ends_with_the_poll_interval() {
         assert_eq!(in_state(&broker, Acquired), [0]);
         sleep(SECOND * 50).await;
         assert!(in_state(&broker, Acquired).is_empty());
+    });
+}
+
+#[test]
+fn a_slow_loop_sends_its_acknowledgements_before_the_locks_expire() {
+    run(async {
+        let broker = broker_with(&[400]);
+        let mut consumer = member(&broker, &[EXPLICIT]).await;
+        for record in &poll(&mut consumer).await {
+            sleep(SECOND / 10).await;
+            consumer.acknowledge(&record, Accept).unwrap();
+        }
+        assert!(in_state(&broker, Accepted).len() >= 285);
+        assert!(broker.requests_of(ApiKey::ShareAcknowledge).len() <= 30);
     });
 }
