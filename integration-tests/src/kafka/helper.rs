@@ -101,7 +101,7 @@ impl Helper {
             let line =
                 json!({"id": id, "command": command, "limit_ms": limit_ms, "arguments": arguments});
             // an error means that it has ended, which the reader of its answers will see, too
-            let _ = writeln!(requests.pipe, "{line}").and_then(|()| requests.pipe.flush());
+            let _ = requests.pipe.write_all(format!("{line}\n").as_bytes());
             id
         };
         let mut answer = match receiver.recv_timeout(limit + GRACE) {
