@@ -8,6 +8,7 @@ import java.util.Properties;
 import java.util.TreeMap;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
+import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
 import org.apache.kafka.clients.producer.RecordMetadata;
@@ -109,6 +110,7 @@ final class Producing {
     private static final class Shape {
         final String topic;
         final long records;
+        final long intervalNanos;
         final Payload keys;
         final Payload values;
         final Headers headers;
@@ -127,6 +129,7 @@ final class Producing {
         Shape(JsonNode arguments) {
             topic = arguments.get("topic").asText();
             records = arguments.get("records").asLong();
+            intervalNanos = arguments.path("interval_ns").asLong();
             keys = new Payload(arguments.get("keys"));
             values = new Payload(arguments.get("values"));
             headers = headers(arguments.get("headers"));
@@ -204,7 +207,11 @@ final class Producing {
                 }
             }
             long transaction = 0;
+            long began = System.nanoTime();
             for (long i = 0; i < shape.records; i++) {
+                if (shape.intervalNanos > 0) {
+                    LockSupport.parkNanos(began + i * shape.intervalNanos - System.nanoTime());
+                }
                 if (transactional && i % shape.recordsPerTransaction == 0) {
                     producer.beginTransaction();
                 }

@@ -5,6 +5,8 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -20,12 +22,14 @@ import (
 )
 
 const (
-	module = "github.com/twmb/franz-go"
-	wait   = time.Second
+	module      = "github.com/twmb/franz-go"
+	wait        = time.Second
+	pollRecords = 500
 )
 
 type arguments struct {
 	bootstrapServer, topic, mode string
+	ca, group                    string
 	partitions, passes           int
 	records, limit               int64
 }
@@ -50,13 +54,15 @@ func main() {
 	flag.IntVar(&a.passes, "passes", 1, "how many times to read it")
 	flag.Int64Var(&a.records, "records", 0, "how many records are in it")
 	flag.Int64Var(&a.limit, "limit", 120, "seconds that a pass may take")
+	flag.StringVar(&a.ca, "ca", "", "PEM file of the CA to trust; enables TLS")
+	flag.StringVar(&a.group, "group", "", "prefix of the groups to join and commit to")
 	flag.Parse()
 	if a.mode != "default" && a.mode != "pools" {
 		log.Fatalf("no mode %q: there are default and pools", a.mode)
 	}
 	pools := &pools{}
-	for range a.passes {
-		line, err := read(a, pools)
+	for index := range a.passes {
+		line, err := read(a, index, pools)
 		if err == nil {
 			err = json.NewEncoder(os.Stdout).Encode(line)
 		}
@@ -67,15 +73,28 @@ func main() {
 }
 
 // read makes one pass, with a client of its own: one client cannot be told to begin again.
-func read(a arguments, pools *pools) (pass, error) {
+func read(a arguments, index int, pools *pools) (pass, error) {
 	began, used := time.Now(), cpu()
 	offsets := map[int32]kgo.Offset{}
 	for partition := range a.partitions {
 		offsets[int32(partition)] = kgo.NewOffset().AtStart()
 	}
-	options := []kgo.Opt{
-		kgo.SeedBrokers(a.bootstrapServer),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{a.topic: offsets}),
+	options := []kgo.Opt{kgo.SeedBrokers(a.bootstrapServer)}
+	maxRecords := 0 // no limit, as in PollFetches
+	if a.group == "" {
+		options = append(options, kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{a.topic: offsets}))
+	} else {
+		maxRecords = pollRecords
+		options = append(options, kgo.ConsumerGroup(fmt.Sprintf("%s-%d", a.group, index)), kgo.ConsumeTopics(a.topic), kgo.DisableAutoCommit())
+	}
+	if a.ca != "" {
+		pem, err := os.ReadFile(a.ca)
+		if err != nil {
+			return pass{}, err
+		}
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM(pem)
+		options = append(options, kgo.DialTLSConfig(&tls.Config{RootCAs: roots}))
 	}
 	recycle := a.mode == "pools"
 	if recycle {
@@ -92,7 +111,7 @@ func read(a arguments, pools *pools) (pass, error) {
 			return pass{}, fmt.Errorf("no more than %d records came within %d s", count, a.limit)
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), wait)
-		fetches := client.PollFetches(ctx)
+		fetches := client.PollRecords(ctx, maxRecords)
 		cancel()
 		polls++
 		fetches.EachRecord(func(record *kgo.Record) {
@@ -104,6 +123,11 @@ func read(a arguments, pools *pools) (pass, error) {
 				record.Recycle()
 			}
 		})
+		if a.group != "" {
+			if err := client.CommitUncommittedOffsets(context.Background()); err != nil {
+				return pass{}, err
+			}
+		}
 	}
 	wall, rss := time.Since(began), int64(0)
 	cost := cpu() - used

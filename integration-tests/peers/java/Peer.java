@@ -43,6 +43,11 @@ final class Peer {
         properties.put("value.deserializer", ByteArrayDeserializer.class.getName());
         properties.put("auto.offset.reset", "earliest");
         properties.put("enable.auto.commit", "false");
+        if (arguments.containsKey("--ca")) {
+            properties.put("security.protocol", "SSL");
+            properties.put("ssl.truststore.type", "PEM");
+            properties.put("ssl.truststore.location", arguments.get("--ca"));
+        }
         switch (arguments.get("--mode")) {
             case "classic" -> properties.put("group.protocol", "classic");
             case "async" -> {
@@ -54,6 +59,15 @@ final class Peer {
     }
 
     private void run() throws Exception {
+        if (arguments.containsKey("--group")) {
+            for (int i = 0; i < Integer.parseInt(arguments.get("--passes")); i++) {
+                properties.put("group.id", arguments.get("--group") + "-" + i);
+                try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(properties)) {
+                    pass(consumer, () -> consumer.subscribe(List.of(arguments.get("--topic"))));
+                }
+            }
+            return;
+        }
         List<TopicPartition> partitions = new ArrayList<>();
         for (int i = 0; i < Integer.parseInt(arguments.get("--partitions")); i++) {
             partitions.add(new TopicPartition(arguments.get("--topic"), i));
@@ -61,15 +75,16 @@ final class Peer {
         try (KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(properties)) {
             consumer.assign(partitions);
             for (int i = 0; i < Integer.parseInt(arguments.get("--passes")); i++) {
-                pass(consumer, partitions);
+                pass(consumer, () -> consumer.seekToBeginning(partitions));
             }
         }
     }
 
-    private void pass(KafkaConsumer<byte[], byte[]> consumer, List<TopicPartition> partitions) throws IOException {
+    private void pass(KafkaConsumer<byte[], byte[]> consumer, Runnable start) throws IOException {
         long began = System.nanoTime();
         long cpu = cpu();
-        consumer.seekToBeginning(partitions);
+        boolean commits = arguments.containsKey("--group");
+        start.run();
         long count = 0;
         long offsets = 0;
         long keys = 0;
@@ -80,11 +95,15 @@ final class Peer {
                 throw new IllegalStateException("no more than " + count + " records came within " + limit + " s");
             }
             polls++;
+            long before = count;
             for (ConsumerRecord<byte[], byte[]> record : consumer.poll(WAIT)) {
                 count++;
                 offsets += record.offset();
                 keys += record.key() == null ? 0 : record.key().length;
                 values += record.value() == null ? 0 : record.value().length;
+            }
+            if (commits && count > before) {
+                consumer.commitSync();
             }
         }
         double wall = (System.nanoTime() - began) / 1e9;

@@ -1,6 +1,7 @@
 //! Records of an exact shape, written with the Java producer.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -229,8 +230,19 @@ impl Cluster {
     ///
     /// [`Error::Command`](super::Error::Command) with the first failure of the producer.
     pub fn produce(&self, spec: ProduceSpec) -> Result<Produced> {
+        self.produce_paced(spec, Duration::ZERO)
+    }
+
+    /// Like [`produce`](Self::produce), with one record per `interval`.
+    ///
+    /// # Errors
+    ///
+    /// As [`produce`](Self::produce).
+    pub fn produce_paced(&self, spec: ProduceSpec, interval: Duration) -> Result<Produced> {
         let subject = format!("{} records to {}", spec.records, spec.topic);
-        self.helper.call("produce", &subject, json!(spec), LONG)
+        let mut arguments = json!(spec);
+        arguments["interval_ns"] = json!(u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX));
+        self.helper.call("produce", &subject, arguments, LONG)
     }
 
     /// Ends a transaction that was left open.

@@ -38,9 +38,23 @@ pub struct Arguments {
     /// Seconds that a pass may take.
     #[arg(long, default_value_t = 120)]
     pub limit: u64,
+    /// Connects with TLS, and trusts the CA certificate in this PEM file.
+    #[arg(long)]
+    pub ca: Option<String>,
+    /// Each pass joins a new group with this prefix, and commits synchronously after every poll of up to [`POLL_RECORDS`] records.
+    #[arg(long)]
+    pub group: Option<String>,
 }
 
+/// Java's default `max.poll.records`. A client without such polls commits after this many records.
+pub const POLL_RECORDS: u64 = 500;
+
 impl Arguments {
+    /// The group to join for a pass.
+    pub fn group_of(&self, pass: u32) -> Option<String> {
+        self.group.as_ref().map(|prefix| format!("{prefix}-{pass}"))
+    }
+
     /// Refuses properties, for clients that have none by name.
     ///
     /// # Errors

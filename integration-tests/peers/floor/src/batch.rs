@@ -1,11 +1,8 @@
 //! Record batches of magic 2: headers, checksum, decompression, a walk over the records.
 
-use std::io::Read;
-
 use anyhow::{Context, Result, bail, ensure};
 use contract::Tally;
-use flate2::read::GzDecoder;
-use lz4_flex::frame::FrameDecoder;
+use flate2::{Decompress, FlushDecompress};
 use zstd::bulk::Decompressor;
 
 /// Base offset and length, which the length does not count.
@@ -20,6 +17,8 @@ const HEADER: usize = 61;
 const ROOM: usize = 8 << 20;
 /// What Java's Snappy puts before its chunks: a mark and two versions.
 const SNAPPY_HEADER: usize = 16;
+/// The header of Java's lz4 frames, which have no content size and no checksums after it.
+const LZ4_HEADER: usize = 7;
 
 /// The offset after the last whole batch; `None` if there is none.
 pub(crate) fn next_offset(records: &[u8]) -> Result<Option<i64>> {
@@ -43,6 +42,7 @@ fn batches(mut records: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// Reads records, in a buffer that is used again and again.
 pub(crate) struct Decoder {
+    gzip: Decompress,
     zstd: Decompressor<'static>,
     snappy: snap::raw::Decoder,
     plain: Vec<u8>,
@@ -51,6 +51,7 @@ pub(crate) struct Decoder {
 impl Decoder {
     pub(crate) fn new() -> Result<Self> {
         Ok(Self {
+            gzip: Decompress::new_gzip(15),
             zstd: Decompressor::new()?,
             snappy: snap::raw::Decoder::new(),
             plain: vec![0; ROOM],
@@ -69,9 +70,14 @@ impl Decoder {
             let body = &batch[HEADER..];
             let plain = match batch[ATTRIBUTES + 1] & 7 {
                 0 => body,
-                1 => fill(&mut self.plain, GzDecoder::new(body))?,
+                1 => {
+                    self.gzip.reset(true);
+                    self.gzip
+                        .decompress(body, &mut self.plain, FlushDecompress::Finish)?;
+                    &self.plain[..usize::try_from(self.gzip.total_out())?]
+                }
                 2 => self.snappy(body)?,
-                3 => fill(&mut self.plain, FrameDecoder::new(body))?,
+                3 => self.lz4(body)?,
                 4 => {
                     let length = self.zstd.decompress_to_buffer(body, &mut self.plain[..])?;
                     &self.plain[..length]
@@ -81,6 +87,26 @@ impl Decoder {
             walk(plain, base, count, from, tally).context("a batch that ends early")?;
         }
         Ok(())
+    }
+
+    /// Blocks, each after its length, whose top bit marks an uncompressed one. A frame decoder would allocate per batch.
+    fn lz4(&mut self, body: &[u8]) -> Result<&[u8]> {
+        let (mut at, mut filled) = (LZ4_HEADER, 0);
+        loop {
+            let size = int(body, at)?.swap_bytes();
+            let length = usize::try_from(size & i32::MAX)?;
+            if length == 0 {
+                return Ok(&self.plain[..filled]);
+            }
+            let block = body.get(at + 4..at + 4 + length).context("a cut block")?;
+            filled += if size < 0 {
+                self.plain[filled..filled + length].copy_from_slice(block);
+                length
+            } else {
+                lz4_flex::block::decompress_into(block, &mut self.plain[filled..])?
+            };
+            at += 4 + length;
+        }
     }
 
     /// Chunks, each after its length.
@@ -94,18 +120,6 @@ impl Decoder {
             chunks = &chunks[4 + length..];
         }
         Ok(&self.plain[..filled])
-    }
-}
-
-/// All that a decoder gives.
-fn fill(room: &mut [u8], mut decoder: impl Read) -> Result<&[u8]> {
-    let mut filled = 0;
-    loop {
-        let read = decoder.read(&mut room[filled..])?;
-        if read == 0 {
-            return Ok(&room[..filled]);
-        }
-        filled += read;
     }
 }
 

@@ -6,48 +6,57 @@
 //! nature.
 
 mod batch;
+mod commit;
+mod connection;
 mod protocol;
-
-use std::io::{Read, Write};
-use std::net::TcpStream;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use contract::{Arguments, Meter, Tally};
 
 use batch::{Decoder, next_offset};
+use commit::Committer;
+use connection::{connect, receive};
 use protocol::{Request, Section};
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
     let request = Request::new(&arguments)?;
     let mut decoder = Decoder::new()?;
-    for _ in 0..arguments.passes {
-        pass(&arguments, &request, &mut decoder)?;
+    let mut reply = Vec::new();
+    for index in 0..arguments.passes {
+        pass(
+            &arguments,
+            arguments.group_of(index),
+            &request,
+            &mut decoder,
+            &mut reply,
+        )?;
     }
     Ok(())
 }
 
-fn pass(arguments: &Arguments, request: &Request, decoder: &mut Decoder) -> Result<()> {
+fn pass(
+    arguments: &Arguments,
+    group: Option<String>,
+    request: &Request,
+    decoder: &mut Decoder,
+    reply: &mut Vec<u8>,
+) -> Result<()> {
     let meter = Meter::begin(arguments)?;
-    let mut stream = TcpStream::connect(&arguments.bootstrap_server)?;
-    stream.set_nodelay(true)?;
+    let mut stream = connect(arguments)?;
+    let mut committer = group
+        .map(|group| Committer::new(arguments, group))
+        .transpose()?;
     let mut tally = Tally::default();
     let mut next = vec![0; usize::try_from(arguments.partitions)?];
-    let (mut frame, mut reply, mut sections) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut frame, mut sections) = (Vec::new(), Vec::new());
     let mut asked = next.clone();
     request.write(&next, &mut frame);
     stream.write_all(&frame)?;
     while tally.records() < arguments.records {
         meter.check(&tally)?;
-        let mut length = [0; 4];
-        stream.read_exact(&mut length)?;
-        let length = usize::try_from(i32::from_be_bytes(length))?;
-        if reply.len() < length {
-            reply.resize(length, 0);
-        }
-        let reply = reply.get_mut(..length).context("no room")?;
-        stream.read_exact(reply)?;
+        let reply = receive(&mut *stream, reply)?;
         tally.polled();
         protocol::read(reply, &mut sections)?;
         asked.clone_from(&next);
@@ -61,6 +70,13 @@ fn pass(arguments: &Arguments, request: &Request, decoder: &mut Decoder) -> Resu
         for section in &sections {
             let from = *slot(&mut asked, section)?;
             decoder.read(section.records(reply)?, from, &mut tally)?;
+            if let Some(committer) = &mut committer {
+                committer.catch_up(
+                    tally.records(),
+                    section.partition,
+                    *slot(&mut next, section)?,
+                )?;
+            }
         }
     }
     ensure!(

@@ -1,9 +1,10 @@
-//! Fetch, version 11: what is sent, and where in the answer the records are.
+//! Fetch, version 11: what is sent, and where in the answer the records are. Also OffsetCommit.
 
 use anyhow::{Context, Result, bail, ensure};
 use contract::Arguments;
 
 const FETCH: i16 = 1;
+const OFFSET_COMMIT: i16 = 8;
 const VERSION: i16 = 11;
 /// Those of Java: `fetch.max.wait.ms`, `fetch.min.bytes`, `fetch.max.bytes`, `max.partition.fetch.bytes`.
 const MAX_WAIT_MS: i32 = 500;
@@ -37,18 +38,7 @@ impl Request {
 
     /// Writes a frame that asks for each partition at its offset.
     pub(crate) fn write(&self, offsets: &[i64], frame: &mut Vec<u8>) {
-        frame.clear();
-        frame.extend([0; 4]);
-        let short = |frame: &mut Vec<u8>, value: i16| frame.extend(value.to_be_bytes());
-        let int = |frame: &mut Vec<u8>, value: i32| frame.extend(value.to_be_bytes());
-        let text = |frame: &mut Vec<u8>, value: &str| {
-            frame.extend((value.len() as i16).to_be_bytes());
-            frame.extend(value.as_bytes());
-        };
-        short(frame, FETCH);
-        short(frame, VERSION);
-        int(frame, 0); // correlation: there is one request at a time
-        text(frame, "floor");
+        begin(frame, FETCH, VERSION);
         int(frame, -1); // no replica
         int(frame, MAX_WAIT_MS);
         int(frame, MIN_BYTES);
@@ -68,9 +58,58 @@ impl Request {
         }
         int(frame, 0); // nothing to forget
         text(frame, ""); // no rack
-        let length = frame.len() as i32 - 4;
-        frame[..4].copy_from_slice(&length.to_be_bytes());
+        finish(frame);
     }
+}
+
+/// Writes an OffsetCommit request of version 7.
+pub(crate) fn write_commit(
+    group: &str,
+    topic: &str,
+    partition: i32,
+    offset: i64,
+    frame: &mut Vec<u8>,
+) {
+    begin(frame, OFFSET_COMMIT, 7);
+    text(frame, group);
+    int(frame, -1); // no generation
+    text(frame, ""); // no member id
+    short(frame, -1); // no instance id
+    int(frame, 1);
+    text(frame, topic);
+    int(frame, 1);
+    int(frame, partition);
+    frame.extend(offset.to_be_bytes());
+    int(frame, -1); // leader epoch unknown
+    text(frame, ""); // no metadata
+    finish(frame);
+}
+
+fn begin(frame: &mut Vec<u8>, api: i16, version: i16) {
+    frame.clear();
+    frame.extend([0; 4]);
+    short(frame, api);
+    short(frame, version);
+    int(frame, 0); // correlation: there is one request at a time
+    text(frame, "floor");
+}
+
+fn finish(frame: &mut [u8]) {
+    let length = frame.len() as i32 - 4;
+    frame[..4].copy_from_slice(&length.to_be_bytes());
+}
+
+fn short(frame: &mut Vec<u8>, value: i16) {
+    frame.extend(value.to_be_bytes());
+}
+
+fn int(frame: &mut Vec<u8>, value: i32) {
+    frame.extend(value.to_be_bytes());
+}
+
+fn text(frame: &mut Vec<u8>, value: &str) {
+    short(frame, value.len() as i16);
+    frame.extend(value.as_bytes());
 }
 
 /// Where in an answer the records of a partition are.

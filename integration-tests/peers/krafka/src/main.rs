@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::Parser;
-use contract::{Arguments, Meter, Tally, crate_version};
+use contract::{Arguments, Meter, POLL_RECORDS, Tally, crate_version};
 use krafka::Kafka;
-use krafka::consumer::AutoOffsetReset;
+use krafka::auth::{AuthConfig, TlsConfig};
+use krafka::consumer::{AutoOffsetReset, Consumer};
 
 const WAIT: Duration = Duration::from_secs(1);
 
@@ -14,10 +15,28 @@ const WAIT: Duration = Duration::from_secs(1);
 async fn main() -> Result<()> {
     let arguments = Arguments::parse();
     arguments.without_properties()?;
-    let client = crate_version("krafka")?;
-    let kafka = Kafka::builder(arguments.bootstrap_server.clone())
-        .connect()
-        .await?;
+    let mut builder = Kafka::builder(arguments.bootstrap_server.clone());
+    if let Some(ca) = &arguments.ca {
+        builder = builder.security(AuthConfig::ssl(TlsConfig::new().with_ca_cert(ca)));
+    }
+    let kafka = builder.connect().await?;
+    if arguments.group.is_some() {
+        for group in (0..arguments.passes).filter_map(|pass| arguments.group_of(pass)) {
+            let consumer = kafka
+                .consumer(group)
+                .auto_offset_reset(AutoOffsetReset::Earliest)
+                .enable_auto_commit(false)
+                .max_poll_records(POLL_RECORDS.try_into()?)
+                .max_buffered_records(0)
+                .build()
+                .await?;
+            let meter = Meter::begin(&arguments)?;
+            consumer.subscribe([&arguments.topic]).await?;
+            read(&consumer, &arguments, meter).await?;
+            consumer.close().await?;
+        }
+        return Ok(());
+    }
     let consumer = kafka
         .consumer_without_group()
         .auto_offset_reset(AutoOffsetReset::Earliest)
@@ -35,20 +54,29 @@ async fn main() -> Result<()> {
         for &partition in &partitions {
             consumer.seek(&arguments.topic, partition, 0).await?;
         }
-        let mut tally = Tally::default();
-        while tally.records() < arguments.records {
-            meter.check(&tally)?;
-            tally.polled();
-            for record in consumer.poll(WAIT).await? {
-                let length = |bytes: Option<usize>| bytes.unwrap_or(0);
-                tally.add(
-                    record.offset,
-                    length(record.key.as_ref().map(|key| key.len())),
-                    length(record.value.as_ref().map(|value| value.len())),
-                );
-            }
-        }
-        meter.end(&client, &tally)?;
+        read(&consumer, &arguments, meter).await?;
     }
     Ok(())
+}
+
+async fn read(consumer: &Consumer, arguments: &Arguments, meter: Meter) -> Result<()> {
+    let client = crate_version("krafka")?;
+    let mut tally = Tally::default();
+    while tally.records() < arguments.records {
+        meter.check(&tally)?;
+        tally.polled();
+        let before = tally.records();
+        for record in consumer.poll(WAIT).await? {
+            let length = |bytes: Option<usize>| bytes.unwrap_or(0);
+            tally.add(
+                record.offset,
+                length(record.key.as_ref().map(|key| key.len())),
+                length(record.value.as_ref().map(|value| value.len())),
+            );
+        }
+        if arguments.group.is_some() && tally.records() > before {
+            consumer.commit().await?;
+        }
+    }
+    meter.end(&client, &tally)
 }

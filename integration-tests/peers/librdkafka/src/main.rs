@@ -12,6 +12,7 @@ fn main() -> Result<()> {
     let arguments = Arguments::parse();
     match arguments.mode.as_str() {
         "poll" => poll::run(&arguments),
+        "batch" if arguments.group.is_some() => bail!("--group needs the mode poll"),
         "batch" => batch::run(&arguments),
         other => bail!("no mode {other:?}: there are poll and batch"),
     }
@@ -27,7 +28,14 @@ fn properties(arguments: &Arguments) -> Vec<(&str, &str)> {
         ("auto.offset.reset", "earliest"),
     ];
     let set = arguments.set.iter();
+    let tls = arguments.ca.iter().flat_map(|ca| {
+        [
+            ("security.protocol", "ssl"),
+            ("ssl.ca.location", ca.as_str()),
+        ]
+    });
     own.into_iter()
+        .chain(tls)
         .chain(set.map(|(key, value)| (key.as_str(), value.as_str())))
         .collect()
 }

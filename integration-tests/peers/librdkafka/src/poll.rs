@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use contract::{Arguments, Meter, Tally};
-use rdkafka::consumer::{BaseConsumer, Consumer};
+use contract::{Arguments, Meter, POLL_RECORDS, Tally};
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 const WAIT: Duration = Duration::from_secs(1);
@@ -16,6 +16,15 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for (key, value) in crate::properties(arguments) {
         config.set(key, value);
     }
+    if arguments.group.is_some() {
+        for group in (0..arguments.passes).filter_map(|pass| arguments.group_of(pass)) {
+            let consumer: BaseConsumer = config.set("group.id", group).create()?;
+            let meter = Meter::begin(arguments)?;
+            consumer.subscribe(&[&arguments.topic])?;
+            read(&consumer, arguments, meter)?;
+        }
+        return Ok(());
+    }
     let consumer: BaseConsumer = config.create()?;
     let mut all = TopicPartitionList::new();
     for partition in 0..arguments.partitions {
@@ -24,26 +33,33 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for _ in 0..arguments.passes {
         let meter = Meter::begin(arguments)?;
         consumer.assign(&all)?;
-        let mut tally = Tally::default();
-        while tally.records() < arguments.records {
-            tally.polled();
-            if let Some(polled) = consumer.poll(WAIT) {
-                let record = polled?;
-                let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
-                tally.add(
-                    record.offset(),
-                    length(record.key()),
-                    length(record.payload()),
-                );
-            } else {
-                meter.check(&tally)?;
-            }
-            if tally.polls().is_multiple_of(CHECK_EACH) {
-                meter.check(&tally)?;
-            }
-        }
-        meter.end(&crate::client(), &tally)?;
+        read(&consumer, arguments, meter)?;
         consumer.unassign()?;
     }
     Ok(())
+}
+
+fn read(consumer: &BaseConsumer, arguments: &Arguments, meter: Meter) -> Result<()> {
+    let mut tally = Tally::default();
+    while tally.records() < arguments.records {
+        tally.polled();
+        if let Some(polled) = consumer.poll(WAIT) {
+            let record = polled?;
+            let length = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
+            tally.add(
+                record.offset(),
+                length(record.key()),
+                length(record.payload()),
+            );
+            if arguments.group.is_some() && tally.records().is_multiple_of(POLL_RECORDS) {
+                consumer.commit_consumer_state(CommitMode::Sync)?;
+            }
+        } else {
+            meter.check(&tally)?;
+        }
+        if tally.polls().is_multiple_of(CHECK_EACH) {
+            meter.check(&tally)?;
+        }
+    }
+    meter.end(&crate::client(), &tally)
 }

@@ -21,34 +21,67 @@ async fn main() -> Result<()> {
 }
 
 async fn run(arguments: Arguments) -> Result<()> {
-    let client = crate_version("consumer-app")?;
-    let mut builder = Consumer::builder()
-        .bootstrap_servers(&arguments.bootstrap_server)
-        .auto_offset_reset(OffsetReset::Earliest);
-    for (key, value) in &arguments.set {
-        builder = builder.set(key, value);
-    }
-    let mut consumer = if arguments.mode == "local" {
-        builder.spawn_local()?
-    } else {
-        builder.build().await?
-    };
-    let partitions = 0..arguments.partitions;
-    for _ in 0..arguments.passes {
-        let meter = Meter::begin(&arguments)?;
-        let all = partitions
-            .clone()
-            .map(|partition| TopicPartition::new(arguments.topic.as_str(), partition));
-        consumer.assign(all).await?;
-        let mut tally = Tally::default();
-        while tally.records() < arguments.records {
-            meter.check(&tally)?;
-            read(&mut consumer, &arguments.mode, &mut tally).await?;
+    if arguments.group.is_some() {
+        for index in 0..arguments.passes {
+            let mut consumer = open(&arguments, arguments.group_of(index)).await?;
+            pass(&mut consumer, &arguments).await?;
+            consumer.close(WAIT).await?;
         }
-        meter.end(&client, &tally)?;
+        return Ok(());
+    }
+    let mut consumer = open(&arguments, None).await?;
+    for _ in 0..arguments.passes {
+        pass(&mut consumer, &arguments).await?;
         consumer.assign(Vec::<TopicPartition>::new()).await?;
     }
     Ok(consumer.close(WAIT).await?)
+}
+
+async fn open(arguments: &Arguments, group: Option<String>) -> Result<Consumer> {
+    let mut builder = Consumer::builder()
+        .bootstrap_servers(&arguments.bootstrap_server)
+        .auto_offset_reset(OffsetReset::Earliest);
+    if let Some(group) = group {
+        builder = builder
+            .set("group.id", &group)
+            .set("enable.auto.commit", "false");
+    }
+    if let Some(ca) = &arguments.ca {
+        builder = builder
+            .set("security.protocol", "SSL")
+            .set("ssl.truststore.type", "PEM")
+            .set("ssl.truststore.location", ca);
+    }
+    for (key, value) in &arguments.set {
+        builder = builder.set(key, value);
+    }
+    Ok(if arguments.mode == "local" {
+        builder.spawn_local()?
+    } else {
+        builder.build().await?
+    })
+}
+
+async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> Result<()> {
+    let client = crate_version("consumer-app")?;
+    let topic = arguments.topic.as_str();
+    let meter = Meter::begin(arguments)?;
+    if arguments.group.is_some() {
+        consumer.subscribe([topic]).await?;
+    } else {
+        let all = (0..arguments.partitions).map(|partition| TopicPartition::new(topic, partition));
+        consumer.assign(all).await?;
+    }
+    let mut tally = Tally::default();
+    while tally.records() < arguments.records {
+        meter.check(&tally)?;
+        let before = tally.records();
+        read(consumer, &arguments.mode, &mut tally).await?;
+        if arguments.group.is_some() && tally.records() > before {
+            consumer.commit().await?;
+        }
+    }
+    meter.end(&client, &tally)
 }
 
 async fn read(consumer: &mut Consumer, mode: &str, tally: &mut Tally) -> Result<()> {

@@ -1,19 +1,41 @@
 //! The broker, and what it counts.
 
 use std::fs;
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use integration_tests::kafka::Cluster;
+use test_broker::tls::{Authority, Validity};
 
 /// USER_HZ, which is 100 wherever Linux runs.
 const TICKS: f64 = 100.0;
 
+const TLS_LISTENER: &str = "TLS";
+
 pub(crate) fn start() -> Result<Cluster> {
-    Ok(Cluster::builder()
+    let ca = Authority::new("peers")?;
+    let identity = ca.issue(&["127.0.0.1"], Validity::Now)?;
+    let kafka = Cluster::builder()
         // as in production: both compilers, and a heap that is no matter
         .jvm_option("-XX:TieredStopAtLevel=4")
         .jvm_option("-Xmx1g")
-        .start()?)
+        .listener(TLS_LISTENER, "SSL")
+        .property("ssl.keystore.type", "PEM")
+        .property("ssl.keystore.key", &identity.key)
+        .property("ssl.keystore.certificate.chain", &identity.certificate)
+        .start()?;
+    fs::write(tls(&kafka)?.1, ca.pem())?;
+    // Creates the offsets topic: the bare reader commits without looking for its coordinator.
+    kafka.committed("peers")?;
+    Ok(kafka)
+}
+
+/// The address of the TLS listener, and the file with its CA certificate.
+pub(crate) fn tls(kafka: &Cluster) -> Result<(String, PathBuf)> {
+    let address = kafka
+        .listener_address(1, TLS_LISTENER)?
+        .context("the broker has no TLS listener")?;
+    Ok((address.to_string(), kafka.log(1)?.with_file_name("ca.pem")))
 }
 
 /// What the broker and the machine have done so far.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use crate::figures::Results;
 use crate::peer::{FLOOR, OURS, Peer, Program};
-use crate::topic::{Batches, Topic};
+use crate::topic::{Topic, Workload};
 
 const PANEL: f64 = 440.0;
 /// For the names, left of the bars.
@@ -20,7 +20,7 @@ pub(crate) fn svg(results: &Results<'_>) -> String {
     let topics: Vec<&Topic> = results
         .topics()
         .into_iter()
-        .filter(|topic| topic.batches == Batches::Large)
+        .filter(|topic| topic.workload == Workload::Bulk)
         .collect();
     let bars = |topic: &Topic| {
         results

@@ -22,11 +22,11 @@ mod table;
 mod topic;
 mod verdict;
 
-use output::Measured;
+use output::{Measured, Suite};
 use peer::{PEERS, Peer};
 use programs::Programs;
 use setup::Setup;
-use topic::{Batches, Filled, TOPICS, Topic};
+use topic::{TOPICS, Topic};
 
 /// Measures consumers side by side on a real Kafka: within an hour, on a machine that has nothing else to do.
 #[derive(Debug, Parser)]
@@ -34,6 +34,9 @@ struct Arguments {
     /// A proof that everything runs, in a few minutes: small topics, one round, fewer passes. Its figures are worth nothing.
     #[arg(long)]
     short: bool,
+    /// The production suite instead of large batches: one-record batches, TLS, many partitions, commits and the log end.
+    #[arg(long)]
+    production: bool,
     /// How often each client reads each topic, in turns. The medians count.
     #[arg(long)]
     rounds: Option<usize>,
@@ -70,7 +73,10 @@ fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) ->
 impl Arguments {
     fn topics(&self) -> Vec<&'static Topic> {
         if self.only.is_empty() {
-            TOPICS.iter().collect()
+            TOPICS
+                .iter()
+                .filter(|topic| topic.is_production() == self.production)
+                .collect()
         } else {
             self.only.clone()
         }
@@ -89,10 +95,18 @@ impl Arguments {
         !self.short && self.only.is_empty() && self.peers.is_empty() && self.out.is_none()
     }
 
+    fn suite(&self) -> Suite {
+        if self.production {
+            Suite::Production
+        } else {
+            Suite::Bulk
+        }
+    }
+
     fn folder(&self) -> Result<PathBuf> {
         match &self.out {
             Some(folder) => Ok(folder.clone()),
-            None if self.is_whole() => Ok(output::published()),
+            None if self.is_whole() => Ok(self.suite().folder()),
             None => Ok(programs::target()?.join("peers/results")),
         }
     }
@@ -108,7 +122,7 @@ fn main() -> Result<ExitCode> {
     };
     let good = measured.report(&folder)?;
     if arguments.is_whole() {
-        measured.publish()?;
+        measured.publish(arguments.suite())?;
     }
     eprintln!("written to {}", folder.display());
     Ok(if good {
@@ -141,7 +155,10 @@ fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> 
     let rounds = arguments.rounds.unwrap_or(if short { 1 } else { 3 });
     for round in 1..=rounds {
         for topic in &filled {
-            for &peer in peers.iter().filter(|peer| reads(peer, topic)) {
+            for &peer in peers
+                .iter()
+                .filter(|peer| peer.properties(topic.topic.workload).is_some())
+            {
                 let what = format!("round {round}, {}, {}", topic.topic.name, peer.name);
                 match run::run(&kafka, &programs, (peer, topic), (round, short)) {
                     Ok(run) => {
@@ -162,11 +179,4 @@ fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> 
         }
     }
     Ok(measured)
-}
-
-fn reads(peer: &Peer, filled: &Filled) -> bool {
-    match filled.topic.batches {
-        Batches::Large => peer.large.is_some(),
-        Batches::Single => peer.single.is_some(),
-    }
 }

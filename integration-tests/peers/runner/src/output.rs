@@ -16,9 +16,33 @@ use crate::{chart, table};
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The page that shows the summary, relative to [`PEERS`].
 const PAGE: &str = "../../docs/benchmarks.md";
-/// Between these lines of a document stands the summary.
-const BEGIN: &str = "<!-- written by integration-tests/peers -->";
-const END: &str = "<!-- end of what is written by integration-tests/peers -->";
+
+/// Topics that are measured and published together.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Suite {
+    Bulk,
+    Production,
+}
+
+impl Suite {
+    /// The folder of the results that the documents show.
+    pub(crate) fn folder(self) -> PathBuf {
+        Path::new(PEERS).join(match self {
+            Self::Bulk => "results",
+            Self::Production => "results/production",
+        })
+    }
+
+    /// The lines of the page between which its summary stands.
+    fn marks(self) -> [String; 2] {
+        let flag = match self {
+            Self::Bulk => "",
+            Self::Production => " --production",
+        };
+        ["written", "end of what is written"]
+            .map(|what| format!("<!-- {what} by integration-tests/peers{flag} -->"))
+    }
+}
 
 /// All that a measurement has found.
 #[derive(Debug, Deserialize, Serialize)]
@@ -53,39 +77,51 @@ impl Measured {
         let all = table::all(&self.setup, &results, &verdicts, &self.failures);
         print!("{all}");
         fs::write(folder.join("results.md"), all)?;
-        fs::write(folder.join("cpu.svg"), chart::svg(&results))?;
+        if results.topics().iter().any(|topic| !topic.is_production()) {
+            fs::write(folder.join("cpu.svg"), chart::svg(&results))?;
+        }
         let reached = verdicts.iter().all(|Verdict { reached, .. }| *reached);
         Ok(reached && self.failures.is_empty())
     }
 
-    /// Writes the summary into the benchmarks page.
-    pub(crate) fn publish(&self) -> Result<()> {
-        let summary = table::summary(&self.setup, &Results::of(&self.runs));
+    fn summary(&self, suite: Suite) -> String {
+        let results = Results::of(&self.runs);
         let folder = "../integration-tests/peers/results";
-        let shown = format!(
-            "{summary}\n![CPU time per record, by topic and client]({folder}/cpu.svg)\n\nRanges, memory, client versions and all targets: [full results]({folder}/results.md).\n"
-        );
+        let more = "Ranges, memory, client versions and all targets: [full results]";
+        match suite {
+            Suite::Bulk => format!(
+                "{}\n![CPU time per record, by topic and client]({folder}/cpu.svg)\n\n{more}({folder}/results.md).\n",
+                table::summary(&self.setup, &results)
+            ),
+            Suite::Production => format!(
+                "{}\n{more}({folder}/production/results.md).\n",
+                table::production(&self.setup, &results)
+            ),
+        }
+    }
+
+    /// Writes the summary into the benchmarks page.
+    pub(crate) fn publish(&self, suite: Suite) -> Result<()> {
         let path = Path::new(PEERS).join(PAGE);
         let text = fs::read_to_string(&path).context(PAGE)?;
-        fs::write(&path, between(&text, &shown).context(PAGE)?)?;
+        fs::write(
+            &path,
+            between(&text, suite, &self.summary(suite)).context(PAGE)?,
+        )?;
         Ok(())
     }
 }
 
-/// The folder of the results that the documents show.
-pub(crate) fn published() -> PathBuf {
-    Path::new(PEERS).join("results")
-}
-
 /// The document with other words between the two marks.
-fn between(document: &str, words: &str) -> Result<String> {
+fn between(document: &str, suite: Suite, words: &str) -> Result<String> {
+    let [begin, end] = suite.marks();
     let (before, rest) = document
-        .split_once(BEGIN)
+        .split_once(&begin)
         .context("the mark of the summary is gone")?;
     let (_, after) = rest
-        .split_once(END)
+        .split_once(&end)
         .context("the mark after the summary is gone")?;
-    Ok(format!("{before}{BEGIN}\n\n{words}\n{END}{after}"))
+    Ok(format!("{before}{begin}\n\n{words}\n{end}{after}"))
 }
 
 #[cfg(test)]
@@ -94,21 +130,26 @@ mod tests {
 
     #[test]
     fn only_what_is_between_the_marks_changes() -> Result<()> {
-        let document = format!("before\n{BEGIN}\nold\n{END}\nafter\n");
-        let new = between(&document, "new\n")?;
-        assert_eq!(new, format!("before\n{BEGIN}\n\nnew\n\n{END}\nafter\n"));
-        assert_eq!(between(&new, "new\n")?, new);
-        assert!(between("no marks", "new").is_err());
+        let suite = Suite::Bulk;
+        let [begin, end] = suite.marks();
+        let document = format!("before\n{begin}\nold\n{end}\nafter\n");
+        let new = between(&document, suite, "new\n")?;
+        assert_eq!(new, format!("before\n{begin}\n\nnew\n\n{end}\nafter\n"));
+        assert_eq!(between(&new, suite, "new\n")?, new);
+        assert!(between("no marks", suite, "new").is_err());
         Ok(())
     }
 
     #[test]
     fn the_benchmarks_page_shows_the_recorded_runs() -> Result<()> {
         let page = fs::read_to_string(Path::new(PEERS).join(PAGE))?;
-        between(&page, "")?;
-        let measured = Measured::load(&published())?;
-        let summary = table::summary(&measured.setup, &Results::of(&measured.runs));
-        assert!(page.contains(&summary), "run with --render");
+        for suite in [Suite::Bulk, Suite::Production] {
+            let summary = Measured::load(&suite.folder())?.summary(suite);
+            assert!(
+                between(&page, suite, &summary)? == page,
+                "{suite:?}: run with --render"
+            );
+        }
         Ok(())
     }
 }

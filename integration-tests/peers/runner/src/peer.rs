@@ -1,5 +1,7 @@
 //! The peers: which client, through which of its APIs, with which properties.
 
+use crate::topic::Workload;
+
 /// The programs that read, one per client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Program {
@@ -54,6 +56,10 @@ pub(crate) const OURS_8_MIB: &str = "ours-8MiB";
 pub(crate) const BACKLOG: &str = "ours-backlog";
 pub(crate) const JAVA: &str = "java-classic";
 pub(crate) const LIBRDKAFKA: &str = "librdkafka-poll";
+const LIBRDKAFKA_BATCH: &str = "librdkafka-batch";
+const LOCAL: &str = "ours-local";
+const FRANZ_POOLS: &str = "franz-pools";
+const KRAFKA: &str = "krafka";
 
 /// The reply then has the first batch there is, of one partition (KIP-74).
 const ONE_BATCH: (&str, &str) = ("max.partition.fetch.bytes", "1");
@@ -77,7 +83,7 @@ pub(crate) static PEERS: [Peer; 13] = [
         single: Some(&[ONE_BATCH]),
     },
     Peer {
-        name: "ours-local",
+        name: LOCAL,
         what: "`poll` with the actors on the application's own thread",
         program: Program::Ours,
         mode: "local",
@@ -133,7 +139,7 @@ pub(crate) static PEERS: [Peer; 13] = [
         single: Some(&[ONE_BATCH]),
     },
     Peer {
-        name: "librdkafka-batch",
+        name: LIBRDKAFKA_BATCH,
         what: "`rd_kafka_consume_batch_queue`, CRC on",
         program: Program::Librdkafka,
         mode: "batch",
@@ -149,7 +155,7 @@ pub(crate) static PEERS: [Peer; 13] = [
         single: None,
     },
     Peer {
-        name: "franz-pools",
+        name: FRANZ_POOLS,
         what: "`PollFetches`, pools for bytes and records, recycled",
         program: Program::Franz,
         mode: "pools",
@@ -157,7 +163,7 @@ pub(crate) static PEERS: [Peer; 13] = [
         single: None,
     },
     Peer {
-        name: "krafka",
+        name: KRAFKA,
         what: "`poll`, no limit on buffered records",
         program: Program::Krafka,
         mode: "",
@@ -167,6 +173,21 @@ pub(crate) static PEERS: [Peer; 13] = [
 ];
 
 impl Peer {
+    /// Its properties for a workload; `None` if it takes no part. The production suite runs each client's cheapest variant.
+    pub(crate) fn properties(&self, workload: Workload) -> Option<Properties> {
+        let takes_part = match (self.name, workload) {
+            (_, Workload::Bulk) => return self.large,
+            (_, Workload::Single) => return self.single,
+            (FLOOR | OURS | JAVA | FRANZ_POOLS | KRAFKA, _) => true,
+            // The batch API waits until its batch is full, so it neither follows the log end nor polls 500 records.
+            (LIBRDKAFKA_BATCH, Workload::Backlog | Workload::Tls) => true,
+            (LIBRDKAFKA, Workload::LogEnd | Workload::Commits) => true,
+            (LOCAL, Workload::LogEnd) => true,
+            _ => false,
+        };
+        takes_part.then(|| self.large.unwrap_or_default())
+    }
+
     /// Another client, which ours is measured against.
     pub(crate) fn is_other(&self) -> bool {
         !matches!(self.program, Program::Floor | Program::Ours)

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
-use integration_tests::kafka::Jars;
+use integration_tests::kafka::{Cluster, Jars};
 
+use crate::broker;
 use crate::peer::{Peer, Program};
-use crate::topic::{Batches, Filled, PARTITIONS};
+use crate::topic::{Topic, Workload};
 
 /// Where the peers' sources are.
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -64,12 +65,13 @@ impl Programs {
         self.target.join("peers")
     }
 
-    /// How a peer reads a topic.
+    /// How a peer reads `records` records of the topic `name`, which has the shape of `topic`.
     pub(crate) fn command(
         &self,
         peer: &Peer,
-        filled: &Filled,
-        bootstrap_servers: &str,
+        kafka: &Cluster,
+        topic: &Topic,
+        (name, records): (&str, u64),
         passes: usize,
     ) -> Result<Command> {
         let binary = |name: &str| Command::new(self.target.join("release").join(name));
@@ -88,19 +90,23 @@ impl Programs {
                 java
             }
         };
-        let Some(properties) = (match filled.topic.batches {
-            Batches::Large => peer.large,
-            Batches::Single => peer.single,
-        }) else {
-            bail!("{} does not read {}", peer.name, filled.topic.name);
+        let Some(properties) = peer.properties(topic.workload) else {
+            bail!("{} does not read {}", peer.name, topic.name);
         };
         // a backtrace of each error that is dealt with is nobody's cost
         command.env_remove("RUST_BACKTRACE");
         command.env_remove("RUST_LIB_BACKTRACE");
-        command.args(["--bootstrap-server", bootstrap_servers]);
-        command.args(["--topic", filled.topic.name]);
-        command.args(["--partitions", &PARTITIONS.to_string()]);
-        command.args(["--records", &filled.records.to_string()]);
+        if topic.workload == Workload::Tls {
+            let (address, ca) = broker::tls(kafka)?;
+            command
+                .args(["--bootstrap-server", &address, "--ca"])
+                .arg(ca);
+        } else {
+            command.args(["--bootstrap-server", kafka.bootstrap_servers()]);
+        }
+        command.args(["--topic", name]);
+        command.args(["--partitions", &topic.partitions.to_string()]);
+        command.args(["--records", &records.to_string()]);
         command.args(["--passes", &passes.to_string()]);
         command.args(["--limit", &LIMIT.to_string()]);
         if !peer.mode.is_empty() {
@@ -122,8 +128,11 @@ fn cargo(package: &str) -> Result<()> {
     command.args(["build", "--release", "--package", package]);
     command.arg("--manifest-path");
     command.arg(Path::new(SOURCES).join("Cargo.toml"));
-    run(command, "Rust, and for librdkafka a C compiler and make")
-        .with_context(|| format!("build {package}"))
+    run(
+        command,
+        "Rust, and for librdkafka a C compiler, make and the OpenSSL headers",
+    )
+    .with_context(|| format!("build {package}"))
 }
 
 fn run(mut command: Command, needed: &str) -> Result<()> {

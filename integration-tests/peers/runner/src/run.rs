@@ -6,20 +6,25 @@
 )]
 
 use std::fs;
+use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use integration_tests::kafka::{Cluster, Process};
+use nix::time::ClockId;
+use nix::unistd::Pid;
 use serde::{Deserialize, Serialize};
 
 use crate::broker::Counters;
-use crate::peer::Peer;
+use crate::peer::{Peer, Program};
 use crate::programs::{LIMIT, Programs};
-use crate::topic::Filled;
+use crate::topic::{Filled, Workload};
 
 /// The broker's counters lag behind what it does by less than this.
 const SETTLE: Duration = Duration::from_millis(300);
+/// Between the records at the log end.
+const INTERVAL: Duration = Duration::from_millis(1);
 
 /// A line of a peer's output; contract/src/lib.rs says what is in it.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -63,37 +68,24 @@ pub(crate) fn run(
     (peer, filled): (&Peer, &Filled),
     (round, short): (usize, bool),
 ) -> Result<Run> {
-    let passes = peer.program.passes(short);
-    let servers = kafka.bootstrap_servers();
-    let command = programs.command(peer, filled, servers, passes.all)?;
-    let folder = kafka
-        .log(1)?
-        .with_file_name(format!("{}-{}-{round}", peer.name, filled.topic.name));
-    fs::create_dir_all(&folder)?;
-    let (out, err) = (folder.join("out"), folder.join("err"));
-
-    thread::sleep(SETTLE);
-    let before = Counters::read(kafka, filled.topic.name)?;
-    let began = Instant::now();
-    let mut process = Process::spawn(&command, &out, &err)?;
-    let limit = Duration::from_secs(LIMIT) * u32::try_from(passes.all)?;
-    let Some(status) = process.wait(limit)? else {
-        bail!("it did not end within {} s", limit.as_secs());
+    let name = format!("{}-{}-{round}", peer.name, filled.topic.name);
+    let job = Job {
+        kafka,
+        programs,
+        peer,
+        filled,
+        folder: kafka.log(1)?.with_file_name(&name),
+        name,
     };
-    let took = began.elapsed().as_secs_f64();
-    thread::sleep(SETTLE);
-    let after = Counters::read(kafka, filled.topic.name)?;
-    ensure!(
-        status.success(),
-        "{status}: {}",
-        fs::read_to_string(&err)?.trim()
-    );
-
-    let passes: Vec<Pass> = fs::read_to_string(&out)?
-        .lines()
-        .map(|line| serde_json::from_str(line).with_context(|| line.to_owned()))
-        .collect::<Result<_>>()?;
-    check(&passes, peer.program.passes(short).all, filled)?;
+    let Observed {
+        passes,
+        before,
+        after,
+        took,
+    } = match filled.topic.workload {
+        Workload::LogEnd => job.follow()?,
+        _ => job.read(peer.program.passes(short).all)?,
+    };
     let count = passes.len() as f64;
     let own: f64 = passes.iter().map(|pass| pass.cpu_s).sum();
     let broker = after.broker_cpu - before.broker_cpu;
@@ -111,24 +103,145 @@ pub(crate) fn run(
     })
 }
 
-/// That each pass read all records, and the right ones.
-fn check(passes: &[Pass], expected: usize, filled: &Filled) -> Result<()> {
-    ensure!(
-        passes.len() == expected,
-        "{} passes of {expected}",
-        passes.len()
-    );
-    for pass in passes {
-        ensure!(
-            pass.records == filled.records && pass.checksum == filled.checksum.to_string(),
-            "it read {} records with the checksum {}; written were {} with {}",
-            pass.records,
-            pass.checksum,
-            filled.records,
-            filled.checksum
-        );
+/// What to run.
+struct Job<'a> {
+    kafka: &'a Cluster,
+    programs: &'a Programs,
+    peer: &'a Peer,
+    filled: &'a Filled,
+    /// For the peer's output.
+    folder: PathBuf,
+    /// Unique, for a topic or group of its own.
+    name: String,
+}
+
+/// The passes of a job, and the counters around them.
+struct Observed {
+    passes: Vec<Pass>,
+    before: Counters,
+    after: Counters,
+    /// Seconds.
+    took: f64,
+}
+
+impl Job<'_> {
+    /// The peer reads the filled topic `passes` times.
+    fn read(&self, passes: usize) -> Result<Observed> {
+        let Filled {
+            topic,
+            records,
+            checksum,
+            ..
+        } = *self.filled;
+        thread::sleep(SETTLE);
+        let before = Counters::read(self.kafka, topic.name)?;
+        let began = Instant::now();
+        let process = self.start(topic.name, records, passes)?;
+        let passes = self.finish(process, passes, records, checksum)?;
+        let took = began.elapsed().as_secs_f64();
+        thread::sleep(SETTLE);
+        let after = Counters::read(self.kafka, topic.name)?;
+        Ok(Observed {
+            passes,
+            before,
+            after,
+            took,
+        })
     }
-    Ok(())
+
+    /// The peer follows a new topic through a warm-up, the measured records, and a last one that ends its pass. Its CPU clock is
+    /// read from here, to exclude startup and warm-up.
+    fn follow(&self) -> Result<Observed> {
+        let Filled { topic, records, .. } = *self.filled;
+        let produce = |records, interval| {
+            self.kafka
+                .produce_paced(topic.spec(&self.name, records), interval)
+        };
+        // Java needs more fetches than the others, for its JIT compiler.
+        let warm_up = if self.peer.program == Program::Java {
+            15 * records
+        } else {
+            3 * records
+        };
+        topic.create(self.kafka, &self.name)?;
+        let process = self.start(&self.name, warm_up + records + 1, 1)?;
+        let clock = ClockId::pid_cpu_clock_id(Pid::from_raw(process.pid().try_into()?))?;
+        let mut written = produce(warm_up, INTERVAL / 5)?.all;
+        thread::sleep(SETTLE);
+        let before = Counters::read(self.kafka, &self.name)?;
+        let (began, used) = (Instant::now(), clock.now()?);
+        let measured = produce(records, INTERVAL)?.all;
+        let cpu_s = Duration::from(clock.now()? - used).as_secs_f64();
+        let took = began.elapsed().as_secs_f64();
+        let after = Counters::read(self.kafka, &self.name)?;
+        written.merge(&measured);
+        written.merge(&produce(1, INTERVAL)?.all);
+        let whole = self.finish(process, 1, written.records, written.checksum())?;
+        let bytes = measured.key_bytes + measured.value_bytes;
+        let part = |pass| Pass {
+            records,
+            bytes,
+            wall_s: took,
+            cpu_s,
+            ..pass
+        };
+        Ok(Observed {
+            passes: whole.into_iter().map(part).collect(),
+            before,
+            after,
+            took,
+        })
+    }
+
+    fn start(&self, name: &str, records: u64, passes: usize) -> Result<Process> {
+        let topic = &self.filled.topic;
+        let mut command =
+            self.programs
+                .command(self.peer, self.kafka, topic, (name, records), passes)?;
+        if topic.workload == Workload::Commits {
+            command.args(["--group", &self.name]);
+        }
+        fs::create_dir_all(&self.folder)?;
+        Ok(Process::spawn(
+            &command,
+            &self.folder.join("out"),
+            &self.folder.join("err"),
+        )?)
+    }
+
+    /// Waits for the peer, and checks that each of its `expected` passes read the right records.
+    fn finish(
+        &self,
+        mut process: Process,
+        expected: usize,
+        records: u64,
+        checksum: u64,
+    ) -> Result<Vec<Pass>> {
+        let limit = Duration::from_secs(LIMIT) * u32::try_from(expected)?;
+        let Some(status) = process.wait(limit)? else {
+            bail!("it did not end within {} s", limit.as_secs());
+        };
+        let output = |name| fs::read_to_string(self.folder.join(name));
+        ensure!(status.success(), "{status}: {}", output("err")?.trim());
+        let passes: Vec<Pass> = output("out")?
+            .lines()
+            .map(|line| serde_json::from_str(line).with_context(|| line.to_owned()))
+            .collect::<Result<_>>()?;
+        ensure!(
+            passes.len() == expected,
+            "{} passes of {expected}",
+            passes.len()
+        );
+        for pass in &passes {
+            ensure!(
+                pass.records == records && pass.checksum == checksum.to_string(),
+                "it read {} records with the checksum {}; written were {records} with {checksum}",
+                pass.records,
+                pass.checksum,
+            );
+        }
+        Ok(passes)
+    }
 }
 
 impl Run {

@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use crate::figures::Results;
-use crate::peer::{FLOOR, PEERS};
+use crate::peer::{FLOOR, PEERS, Program};
 use crate::setup::Setup;
-use crate::topic::Batches;
-use crate::verdict::Verdict;
+use crate::topic::Workload;
+use crate::verdict::{Standing, Verdict};
 
 /// Everything: clients, a table per topic, what is reached.
 pub(crate) fn all(
@@ -27,9 +27,9 @@ pub(crate) fn all(
     }
     for topic in results.topics() {
         let _ = write!(text, "\n## {}\n\n", topic.name);
-        text += &match topic.batches {
-            Batches::Large => large(results, topic.name),
-            Batches::Single => single(results, topic.name),
+        text += &match topic.workload {
+            Workload::Single | Workload::LogEnd => single(results, topic.name),
+            _ => large(results, topic.name),
         };
     }
     text += "\n## Targets\n\n";
@@ -111,7 +111,7 @@ pub(crate) fn summary(setup: &Setup, results: &Results<'_>) -> String {
     let topics: Vec<&str> = results
         .topics()
         .iter()
-        .filter(|topic| topic.batches == Batches::Large)
+        .filter(|topic| topic.workload == Workload::Bulk)
         .map(|topic| topic.name)
         .collect();
     let mut text = format!(
@@ -138,6 +138,51 @@ pub(crate) fn summary(setup: &Setup, results: &Results<'_>) -> String {
             }
         }
         text += "\n";
+    }
+    text
+}
+
+/// The production suite: a row per topic, with the cheapest variant of each other client.
+pub(crate) fn production(setup: &Setup, results: &Results<'_>) -> String {
+    let mut text = format!(
+        "CPU ns per record of the client's process. {}\n\n\
+         | workload | ours | floor | Java | librdkafka | franz-go | krafka | ours / best other | target | ours / floor | result |\n\
+         |---|{}---|\n",
+        heading(setup, results),
+        "--:|".repeat(9)
+    );
+    for topic in results.topics() {
+        let Some(standing) = Standing::of(results, topic) else {
+            continue;
+        };
+        let _ = write!(text, "| `{}` | {:.0} |", topic.name, standing.ns);
+        for program in [
+            Program::Floor,
+            Program::Java,
+            Program::Librdkafka,
+            Program::Franz,
+            Program::Krafka,
+        ] {
+            let variants = results
+                .peers(topic.name)
+                .filter(|(peer, _)| peer.program == program);
+            let least = variants
+                .map(|(_, figures)| figures.cpu_ns.median)
+                .reduce(f64::min);
+            text += &least.map_or(" - |".to_owned(), |ns| format!(" {ns:.0} |"));
+        }
+        let result = match topic.target {
+            None => "-",
+            Some(target) if standing.of_best <= target => "met",
+            Some(_) if standing.is_near_floor() => "near floor",
+            Some(_) => "**missed**",
+        };
+        let target = topic.target.map_or("-".to_owned(), |most| most.to_string());
+        let _ = writeln!(
+            text,
+            " {:.2} | {target} | {:.2} | {result} |",
+            standing.of_best, standing.of_floor
+        );
     }
     text
 }

@@ -3,7 +3,6 @@
 use anyhow::{Context, Result};
 use integration_tests::kafka::{Cluster, Codec, Key, Partitioning, ProduceSpec, Value};
 
-pub(crate) const PARTITIONS: i32 = 4;
 /// The log's size, of all partitions of a topic.
 const LOG_SIZE: &str = "kafka.log:type=Log,name=Size";
 
@@ -17,15 +16,28 @@ pub(crate) struct Topic {
     records: u64,
     /// Records of a short run.
     short: u64,
-    pub(crate) batches: Batches,
+    pub(crate) partitions: i32,
+    /// The producer's `batch.size`; 0 makes each record a batch.
+    batch_size: u32,
+    pub(crate) workload: Workload,
+    /// The most CPU time per record, relative to the best other client.
+    pub(crate) target: Option<f64>,
 }
 
-/// How the records lie in the log.
+/// How a topic is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Batches {
-    /// In batches of 64 KiB, before compression.
-    Large,
-    /// Each in a batch of its own, and fetched one by one: what a fetch costs is what matters.
+pub(crate) enum Workload {
+    /// A backlog in large batches, by every variant of every client. All other workloads form the production suite.
+    Bulk,
+    /// A backlog of another shape.
+    Backlog,
+    /// A backlog over TLS.
+    Tls,
+    /// A backlog, by a group member that commits after every poll.
+    Commits,
+    /// While it is written, at 1,000 records per second.
+    LogEnd,
+    /// One record per fetch.
     Single,
 }
 
@@ -37,12 +49,29 @@ impl Topic {
             codec,
             records,
             short,
-            batches: Batches::Large,
+            partitions: 4,
+            batch_size: 65_536,
+            workload: Workload::Bulk,
+            target: None,
         }
+    }
+
+    const fn unbatched(name: &'static str, codec: Codec, records: u64, target: f64) -> Self {
+        Self {
+            partitions: 32,
+            batch_size: 0,
+            workload: Workload::Backlog,
+            target: Some(target),
+            ..Self::large(name, 200, codec, records, records / 20)
+        }
+    }
+
+    pub(crate) fn is_production(&self) -> bool {
+        self.workload != Workload::Bulk
     }
 }
 
-pub(crate) const TOPICS: [Topic; 9] = [
+pub(crate) const TOPICS: [Topic; 18] = [
     Topic::large("100B-none", 100, Codec::None, 6_000_000, 400_000),
     Topic::large("100B-lz4", 100, Codec::Lz4, 6_000_000, 400_000),
     Topic::large("100B-zstd", 100, Codec::Zstd, 6_000_000, 400_000),
@@ -51,13 +80,41 @@ pub(crate) const TOPICS: [Topic; 9] = [
     Topic::large("1KiB-none", 1024, Codec::None, 1_200_000, 80_000),
     Topic::large("1KiB-lz4", 1024, Codec::Lz4, 1_200_000, 80_000),
     Topic::large("1KiB-zstd", 1024, Codec::Zstd, 1_200_000, 80_000),
+    Topic::unbatched("unbatched-lz4", Codec::Lz4, 400_000, 0.5),
+    Topic::unbatched("unbatched-none", Codec::None, 400_000, 0.4),
+    Topic::unbatched("unbatched-zstd", Codec::Zstd, 200_000, 0.65),
+    Topic::unbatched("unbatched-gzip", Codec::Gzip, 200_000, 0.65),
     Topic {
-        name: SINGLE,
-        value: 100,
-        codec: Codec::None,
-        records: 20_000,
-        short: 4_000,
-        batches: Batches::Single,
+        workload: Workload::Tls,
+        target: Some(0.55),
+        ..Topic::large("tls", 1024, Codec::None, 400_000, 20_000)
+    },
+    Topic {
+        partitions: 200,
+        workload: Workload::Backlog,
+        target: Some(0.55),
+        ..Topic::large("200-partitions", 1024, Codec::Lz4, 600_000, 20_000)
+    },
+    Topic {
+        workload: Workload::Backlog,
+        target: Some(0.35),
+        ..Topic::large("500KB", 500_000, Codec::None, 1_600, 40)
+    },
+    Topic {
+        partitions: 12,
+        workload: Workload::Commits,
+        ..Topic::large("commits", 200, Codec::Lz4, 400_000, 20_000)
+    },
+    Topic {
+        partitions: 12,
+        workload: Workload::LogEnd,
+        ..Topic::unbatched("log-end", Codec::None, 3_000, 0.7)
+    },
+    Topic {
+        batch_size: 0,
+        workload: Workload::Single,
+        target: Some(0.9),
+        ..Topic::large(SINGLE, 100, Codec::None, 5_000, 1_000)
     },
 ];
 pub(crate) const SINGLE: &str = "single";
@@ -74,29 +131,34 @@ pub(crate) struct Filled {
 }
 
 impl Topic {
+    /// Creates a topic of this shape.
+    pub(crate) fn create(&self, kafka: &Cluster, name: &str) -> Result<()> {
+        kafka.create_topic(name, self.partitions, 1, &[("retention.ms", "-1")])?;
+        Ok(())
+    }
+
+    /// Records of this shape for the topic `name`.
+    pub(crate) fn spec(&self, name: &str, records: u64) -> ProduceSpec {
+        ProduceSpec {
+            keys: vec![Key::Numbered {
+                distinct: records,
+                size: 10,
+            }],
+            values: vec![Value::Text(self.value)],
+            partitioning: Partitioning::RoundRobin,
+            codec: self.codec,
+            batch_size: self.batch_size,
+            linger_ms: if self.batch_size == 0 { 0 } else { 50 },
+            ..ProduceSpec::new(name, records)
+        }
+    }
+
     /// Creates it and writes its records.
     pub(crate) fn fill(self, kafka: &Cluster, short: bool) -> Result<Filled> {
         let records = if short { self.short } else { self.records };
-        kafka.create_topic(self.name, PARTITIONS, 1, &[("retention.ms", "-1")])?;
-        let (batch_size, linger_ms) = match self.batches {
-            Batches::Large => (65_536, 50),
-            Batches::Single => (0, 0),
-        };
+        self.create(kafka, self.name)?;
         let produced = kafka
-            .produce(ProduceSpec {
-                topic: self.name.to_owned(),
-                records,
-                keys: vec![Key::Numbered {
-                    distinct: records,
-                    size: 10,
-                }],
-                values: vec![Value::Text(self.value)],
-                partitioning: Partitioning::RoundRobin,
-                codec: self.codec,
-                batch_size,
-                linger_ms,
-                ..ProduceSpec::default()
-            })
+            .produce(self.spec(self.name, records))
             .with_context(|| format!("topic {}", self.name))?;
         let of_topic = format!("{LOG_SIZE},topic={},partition=*", self.name);
         Ok(Filled {

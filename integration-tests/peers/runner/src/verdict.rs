@@ -2,25 +2,23 @@
 
 use crate::figures::{Figures, Results};
 use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, OURS, OURS_8_MIB, Program};
-use crate::topic::{Batches, SINGLE};
+use crate::topic::{SINGLE, Topic, Workload};
 
 /// Topic, the most that a record may cost as a multiple of the floor's, and as a share of what the best other client takes.
 const CPU: [(&str, f64, Option<f64>); 6] = [
     ("100B-none", 1.6, Some(0.25)),
     ("100B-lz4", 1.4, Some(0.4)),
     ("100B-zstd", 1.3, Some(0.55)),
-    ("1KiB-none", 1.3, Some(0.45)),
+    ("1KiB-none", 1.3, None),
     ("1KiB-lz4", 1.2, None),
     ("1KiB-zstd", 1.2, None),
 ];
 /// Where ours must be twice as fast as the best other client; elsewhere it must not be slower.
 const TWICE_AS_FAST: &str = "100B-none";
-/// µs of processor time per fetch of one record.
-const FETCH_US: f64 = 20.0;
-const FETCH_OF_A_BACKLOG_US: f64 = 12.0;
-/// What the floor took on the machine that these two are of. Most of a small fetch is the kernel's waking of threads, which takes three times as long on some
-/// machines, so the same is asked as a multiple of the floor.
-const FLOOR_FETCH_US: f64 = 6.6;
+/// The most CPU time per fetch of one record, as a multiple of the floor's.
+const SMALL_FETCHES: [(&str, f64); 2] = [(OURS, 3.0), (BACKLOG, 1.8)];
+/// A production workload within this multiple of the floor passes whatever the other clients take.
+const NEAR_FLOOR: f64 = 1.25;
 /// Bytes received per byte of the log. The broker cuts the last batch at the size that was asked for.
 const AMPLIFICATION: f64 = 1.03;
 const AMPLIFICATION_8_MIB: f64 = 1.005;
@@ -41,6 +39,30 @@ impl Verdict {
     }
 }
 
+/// Our CPU time per record on a topic.
+pub(crate) struct Standing {
+    pub(crate) ns: f64,
+    pub(crate) of_best: f64,
+    pub(crate) of_floor: f64,
+}
+
+impl Standing {
+    /// `None` unless ours, the floor and another client have read the topic.
+    pub(crate) fn of(results: &Results<'_>, topic: &Topic) -> Option<Self> {
+        let cpu = |figures: &Figures| figures.cpu_ns.median;
+        let ns = cpu(results.get(topic.name, OURS)?);
+        Some(Self {
+            ns,
+            of_best: ns / results.best_other(topic.name, cpu)?.1,
+            of_floor: ns / cpu(results.get(topic.name, FLOOR)?),
+        })
+    }
+
+    pub(crate) fn is_near_floor(&self) -> bool {
+        self.of_floor <= NEAR_FLOOR
+    }
+}
+
 /// All that can be told of what was measured.
 pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
     let mut verdicts = Vec::new();
@@ -48,7 +70,16 @@ pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
         let Some(ours) = results.get(topic.name, OURS) else {
             continue;
         };
-        if topic.batches == Batches::Large {
+        if let Some((target, standing)) = topic.target.zip(Standing::of(results, topic)) {
+            verdicts.push(Verdict {
+                reached: standing.of_best <= target || standing.is_near_floor(),
+                what: format!(
+                    "{}, CPU per record: {:.3} of the best other, at most {target}; or {:.3} of floor, at most {NEAR_FLOOR}",
+                    topic.name, standing.of_best, standing.of_floor
+                ),
+            });
+        }
+        if topic.workload == Workload::Bulk {
             cpu(results, topic.name, ours, &mut verdicts);
             speed(results, topic.name, ours, &mut verdicts);
             requests(results, topic.name, ours, &mut verdicts);
@@ -139,20 +170,13 @@ fn memory(results: &Results<'_>, topic: &str, ours: &Figures, verdicts: &mut Vec
 }
 
 fn small_fetches(results: &Results<'_>, verdicts: &mut Vec<Verdict>) {
-    for (peer, most) in [(OURS, FETCH_US), (BACKLOG, FETCH_OF_A_BACKLOG_US)] {
-        if let Some(figures) = results.get(SINGLE, peer) {
+    for (peer, most) in SMALL_FETCHES {
+        if let Some((figures, floor)) = results.get(SINGLE, peer).zip(results.get(SINGLE, FLOOR)) {
             verdicts.push(Verdict::at_most(
-                format!("{SINGLE}, CPU per fetch of one record, µs, {peer}"),
-                figures.cpu_us_per_fetch.median,
+                format!("{SINGLE}, CPU per fetch of one record, {peer} of floor"),
+                figures.cpu_us_per_fetch.median / floor.cpu_us_per_fetch.median,
                 most,
             ));
-            if let Some(floor) = results.get(SINGLE, FLOOR) {
-                verdicts.push(Verdict::at_most(
-                    format!("{SINGLE}, CPU per fetch of one record, {peer} of floor"),
-                    figures.cpu_us_per_fetch.median / floor.cpu_us_per_fetch.median,
-                    (10.0 * most / FLOOR_FETCH_US).round() / 10.0,
-                ));
-            }
         }
     }
 }
@@ -213,21 +237,32 @@ mod tests {
     }
 
     #[test]
+    fn a_production_workload_needs_its_target_or_the_floor() {
+        for (floor, other, reached) in [
+            (79.0, 200.0, true),
+            (80.0, 199.0, true),
+            (79.0, 199.0, false),
+        ] {
+            let runs = [(FLOOR, floor), (OURS, 100.0), (JAVA, other)]
+                .map(|(peer, ns)| sample::run(1, "unbatched-lz4", peer, ns, 1.0));
+            let verdicts = verdicts(&Results::of(&runs));
+            assert!(
+                matches!(&verdicts[..], [only] if only.reached == reached),
+                "{floor} {other}"
+            );
+        }
+    }
+
+    #[test]
     fn small_fetches_are_counted_by_the_fetch() {
         // a million records in 100 requests: 100 s of processor time would be a second each
-        let mut run = sample::run(1, SINGLE, OURS, 20.0, 1.0);
+        let mut run = sample::run(1, SINGLE, BACKLOG, 20.0, 1.0);
         run.fetches = 1000.0;
-        assert_eq!(
-            told(&[run.clone()]),
-            ["reached: single, CPU per fetch of one record, µs, ours: 20.000, at most 20"]
-        );
-        run.peer = BACKLOG.to_owned();
         let mut floor = sample::run(1, SINGLE, FLOOR, 10.0, 1.0);
         floor.fetches = 1000.0;
         assert_eq!(
             told(&[run, floor]),
             [
-                "MISSED: single, CPU per fetch of one record, µs, ours-backlog: 20.000, at most 12",
                 "MISSED: single, CPU per fetch of one record, ours-backlog of floor: 2.000, at most 1.8",
             ]
         );
