@@ -31,10 +31,10 @@ struct Arguments {
     #[arg(long, default_value_t = 64)]
     budget_mib: u32,
     /// Java's unmeasured passes per mode, which also warm up the broker.
-    #[arg(long, default_value_t = 6)]
+    #[arg(long, default_value_t = 4)]
     warmup: u32,
     /// Measured passes per client and mode.
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     rounds: u32,
 }
 
