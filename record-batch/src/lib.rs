@@ -69,6 +69,7 @@ mod entries;
 mod error;
 mod legacy;
 mod marks;
+mod packed;
 pub mod produced;
 mod reader;
 mod record;
@@ -86,6 +87,8 @@ pub use decoder::{DecodeOptions, Decoder};
 pub use entries::{Entries, Entry, Tail, entries};
 pub use error::{BatchError, BatchErrorKind, RecordProblem};
 pub use kafka_types::TopicPartition;
+#[doc(hidden)]
+pub use packed::PackedRecord;
 pub use record::{OwnedRecord, Record};
 pub use record_headers::{Headers, HeadersIter, RecordHeader};
 pub use run::{BatchRun, RunBatches, RunLimits};

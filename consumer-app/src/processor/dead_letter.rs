@@ -98,7 +98,7 @@ impl DeadLetterSink for TopicSink {
             Message::new(
                 Arc::clone(&self.topic),
                 record.partition(),
-                record.received.record.key().cloned(),
+                record.key().map(Bytes::copy_from_slice),
                 record.value_bytes(),
                 letter.headers(),
             )

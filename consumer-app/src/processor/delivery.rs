@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU32;
 
 use bytes::Bytes;
+use record_batch::PackedRecord;
 use tokio::sync::SetOnce;
 
 use super::BoxError;
@@ -22,7 +23,7 @@ pub(super) struct Assignment {
 #[derive(Debug)]
 pub(super) struct Received {
     pub(super) assignment: Arc<Assignment>,
-    pub(super) record: OwnedRecord,
+    pub(super) record: PackedRecord,
     /// The number of schema lookups that are running for it.
     pub(super) lookups: AtomicU32,
     /// In a share group.
@@ -69,22 +70,22 @@ impl Delivery {
 
     /// The offset in the partition.
     pub fn offset(&self) -> i64 {
-        self.received.record.offset()
+        self.received.record.as_record().offset()
     }
 
     /// Unix time in milliseconds, or -1 if absent.
     pub fn timestamp(&self) -> i64 {
-        self.received.record.timestamp()
+        self.received.record.as_record().timestamp()
     }
 
     /// Whether the producer or the broker set the timestamp.
     pub fn timestamp_type(&self) -> TimestampType {
-        self.received.record.timestamp_type()
+        self.received.record.as_record().timestamp_type()
     }
 
     /// The epoch of the leader that appended it, if its format has one.
     pub fn leader_epoch(&self) -> Option<i32> {
-        self.received.record.leader_epoch()
+        self.received.record.as_record().leader_epoch()
     }
 
     /// The key; `None` is null.
@@ -99,17 +100,17 @@ impl Delivery {
 
     /// The value as shared bytes, without a copy.
     pub fn value_bytes(&self) -> Option<Bytes> {
-        self.received.record.value().cloned()
+        self.value().map(|_| Bytes::from_owner(Value(self.clone())))
     }
 
     /// The headers, in order and including duplicate names.
     pub fn headers(&self) -> Headers<'_> {
-        self.received.record.headers()
+        self.received.record.as_record().headers()
     }
 
-    /// The record without its partition. Copies no data.
+    /// A copy of the record, without its partition.
     pub fn to_owned(&self) -> OwnedRecord {
-        self.received.record.clone()
+        self.received.record.as_record().to_owned()
     }
 
     /// The key as text; `None` is null.
@@ -172,6 +173,14 @@ impl Delivery {
     /// Whether [`cancelled`](Self::cancelled) has completed.
     pub fn is_cancelled(&self) -> bool {
         self.received.assignment.cancelled.initialized()
+    }
+}
+
+struct Value(Delivery);
+
+impl AsRef<[u8]> for Value {
+    fn as_ref(&self) -> &[u8] {
+        self.0.value().unwrap_or_default()
     }
 }
 

@@ -5,6 +5,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
+use record_batch::PackedRecord;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Order;
@@ -138,15 +139,15 @@ impl<'a> Intake<'a> {
                 Order::Partition => Some(OrderKey(0)),
                 Order::Unordered => None,
             };
-            let record = record.to_owned();
-            let bytes = record.size() as u64 + RECORD_OVERHEAD;
+            let packed = PackedRecord::from(record.inner);
+            let bytes = packed.size() as u64 + RECORD_OVERHEAD;
             total += bytes;
             arrivals.push(Arrival {
                 offset: record.offset(),
                 leader_epoch: record.leader_epoch(),
                 record: Arc::new(Received {
                     assignment: Arc::clone(assignment),
-                    record,
+                    record: packed,
                     lookups: 0.into(),
                     delivery_count: None,
                 }),

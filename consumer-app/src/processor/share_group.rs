@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use record_batch::PackedRecord;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::warn;
@@ -135,7 +136,7 @@ impl Feed<'_> {
         delivered: ShareRecord<'_>,
         assignment: &Arc<Assignment>,
     ) -> Option<Arrival<Arc<Received>>> {
-        let (offset, record) = (delivered.offset(), delivered.to_owned());
+        let (offset, record) = (delivered.offset(), PackedRecord::from(delivered.inner));
         let id = (offset, assignment.partition.clone());
         // After a truncation or in a recreated topic, the offset names another record.
         if let Some((_, receipt)) = self
@@ -170,7 +171,7 @@ impl Feed<'_> {
             .with(|state| std::mem::take(&mut state.acknowledgements))
         {
             let id = (
-                finished.record.offset(),
+                finished.record.as_record().offset(),
                 finished.assignment.partition.clone(),
             );
             if let Entry::Occupied(entry) = self.receipts.entry(id)
