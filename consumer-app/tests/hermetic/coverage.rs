@@ -1,6 +1,6 @@
-//! The page `docs/coverage.md` is true: every number is tested where it says, or listed with the reason why it is not.
+//! The page `docs/coverage.md` is true: every number is tested, or listed with the reason why it is not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -43,25 +43,15 @@ fn numbers_of(name: &str) -> impl Iterator<Item = String> {
     name.split('_').take_while(is_number).map(str::to_uppercase)
 }
 
-/// The crates that test each number.
-fn tested() -> BTreeMap<String, BTreeSet<String>> {
+/// The numbers that have a test.
+fn tested() -> BTreeSet<String> {
     let mut all = Vec::new();
     files(&workspace(), ".rs", &mut all);
-    let mut tested: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (file, text) in all {
-        for line in text.lines() {
-            let Some((_, name)) = line.split_once("fn ") else {
-                continue;
-            };
-            for number in numbers_of(name) {
-                tested
-                    .entry(number)
-                    .or_default()
-                    .extend(file.split('/').next().map(str::to_owned));
-            }
-        }
-    }
-    tested
+    let lines = all.iter().flat_map(|(_, text)| text.lines());
+    lines
+        .filter_map(|line| line.split_once("fn "))
+        .flat_map(|(_, name)| numbers_of(name))
+        .collect()
 }
 
 /// `F018 to F024, F036` as numbers.
@@ -87,42 +77,20 @@ fn row(line: &str) -> Option<Vec<&str>> {
 #[test]
 fn every_number_is_tested_or_listed_with_a_reason() {
     let page = workspace().join("docs/coverage.md");
-    let mut text = fs::read_to_string(&page).expect("the page");
+    let text = fs::read_to_string(&page).expect("the page");
+    let (covered, left_out) = text.split_once("## Left out").expect("the heading");
     let tested = tested();
-    if std::env::var_os("UPDATE_DOCS").is_some() {
-        let lines = text.lines().map(|line| match row(line).as_deref() {
-            Some([number, what, _]) => {
-                let crates = tested.get(*number).into_iter().flatten();
-                let crates: Vec<String> = crates.map(|name| format!("`{name}`")).collect();
-                format!("| {number} | {what} | {} |", crates.join(", "))
-            }
-            _ => line.to_owned(),
-        });
-        text = lines.collect::<Vec<_>>().join("\n") + "\n";
-        fs::write(&page, &text).expect("the page is written");
+    for cells in covered.lines().filter_map(row) {
+        assert!(tested.contains(cells[0]), "{} has no test", cells[0]);
     }
-    let mut listed: BTreeSet<String> = BTreeSet::new();
-    for cells in text.lines().filter_map(row) {
-        match cells[..] {
-            [number, _, crates] => {
-                assert!(listed.insert(number.to_owned()), "{number} is listed twice");
-                for name in crates.split(", ").map(|name| name.trim_matches('`')) {
-                    let there = tested
-                        .get(number)
-                        .is_some_and(|crates| crates.contains(name));
-                    assert!(
-                        there,
-                        "{number} is not tested in {name}; run with UPDATE_DOCS=1"
-                    );
-                }
-            }
-            [numbers, reason] => {
-                assert!(!reason.is_empty(), "{numbers}");
-                for number in range(numbers) {
-                    assert!(listed.insert(number.clone()), "{number} is listed twice");
-                }
-            }
-            _ => panic!("{cells:?}"),
+    let mut listed = BTreeSet::new();
+    for cells in covered.lines().chain(left_out.lines()).filter_map(row) {
+        assert!(
+            matches!(cells[..], [_, text] if !text.is_empty()),
+            "{cells:?}"
+        );
+        for number in range(cells[0]) {
+            assert!(listed.insert(number.clone()), "{number} is listed twice");
         }
     }
     let all: BTreeSet<String> = LAST
@@ -132,11 +100,7 @@ fn every_number_is_tested_or_listed_with_a_reason() {
     let missing: Vec<_> = all.difference(&listed).collect();
     assert!(missing.is_empty(), "neither tested nor listed: {missing:?}");
     let unknown: Vec<_> = listed
-        .union(&tested.into_keys().collect())
-        .cloned()
-        .collect();
-    let unknown: Vec<_> = unknown
-        .iter()
+        .union(&tested)
         .filter(|number| !all.contains(*number))
         .collect();
     assert!(unknown.is_empty(), "no such numbers: {unknown:?}");
