@@ -177,7 +177,7 @@ impl ShareMachine {
         }
     }
 
-    /// Queues each acknowledgement on the session that acquired its records, whoever leads the partition now.
+    /// Queues each acknowledgement on the session that acquired its records, even after a leader change.
     fn acknowledge(&mut self, acknowledgements: Acknowledgements) {
         let (mut not_held, mut unsupported) = (Vec::new(), Vec::new());
         for each in acknowledgements.0 {
