@@ -26,6 +26,8 @@ const GRAIN: usize = 16 * 1024;
 const FRAMING_AND_GRAIN: usize = 32;
 /// Of the memory, one in so many bytes may be in buffers of replies and not be filled.
 const MOST_WASTED: usize = 16;
+/// A buffer that would lose more than one in so many bytes is freed instead of trimmed.
+const MOST_TRIMMED: usize = 8;
 /// Smaller ones are not worth keeping.
 const SMALLEST_KEPT: usize = GRAIN;
 
@@ -170,8 +172,12 @@ impl Shared {
         };
         // make room among what lies idle before more is taken from the system
         while self.allocated().saturating_add(rounded) > self.most_allocated()
-            && let Some(oldest) = idle.pop()
+            && let Some(mut oldest) = idle.pop()
         {
+            if rounded < MAPPED && self.trim(&mut oldest, rounded) {
+                idle.put(oldest);
+                break;
+            }
             retire(oldest);
         }
         // it takes the place of smaller ones that lie idle: batches grow in the log while a producer learns how well its records compress
@@ -201,10 +207,24 @@ impl Shared {
         }
     }
 
-    fn give_back(&self, buffer: Vec<u8>) {
+    /// Shortens a large buffer so that `needed` more bytes fit the limit, if that takes only a small part of it. Freeing it would
+    /// make the next response fault all its pages in again.
+    fn trim(&self, buffer: &mut Vec<u8>, needed: usize) -> bool {
         let capacity = buffer.capacity();
+        let excess = (self.allocated() + needed).saturating_sub(self.most_allocated());
+        if excess > capacity / MOST_TRIMMED || capacity - excess < MAPPED {
+            return false;
+        }
+        buffer.truncate(capacity - excess);
+        buffer.shrink_to(capacity - excess);
+        self.resized(capacity, buffer.capacity());
+        true
+    }
+
+    fn give_back(&self, mut buffer: Vec<u8>) {
         let mut idle = self.idle();
-        if capacity >= SMALLEST_KEPT && self.allocated() <= self.most_allocated() {
+        let fits = self.allocated() <= self.most_allocated() || self.trim(&mut buffer, 0);
+        if fits && buffer.capacity() >= SMALLEST_KEPT {
             idle.put(buffer);
         } else {
             self.free(buffer);
@@ -380,6 +400,30 @@ mod tests {
                 buffer.resize(size, 1);
                 memory.0.give_back(buffer);
             }
+        }
+    }
+
+    #[test]
+    fn a_response_buffer_stays_while_the_batches_of_another_are_decompressed() {
+        let memory = Memory::new(64 << 20);
+        memory.0.give_back(filled(&memory, 32 << 20));
+        for _ in 0..(32 << 20) / GRAIN {
+            memory.0.give_back(memory.buffer(64 << 10));
+        }
+        assert!(is_recycled(&memory.buffer(32 << 20)));
+    }
+
+    #[test]
+    fn a_small_excess_does_not_free_a_response_buffer() {
+        for is_idle_first in [true, false] {
+            let memory = Memory::new(64 << 20);
+            let _in_use = memory.buffer(32 << 20);
+            let mut response = Some(memory.reply(32 << 20));
+            drop(response.take_if(|_| is_idle_first));
+            let _batches = [(); 3].map(|()| memory.buffer(1 << 20));
+            drop(response);
+            assert_eq!(memory.0.idle().capacity(), 31 << 20, "{is_idle_first}");
+            assert_eq!(memory.0.allocated(), memory.0.most_allocated());
         }
     }
 

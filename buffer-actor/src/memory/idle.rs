@@ -2,9 +2,11 @@
 
 use std::collections::VecDeque;
 
-/// Whoever was not needed for so many takes of others goes back to the system: a consumer that has caught up does not keep what its backlog took. The
-/// buffer of a reply is needed again after the batches of a few replies, of which there are some hundred.
+/// A buffer that stays idle for so many takes is freed, so a consumer that has caught up does not keep the memory of its backlog.
 const STALE: u64 = 512;
+
+/// A large buffer stays for one take per so many bytes: it is idle while the batches of a response of its size are decompressed.
+const BYTES_PER_TAKE: usize = 8 << 10;
 
 /// Buffers of this size should have a memory mapping of their own, which the allocator can resize and return to the system.
 pub(super) const MAPPED: usize = 2 << 20;
@@ -57,10 +59,15 @@ impl IdleBuffers {
         self.buffers.remove(index).map(|(_, buffer)| buffer)
     }
 
-    /// Whichever lies here longest, if it lies here too long.
+    /// The oldest buffer that has been idle too long for its size.
     pub(super) fn pop_stale(&mut self) -> Option<Vec<u8>> {
-        let (since, _) = self.buffers.front()?;
-        (self.takes - since > STALE).then(|| self.pop()).flatten()
+        let index = self
+            .buffers
+            .iter()
+            .map(|(since, buffer)| (self.takes - since, buffer.capacity()))
+            .take_while(|&(age, _)| age > STALE)
+            .position(|(age, capacity)| age > (capacity / BYTES_PER_TAKE) as u64)?;
+        self.buffers.remove(index).map(|(_, buffer)| buffer)
     }
 
     /// Of all together.
