@@ -45,6 +45,8 @@ pub(super) struct Part {
     records_end: Option<i64>,
     /// The batch that is being given out.
     batch: Option<Opened>,
+    /// The batch at `at` is compressed, and the budget was full at the last attempt.
+    needs_memory: bool,
     given: bool,
     unreadable: Option<Unreadable>,
 }
@@ -138,6 +140,7 @@ impl Part {
             records_end: None,
             completed,
             batch: None,
+            needs_memory: false,
             given: false,
             unreadable: None,
         }
@@ -212,6 +215,12 @@ impl Part {
                 Step::More
             };
         }
+        // With a full budget every poll visits every part, so this avoids reading each one's next header again.
+        if self.needs_memory && allowance.overdraws == 0 && memory.is_over_limit() {
+            allowance.fell_short = true;
+            return Step::More;
+        }
+        self.needs_memory = false;
         let before = self.position;
         let (mark, at) = (records.mark(), self.at);
         let allowed = *allowance;
@@ -289,7 +298,10 @@ impl Part {
                         span: Span::Run(run),
                     });
                 }
-                Ok(Found::NoMemory) => return Step::More,
+                Ok(Found::NoMemory) => {
+                    self.needs_memory = true;
+                    return Step::More;
+                }
                 Ok(Found::End) => {
                     self.position = self.position.max(self.completed.next);
                     return Step::Finished;
