@@ -106,7 +106,7 @@ impl Codecs {
 /// What the batches before tell of the next one.
 #[derive(Clone, Copy)]
 struct Expansion {
-    /// Bytes out per byte in of the last one, in sixteenths.
+    /// Bytes out per byte in, in sixteenths. It falls gradually, because a small batch compresses worse than its neighbours.
     ratio: usize,
     /// About the largest of the recent ones. A batch that compressed to nearly nothing has a ratio that says nothing of the next.
     largest: Option<usize>,
@@ -118,17 +118,24 @@ impl Expansion {
         largest: None,
     };
     const MOST: usize = 1024 * 16;
+    /// An estimate within this ratio and [`ORDINARY_BYTES`](Self::ORDINARY_BYTES) needs no recent batch of its size.
+    const ORDINARY_RATIO: usize = 8;
+    const ORDINARY_BYTES: usize = 256 << 10;
 
     /// Takes note of a batch. The next one of the same kind will need an eighth more.
     fn see(&mut self, input: usize, output: usize) {
         let ratio = output.saturating_mul(18) / input.max(1);
-        self.ratio = ratio.saturating_add(1).clamp(16, Self::MOST);
+        let ratio = ratio.saturating_add(1).clamp(16, Self::MOST);
+        self.ratio = (self.ratio - 1).clamp(ratio, ratio + ratio / 2);
         let before = self.largest.unwrap_or(0);
         self.largest = Some(output.max(before - before / 16));
     }
 
     fn of(&self, input: usize) -> usize {
-        self.alike(input).min(self.credible(input))
+        let ordinary = input
+            .saturating_mul(Self::ORDINARY_RATIO)
+            .min(Self::ORDINARY_BYTES);
+        self.alike(input).min(self.credible(input).max(ordinary))
     }
 
     fn alike(&self, input: usize) -> usize {
@@ -175,4 +182,28 @@ fn take_slice<'a>(input: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
     let (taken, rest) = input.split_at_checked(count)?;
     *input = rest;
     Some(taken)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A low estimate makes lz4 and zstd start again.
+    #[test]
+    fn the_estimate_covers_a_larger_batch_after_small_ones() {
+        let mut expansion = Expansion::FIRST;
+        expansion.see(4_000, 10_000);
+        for _ in 0..3 {
+            expansion.see(550, 1_000);
+        }
+        assert!((40_000..50_000).contains(&expansion.of(16_000)));
+    }
+
+    #[test]
+    fn an_extreme_ratio_does_not_size_the_next_buffer() {
+        let mut expansion = Expansion::FIRST;
+        expansion.see(100, 50_000);
+        assert!(expansion.of(10_000) <= 80_000);
+        assert!(expansion.of(200_000) <= 256 << 10);
+    }
 }

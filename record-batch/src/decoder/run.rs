@@ -63,14 +63,18 @@ impl Decoder {
                     if !(1..=room).contains(&count) || header.base_offset() < run.next_offset {
                         break;
                     }
-                    let Some(body) = self.validated_body(&header, batch, copies) else {
+                    let free = output.as_ref().map_or(usize::MAX, |output| {
+                        output.capacity().min(limits.buffer_bytes) - output.len()
+                    });
+                    let Some(body) = self.validated_body(&header, batch, copies, free) else {
                         break;
                     };
                     if copies {
                         let size = V2_HEADER + body.len();
                         let output = output.get_or_insert_with(|| {
                             let batches = (limits.records / count).min(rest.len() / batch.len());
-                            let expected = size.saturating_mul(batches);
+                            // One more, because the estimate for the last batch errs on the large side.
+                            let expected = size.saturating_mul(batches + 1);
                             let mut buffer = buffers.take(expected.min(limits.buffer_bytes));
                             buffer.clear();
                             buffer
@@ -103,19 +107,22 @@ impl Decoder {
         Some(run)
     }
 
-    /// The decompressed records of a batch, if it is valid and suits a run that `copies` its batches or does not.
+    /// The decompressed records of a batch, if it is valid and suits a run that `copies` its batches or does not. A batch that
+    /// is unlikely to fit into `free` bytes is left compressed, since the next run would decompress it again.
     #[inline]
     fn validated_body<'a>(
         &'a mut self,
         header: &BatchHeader,
         batch: &'a [u8],
         copies: bool,
+        free: usize,
     ) -> Option<&'a [u8]> {
         let mut body = batch.get(V2_HEADER..)?;
         let codec = header.compression()?;
+        let most = MAX_COPIED_BYTES.min(free.saturating_sub(V2_HEADER));
         let suits = match codec {
-            Compression::None => !copies || body.len() <= MAX_COPIED_BYTES,
-            _ => copies && self.codecs.expected(codec, body.len()) <= MAX_COPIED_BYTES,
+            Compression::None => !copies || body.len() <= most,
+            _ => copies && self.codecs.expected(codec, body.len()) <= most,
         };
         if !suits || (self.options.check_crcs && check_crc(batch, header).is_err()) {
             return None;
@@ -139,4 +146,40 @@ fn append(output: &mut Vec<u8>, batch: &[u8], body: &[u8]) {
     header[size_of::<i64>()..LOG_OVERHEAD].copy_from_slice(&length.to_be_bytes());
     output.extend_from_slice(&header);
     output.extend_from_slice(body);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::encode::{BatchFields, put_record};
+    use crate::{DecodeOptions, FreshBuffers};
+
+    #[test]
+    fn a_full_run_does_not_decompress_the_next_batch() {
+        for size in [2_000, 5_000, 10_000] {
+            let body = |offset: i64| {
+                let mut body = Vec::new();
+                put_record(&mut body, 0, 0, None, Some(&vec![offset as u8; size]), &[]);
+                body
+            };
+            let batch = |base_offset| {
+                let fields = BatchFields {
+                    base_offset,
+                    attributes: Compression::Zstd as i16,
+                    record_count: 1,
+                    ..BatchFields::default()
+                };
+                fields.encode(&zstd::bulk::compress(&body(base_offset), 1).unwrap())
+            };
+            let records: Bytes = (0..100).flat_map(batch).collect();
+            let mut decoder = Decoder::new(DecodeOptions::default());
+            let limits = RunLimits::new(0, 500);
+            let filter = &mut TransactionFilter::read_uncommitted();
+            let run = decoder
+                .decode_run(&records, 0, limits, filter, &mut FreshBuffers)
+                .unwrap();
+            assert!((run.records + 3) * size > limits.buffer_bytes, "{size}");
+            assert!(decoder.scratch == body(run.next_offset - 1), "{size}");
+        }
+    }
 }
