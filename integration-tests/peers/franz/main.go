@@ -23,7 +23,6 @@ import (
 
 const (
 	module      = "github.com/twmb/franz-go"
-	wait        = time.Second
 	pollRecords = 500
 )
 
@@ -105,14 +104,14 @@ func read(a arguments, index int, pools *pools) (pass, error) {
 		return pass{}, err
 	}
 	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(a.limit)*time.Second)
+	defer cancel()
 	var count, sum, keys, values, polls int64
 	for count < a.records {
 		if time.Since(began) > time.Duration(a.limit)*time.Second {
 			return pass{}, fmt.Errorf("no more than %d records came within %d s", count, a.limit)
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), wait)
 		fetches := client.PollRecords(ctx, maxRecords)
-		cancel()
 		polls++
 		fetches.EachRecord(func(record *kgo.Record) {
 			count++

@@ -61,7 +61,7 @@ impl Decoder {
     /// Counts all records from an offset on.
     pub(crate) fn read(&mut self, records: &[u8], from: i64, tally: &mut Tally) -> Result<()> {
         for batch in batches(records) {
-            let covered = crc32c::crc32c(&batch[ATTRIBUTES..]);
+            let covered = crc_fast::crc32_iscsi(&batch[ATTRIBUTES..]);
             ensure!(
                 covered == int(batch, CRC)?.cast_unsigned(),
                 "a checksum that differs"

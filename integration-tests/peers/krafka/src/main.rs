@@ -27,7 +27,8 @@ async fn main() -> Result<()> {
                 .auto_offset_reset(AutoOffsetReset::Earliest)
                 .enable_auto_commit(false)
                 .max_poll_records(POLL_RECORDS.try_into()?)
-                .max_buffered_records(0)
+                // With a poll limit, 0 keeps only two polls of a response and fetches the rest again.
+                .max_buffered_records(arguments.records.try_into()?)
                 .build()
                 .await?;
             let meter = Meter::begin(&arguments)?;

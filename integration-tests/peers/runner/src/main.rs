@@ -150,6 +150,10 @@ fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> 
             topic.records,
             topic.log / 1e6
         );
+        // The first client would otherwise read from a broker whose code for this workload is not compiled yet.
+        if let Some(floor) = peers.iter().find(|peer| peer.name == peer::FLOOR) {
+            run::run(&kafka, &programs, (floor, &topic), (0, true))?;
+        }
         filled.push(topic);
     }
     let rounds = arguments.rounds.unwrap_or(if short { 1 } else { 3 });

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::figures::Results;
@@ -70,7 +70,7 @@ impl Measured {
         Ok(())
     }
 
-    /// Writes tables and chart, and shows the tables. Answers whether all is well.
+    /// Writes tables and chart, and shows the tables. Returns whether every client succeeded and, unless the run was short, every target was met.
     pub(crate) fn report(&self, folder: &Path) -> Result<bool> {
         let results = Results::of(&self.runs);
         let verdicts = verdicts(&results);
@@ -81,7 +81,7 @@ impl Measured {
             fs::write(folder.join("cpu.svg"), chart::svg(&results))?;
         }
         let reached = verdicts.iter().all(|Verdict { reached, .. }| *reached);
-        Ok(reached && self.failures.is_empty())
+        Ok((reached || self.setup.short) && self.failures.is_empty())
     }
 
     fn summary(&self, suite: Suite) -> String {
@@ -100,8 +100,12 @@ impl Measured {
         }
     }
 
-    /// Writes the summary into the benchmarks page.
+    /// Writes the summary into the benchmarks page, unless a client failed: the best other client might be missing.
     pub(crate) fn publish(&self, suite: Suite) -> Result<()> {
+        ensure!(
+            self.failures.is_empty(),
+            "a client failed, so {PAGE} was not updated"
+        );
         let path = Path::new(PEERS).join(PAGE);
         let text = fs::read_to_string(&path).context(PAGE)?;
         fs::write(

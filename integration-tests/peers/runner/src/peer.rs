@@ -173,7 +173,7 @@ pub(crate) static PEERS: [Peer; 13] = [
 ];
 
 impl Peer {
-    /// Its properties for a workload; `None` if it takes no part. The production suite runs each client's cheapest variant.
+    /// Its properties for a workload; `None` if it takes no part. The production suite runs one variant of each client.
     pub(crate) fn properties(&self, workload: Workload) -> Option<Properties> {
         let takes_part = match (self.name, workload) {
             (_, Workload::Bulk) => return self.large,
