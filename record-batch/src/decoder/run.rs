@@ -74,9 +74,11 @@ impl Decoder {
                         let output = output.get_or_insert_with(|| {
                             let batches = (limits.records / count).min(rest.len() / batch.len());
                             // One more, because the estimate for the last batch errs on the large side.
-                            let expected = size.saturating_mul(batches + 1);
+                            let expected =
+                                size.saturating_mul(batches + usize::from(!after.is_empty()));
                             let mut buffer = buffers.take(expected.min(limits.buffer_bytes));
                             buffer.clear();
+                            buffer.shrink_to(limits.buffer_bytes);
                             buffer
                         });
                         if output.len() + size > output.capacity().min(limits.buffer_bytes) {
@@ -149,37 +151,4 @@ fn append(output: &mut Vec<u8>, batch: &[u8], body: &[u8]) {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::encode::{BatchFields, put_record};
-    use crate::{DecodeOptions, FreshBuffers};
-
-    #[test]
-    fn a_full_run_does_not_decompress_the_next_batch() {
-        for size in [2_000, 5_000, 10_000] {
-            let body = |offset: i64| {
-                let mut body = Vec::new();
-                put_record(&mut body, 0, 0, None, Some(&vec![offset as u8; size]), &[]);
-                body
-            };
-            let batch = |base_offset| {
-                let fields = BatchFields {
-                    base_offset,
-                    attributes: Compression::Zstd as i16,
-                    record_count: 1,
-                    ..BatchFields::default()
-                };
-                fields.encode(&zstd::bulk::compress(&body(base_offset), 1).unwrap())
-            };
-            let records: Bytes = (0..100).flat_map(batch).collect();
-            let mut decoder = Decoder::new(DecodeOptions::default());
-            let limits = RunLimits::new(0, 500);
-            let filter = &mut TransactionFilter::read_uncommitted();
-            let run = decoder
-                .decode_run(&records, 0, limits, filter, &mut FreshBuffers)
-                .unwrap();
-            assert!((run.records + 3) * size > limits.buffer_bytes, "{size}");
-            assert!(decoder.scratch == body(run.next_offset - 1), "{size}");
-        }
-    }
-}
+mod tests;
