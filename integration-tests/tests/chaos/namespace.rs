@@ -24,6 +24,8 @@ impl Namespace {
         ip(&format!("netns add {name}")).context(
             "a network namespace cannot be made: run this test as root, with iproute2 installed",
         )?;
+        // A link that is down loses its route, and the broker's packets would leave by the default route.
+        ip(&format!("route replace blackhole {}", namespace.network()))?;
         for node in 1..=NODES {
             let (ours, theirs) = (namespace.cable(node), format!("node{node}"));
             ip(&format!(
@@ -43,6 +45,11 @@ impl Namespace {
 
     fn name(&self) -> String {
         format!("chaos{}", self.number)
+    }
+
+    /// The prefix of all its addresses.
+    fn network(&self) -> String {
+        format!("{}/28", Ipv4Addr::from_bits(self.address(0).to_bits() - 1))
     }
 
     /// The broker's end of a cable.
@@ -70,8 +77,13 @@ impl Namespace {
 
 impl Drop for Namespace {
     fn drop(&mut self) {
-        if let Err(error) = ip(&format!("netns delete {}", self.name())) {
-            eprintln!("{error:#}");
+        for command in [
+            format!("netns delete {}", self.name()),
+            format!("route delete blackhole {}", self.network()),
+        ] {
+            if let Err(error) = ip(&command) {
+                eprintln!("{error:#}");
+            }
         }
     }
 }
