@@ -187,15 +187,7 @@ impl Records {
         (self.len - mark.len, self.bytes - mark.bytes)
     }
 
-    /// Leader epoch of the newest batch that was pushed since.
-    pub(crate) fn leader_epoch_since(&self, mark: Mark) -> Option<i32> {
-        match &self.chunks.get(mark.chunks..)?.last()?.span {
-            Span::Batch { batch, .. } => batch.header().partition_leader_epoch(),
-            Span::Run(run) => run.leader_epoch,
-        }
-    }
-
-    /// This poll moved the position of a partition to `next`, behind a record of `leader_epoch`. Each has one turn in a poll.
+    /// This poll moved the position of a partition to `next`, after a batch of `leader_epoch`. Each has one turn in a poll.
     pub(crate) fn moved(
         &mut self,
         state: &Arc<PartitionState>,

@@ -21,7 +21,7 @@ pub struct BatchRun {
     pub records_end: i64,
     /// The position after it, which also passes the skipped batches at its end.
     pub next_offset: i64,
-    /// The leader epoch of its last record.
+    /// The leader epoch of its last batch, skipped or not, which belongs to `next_offset`.
     pub leader_epoch: Option<i32>,
 }
 

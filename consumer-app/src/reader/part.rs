@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kafka_wire::fetch::IsolationLevel;
 use record_batch::{
     BatchError, BatchRun, Compression, ControlType, DecodedBatch, Decoder, RecordCursor, RunLimits,
-    TransactionFilter, Verdict, entries,
+    TransactionFilter, Verdict, entries, scan,
 };
 
 use crate::error::Error;
@@ -41,6 +41,8 @@ pub(super) struct Part {
     counted: usize,
     /// The next offset to give.
     position: i64,
+    /// The leader epoch of the last batch that moved `position`, delivered or skipped. The next owner validates the pair (KIP-320).
+    leader_epoch: Option<i32>,
     /// The offset after the last record that was read, until that is delivered.
     records_end: Option<i64>,
     /// The batch that is being given out.
@@ -137,6 +139,7 @@ impl Part {
             filter,
             at: 0,
             position: completed.from,
+            leader_epoch: completed.from_epoch,
             records_end: None,
             completed,
             batch: None,
@@ -176,14 +179,9 @@ impl Part {
 
     /// What is left, for the buffer to keep while the partition is paused.
     pub(super) fn give_back(self) -> Completed {
-        let from_epoch = if self.position > self.completed.from {
-            self.state.offsets().leader_epoch
-        } else {
-            self.completed.from_epoch
-        };
         Completed {
             from: self.position,
-            from_epoch,
+            from_epoch: self.leader_epoch,
             ..self.completed
         }
     }
@@ -226,11 +224,10 @@ impl Part {
         let allowed = *allowance;
         let step = self.read(records, allowance, decoder, memory);
         if self.position > before {
-            let leader_epoch = records.leader_epoch_since(mark);
             self.given = self.state.deliver(
                 self.completed.epoch,
                 self.position,
-                leader_epoch,
+                self.leader_epoch,
                 self.records_end.take(),
             );
             if !self.given {
@@ -238,7 +235,7 @@ impl Part {
                 *allowance = allowed;
                 return Step::Finished;
             }
-            records.moved(&self.state, self.position, leader_epoch);
+            records.moved(&self.state, self.position, self.leader_epoch);
             self.count(now, records, mark, at);
             self.state
                 .mark_read(self.completed.origin.ticket, self.at.max(self.counted));
@@ -291,7 +288,7 @@ impl Part {
                 Ok(Found::Run(run)) => {
                     allowance.records -= run.records;
                     self.at += run.fetched_bytes;
-                    self.position = run.next_offset;
+                    self.advance(run.next_offset, run.leader_epoch);
                     self.records_end = Some(run.records_end);
                     records.push(Chunk {
                         state: Arc::clone(&self.state),
@@ -319,12 +316,26 @@ impl Part {
         }
     }
 
+    /// Moves the position forward to `next`, within or after a batch of `leader_epoch`.
+    const fn advance(&mut self, next: i64, leader_epoch: Option<i32>) {
+        if next > self.position {
+            self.position = next;
+            self.leader_epoch = leader_epoch;
+        }
+    }
+
     /// Gives all of it without decoding: the position moves to its end. What was begun is given from where it stands. Nothing
     /// is given after a seek, reset or unassignment.
     pub(super) fn give_whole(&mut self) {
+        let rest = scan(self.bytes.get(self.at..).unwrap_or_default(), self.position);
+        let leader_epoch = if rest.progressed() {
+            rest.last_leader_epoch
+        } else {
+            self.leader_epoch
+        };
         self.given = self
             .state
-            .give(self.completed.epoch, self.completed.next, None);
+            .give(self.completed.epoch, self.completed.next, leader_epoch);
     }
 
     /// The application has all of it from now on, undecoded.
@@ -489,12 +500,12 @@ impl Part {
                         });
                         return Ok(Found::Batch);
                     }
-                    self.position = self.position.max(batch.next_offset());
+                    self.advance(batch.next_offset(), header.partition_leader_epoch());
                     continue;
                 }
             }
             self.at += entry.range().len();
-            self.position = self.position.max(header.next_offset());
+            self.advance(header.next_offset(), header.partition_leader_epoch());
         }
     }
 
@@ -512,13 +523,14 @@ impl Part {
             claim,
         } = self.batch.take()?;
         let mut to = batch.end();
+        let leader_epoch = batch.header().partition_leader_epoch();
         if batch.len() - cursor.index() <= room {
-            self.position = self.position.max(batch.next_offset());
+            self.advance(batch.next_offset(), leader_epoch);
         } else {
             let before_last = batch.cursor_after(cursor, room.saturating_sub(1));
             let mut records = batch.records_from(before_last);
             if let Some(last) = records.next() {
-                self.position = self.position.max(last.offset().saturating_add(1));
+                self.advance(last.offset().saturating_add(1), leader_epoch);
             }
             to = records.cursor();
             self.batch = Some(Opened {

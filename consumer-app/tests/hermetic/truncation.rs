@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use consumer_app::{Consumer, EpochEnd, Error, OffsetAndMetadata, PartitionError};
-use test_broker::{ApiKey, Fault, RequestRecord, ResponseError, TestBroker};
+use test_broker::{ApiKey, BatchBuilder, Fault, RequestRecord, ResponseError, TestBroker};
 
 use crate::support::traffic::{asked_at, asked_offsets, asks, count, fetches};
 use crate::support::{
@@ -417,5 +417,52 @@ fn f034_b119_a_committed_position_in_a_truncated_log_is_not_trusted() {
             // nothing was reset
             assert_eq!(count(&broker, 2, ApiKey::ListOffsets), 0);
         });
+    }
+}
+
+/// Java's `CompletedFetch` takes the position's epoch from every batch that it passes. An older epoch would look like a truncation to
+/// the next owner, and without an epoch that owner would not detect one.
+#[test]
+fn a_commit_has_the_leader_epoch_of_the_last_batch_even_if_it_was_skipped() {
+    let transactional = |producer| BatchBuilder::new().producer(producer, 0, 0).transactional();
+    let marker = |producer, commit| BatchBuilder::end_transaction(producer, 0, commit);
+    let committed = || vec![transactional(1).record("a"), marker(1, true)];
+    let aborted = || {
+        let plain = BatchBuilder::new().record("a");
+        vec![plain, transactional(2).record("b"), marker(2, false)]
+    };
+    // `None` is `poll_batches`; a limit of 1 leaves the skipped batches to a poll of their own.
+    for max_poll_records in [Some("500"), Some("1"), None] {
+        for batches in [committed(), aborted()] {
+            run(async {
+                let broker = broker_of(2, 1);
+                let end = batches.len() as i64;
+                for (offset, batch) in (0..).zip(batches) {
+                    if offset == 1 {
+                        broker.move_leader("t", 0, 2).unwrap();
+                    }
+                    let batch = batch.base_offset(offset).leader_epoch((offset > 0).into());
+                    broker.append_raw("t", 0, &batch.build()).unwrap();
+                }
+                let keys = [
+                    ("group.id", "g"),
+                    ("isolation.level", "read_committed"),
+                    ("max.poll.records", max_poll_records.unwrap_or("500")),
+                ];
+                let mut consumer = configured(&broker, &keys);
+                consumer.assign_at([(tp(0), 0)]).await.unwrap();
+                let wait = Duration::from_secs(1);
+                for _ in 0..2 {
+                    match max_poll_records {
+                        Some(_) => drop(consumer.poll(wait).await.unwrap()),
+                        None => drop(consumer.poll_batches(wait).await.unwrap()),
+                    }
+                }
+                consumer.commit().await.unwrap();
+                let stored = broker.committed("g", "t", 0).unwrap();
+                let stored = (stored.offset, stored.leader_epoch);
+                assert_eq!(stored, (end, 1), "{max_poll_records:?}");
+            });
+        }
     }
 }

@@ -89,10 +89,10 @@ impl Decoder {
                     run.records += count;
                     run.record_bytes += body.len();
                     run.records_end = header.next_offset();
-                    run.leader_epoch = header.partition_leader_epoch();
                 }
             }
             run.next_offset = run.next_offset.max(header.next_offset());
+            run.leader_epoch = header.partition_leader_epoch();
             run.fetched_bytes += batch.len();
             rest = after;
         }
