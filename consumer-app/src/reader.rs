@@ -479,6 +479,8 @@ impl Reader {
     fn serve(&mut self, now: Instant, allowance: &mut Allowance) -> Option<Result<Records>> {
         let mut records = Records::default();
         let mut turns = self.parts.len();
+        // Parts that were requeued without delivering since the last one that delivered.
+        let mut passed_over = 0;
         while turns > 0 && allowance.records > 0 {
             turns -= 1;
             match self.parts.pop_front()? {
@@ -488,6 +490,7 @@ impl Reader {
                 Held::Error(error) => {
                     // the records first, the error with the next poll
                     self.parts.push_front(Held::Error(error));
+                    passed_over = 0;
                     break;
                 }
                 Held::Part(mut part) => {
@@ -500,6 +503,9 @@ impl Reader {
                     );
                     if part.has_given() {
                         self.given.push(Arc::clone(part.state()));
+                        passed_over = 0;
+                    } else if !matches!(step, Step::Finished) {
+                        passed_over += 1;
                     }
                     match step {
                         Step::Finished => {}
@@ -520,6 +526,8 @@ impl Reader {
                 }
             }
         }
+        // They keep their turn. Otherwise a full budget, which allows one batch per poll, would serve the same partition each time.
+        self.parts.rotate_right(passed_over);
         if !records.is_empty() {
             records.held = self.held.token();
         }

@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use actix::Addr;
 use buffer_actor::messages::{Assign, Seek, SeekTo};
-use buffer_actor::{BufferActor, Completed, FetchedRecords, Origin, PartitionId, Start, TicketId};
+use buffer_actor::{
+    BatchBuffers, BufferActor, Completed, FetchedRecords, Origin, PartitionId, Start, TicketId,
+};
+use bytes::Bytes;
 use coordinator_actor::messages::Rebalance;
 use coordinator_actor::{EventId, RebalanceEvent};
 use kafka_types::TopicPartition;
-use test_broker::BatchBuilder;
+use test_broker::{BatchBuilder, Compression};
 
 use super::*;
 use crate::testing::{Harness, broker, builder, run};
@@ -54,18 +57,22 @@ impl World {
     }
 
     fn held(&self, partition: i32) -> LeasedItem {
-        let state = self.shared.get(&tp(partition)).unwrap();
         let bytes = BatchBuilder::new()
             .leader_epoch(7)
             .record("one")
             .record("two")
             .build();
+        self.lease(partition, bytes)
+    }
+
+    fn lease(&self, partition: i32, bytes: Bytes) -> LeasedItem {
+        let state = self.shared.get(&tp(partition)).unwrap();
         let completed = Completed {
             partition: PartitionId::new(partition.unsigned_abs(), 1),
             epoch: state.offsets().data_epoch,
             from: 0,
             from_epoch: None,
-            next: 2,
+            next: record_batch::scan(&bytes, 0).next_offset,
             bytes: u32::try_from(bytes.len()).unwrap(),
             origin: Origin {
                 ticket: TicketId(1),
@@ -178,5 +185,35 @@ fn what_is_given_back_begins_behind_the_leader_epoch_that_was_read() {
         };
         let left = part.give_back();
         assert_eq!((left.from, left.from_epoch), (1, Some(7)));
+    });
+}
+
+#[test]
+fn partitions_take_turns_while_the_budget_allows_one_batch_per_poll() {
+    run(async {
+        let mut world = World::new().await;
+        // Too large to share a run.
+        let batch = |offset| {
+            let batch = BatchBuilder::new().compression(Compression::Lz4);
+            batch
+                .base_offset(offset)
+                .record(vec![b'x'; 20 << 10])
+                .build()
+        };
+        let log: Bytes = (0..3).flat_map(batch).collect();
+        let leases = [0, 1].map(|partition| world.lease(partition, log.clone()));
+        world.reader.parts.clear();
+        world.reader.hold(leases.into());
+        let (memory, state) = (
+            world.reader.memory.clone(),
+            world.shared.get(&tp(0)).unwrap(),
+        );
+        let _held = BatchBuffers::new(&memory, &state).copy(&vec![0; memory.limit() as usize + 1]);
+        let polls = [(); 6].map(|()| {
+            let records = world.reader.gather(clock()).unwrap().unwrap();
+            let partitions = records.iter().map(|record| record.partition());
+            partitions.collect::<Vec<_>>()
+        });
+        assert_eq!(polls, [[0], [1], [0], [1], [0], [1]]);
     });
 }
