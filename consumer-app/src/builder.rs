@@ -5,6 +5,7 @@ mod share;
 #[cfg(feature = "tls")]
 mod tls;
 
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use actix::System;
@@ -168,20 +169,26 @@ impl ConsumerBuilder {
         started.await.map_err(|_| Error::Failed)?
     }
 
-    /// Like [`build`](Self::build), but runs the actors in the current tokio `LocalSet`, for paused-clock tests and simulations.
+    /// Like [`build`](Self::build), but runs the actors in the current tokio `LocalSet`. Use it for paused-clock tests, or
+    /// to save a thread wake-up per response. Code that blocks the thread then delays fetches and heartbeats.
     ///
     /// # Errors
-    /// [`Error::Config`].
+    /// [`Error::Config`]; [`Error::Start`] outside a `LocalSet`.
     pub fn spawn_local(self) -> Result<Consumer> {
         let plan = self.check()?;
         let (end, ending) = watch::channel(());
         let (ended, all_ended) = oneshot::channel();
-        let consumer = plan.start(ended, ending)?;
-        actix_rt::spawn(async move {
+        let waiting = async move {
             let _ = all_ended.await;
             drop(end);
-        });
-        Ok(consumer)
+        };
+        // Tokio reveals a missing `LocalSet` only by panicking, which would abort the process while actors are being started.
+        catch_unwind(AssertUnwindSafe(|| drop(actix_rt::spawn(waiting)))).map_err(|_| {
+            Error::Start(
+                "spawn_local requires a tokio LocalSet; enter one, or call build".to_owned(),
+            )
+        })?;
+        plan.start(ended, ending)
     }
 
     /// Leaves the commits and half of `buffer.memory` to a processor, whose listener wraps the application's.

@@ -153,8 +153,8 @@ pub enum Error {
     /// An actor of the consumer panicked; the log has its name and state. The consumer leaves its group as if it were closed.
     #[error("a consumer actor panicked (see the log); close the consumer and create a new one")]
     Failed,
-    /// The thread of the actors could not be started.
-    #[error("cannot start the consumer's thread: {0}")]
+    /// The actors could not be started: their thread, arbiter or `LocalSet` is unavailable.
+    #[error("cannot start the consumer: {0}")]
     Start(String),
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use consumer_app::assign::{Assignor, Member, RebalanceProtocol, TopicsMetadata};
 use consumer_app::connect::{Connect, ConnectFuture};
-use consumer_app::{Consumer, ConsumerBuilder, Error, TopicPartition};
+use consumer_app::{Consumer, ConsumerBuilder, Error, TopicPartition, testing};
 use test_broker::TestBroker;
 use tokio::sync::oneshot;
 
@@ -234,5 +234,21 @@ fn block_on<F: Future>(future: F) -> F::Output {
             Poll::Ready(output) => return output,
             Poll::Pending => std::thread::park(),
         }
+    }
+}
+
+#[tokio::test]
+async fn spawn_local_outside_a_local_set_is_an_error() {
+    let broker = crate::support::broker(1);
+    let errors = [
+        testing::builder(&broker).spawn_local().err(),
+        testing::share_builder(&broker, "g")
+            .spawn_share_local()
+            .err(),
+    ];
+    for error in errors {
+        let error = error.expect("an error");
+        assert!(matches!(error, Error::Start(_)), "{error}");
+        assert!(error.to_string().contains("LocalSet"), "{error}");
     }
 }
