@@ -13,7 +13,7 @@ use crate::model::EpochEnd;
 pub enum PartitionError {
     /// The offset is not in the log and `auto.offset.reset` is `none`.
     #[error(
-        "{partition}: offset {offset} is out of range and auto.offset.reset is none; seek to an offset that exists"
+        "{partition}: offset {offset} is out of range (OFFSET_OUT_OF_RANGE) and auto.offset.reset is none; seek to an offset that exists"
     )]
     OffsetOutOfRange {
         /// The partition.

@@ -1,8 +1,9 @@
 //! The configuration: the keys of the Java client and of librdkafka.
 //!
-//! Each key is declared once, in the module of its subject (`client`, `fetch`, `group`, `tls`, `sasl`, `tokens`), and keys that
-//! can have no effect are in `compat`. From these come the getters of [`ConsumerConfig`], the checks, and
-//! `docs/configuration.md`. What does not concern one key alone is in `rules`.
+//! [`ConsumerConfig`] holds the settings, and `docs/configuration.md` lists every key.
+
+// Each key is declared once, in the module of its subject, or in `compat` if it can have no effect. The getters, the checks and the
+// reference page are generated from these declarations. Checks that involve several keys are in `rules`.
 
 mod bootstrap;
 mod choice;
@@ -51,18 +52,18 @@ pub use secret::Secret;
 
 use key::Slot;
 
-/// The configuration of a consumer, typed.
+/// A typed consumer configuration.
 ///
-/// It begins with the defaults of the Java client and is given values by [`set`](Self::set), from pairs, from the
-/// text of a `.properties` file, from `KAFKA_` environment variables, or by serde from a TOML or JSON table (flat
+/// It starts from the Java client's defaults. Values come from [`set`](Self::set), from pairs, from the
+/// text of a `.properties` file, from `KAFKA_` environment variables, or through serde from a TOML or JSON table (flat
 /// dotted keys or nested tables; strings, numbers, booleans and lists). A value is checked against its key at once;
-/// what concerns several keys is checked by [`validate`](Self::validate), so the order of the keys does not matter.
+/// conflicts between keys are checked by [`validate`](Self::validate), so the order of the keys does not matter.
 /// Sources are layered with [`overridden_by`](Self::overridden_by).
 ///
 /// A key that only librdkafka has selects librdkafka's defaults `isolation.level=read_committed` and
 /// `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env).
 ///
-/// `Debug` and serde show only those defaults and the keys that were given, and no password or key material at all: a
+/// `Debug` and serde show only those defaults and the keys that were set, and no password or key material at all: a
 /// configuration written and read back lacks its secrets.
 ///
 /// ```

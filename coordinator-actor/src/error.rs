@@ -75,7 +75,7 @@ pub enum GroupError {
     },
     /// The client is not authorized to read a subscribed topic.
     #[error(
-        "group {group}: not authorized to read all of {subscription}{}; grant Read and Describe on each topic",
+        "group {group}: not authorized to read all of {subscription} (TOPIC_AUTHORIZATION_FAILED){}; grant Read and Describe on each topic",
         in_words(reason)
     )]
     TopicAuthorizationFailed {
@@ -100,7 +100,7 @@ pub enum GroupError {
     },
     /// The commit failed because the group is rebalancing. Poll, then commit the partitions that are still assigned.
     #[error(
-        "group {group}: offsets were not committed because a rebalance is in progress; poll, then commit the partitions that are still assigned"
+        "group {group}: offsets were not committed because a rebalance is in progress (REBALANCE_IN_PROGRESS); poll, then commit the partitions that are still assigned"
     )]
     RebalanceInProgress {
         /// `group.id`.

@@ -31,7 +31,7 @@ pub enum WireError {
         peer: Peer,
         /// The request.
         what: &'static str,
-        /// How long we waited, queueing and writing included.
+        /// The elapsed time, including queueing and writing.
         after: Duration,
     },
     /// The broker closed the connection between two frames, as it does when it stops or after `connections.max.idle.ms`.
@@ -146,7 +146,7 @@ pub enum WireError {
         /// The encoder's error message.
         reason: Arc<str>,
     },
-    /// Broker and client have no version of an API in common. Nothing was sent; the connection is unharmed.
+    /// Broker and client have no version of an API in common. Nothing was sent; the connection remains usable.
     #[error("{peer} {}", versions(*api, *ours, *theirs))]
     UnsupportedVersion {
         /// The broker.

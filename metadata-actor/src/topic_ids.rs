@@ -1,4 +1,4 @@
-//! Which topic a name stands for (KIP-516). See `docs/decisions/topic-ids.md`.
+//! Which topic a name stands for (KIP-516). See `docs/decisions/fetching.md#topic-ids`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

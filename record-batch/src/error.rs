@@ -5,8 +5,7 @@ use crate::{BatchHeader, Compression};
 /// An entry of a `records` field that cannot be read: which offsets it covers, what is wrong, and whether the offsets
 /// can be relied on.
 ///
-/// The crate does not know topic and partition; whoever does wraps this error and adds them. What a user can do is to
-/// seek to [`step_over`](Self::step_over); until then the error repeats, since nothing in the bytes changes.
+/// The caller adds the topic and partition. The error repeats until the application seeks to [`step_over`](Self::step_over).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {kind}{}", Offsets(self), Advice(self))]
 #[non_exhaustive]
@@ -44,26 +43,25 @@ impl BatchError {
         self.base_offset
     }
 
-    /// The last offset that the entry claims; `None` if its header is too broken to tell.
+    /// The last offset that the entry claims; `None` if its header is unreadable.
     pub fn last_offset(&self) -> Option<i64> {
         self.last_offset
     }
 
-    /// Whether a checksum vouches for the offsets. False if the CRC is wrong, was not checked, or does not cover them
+    /// Whether a CRC verifies the offsets. False if the CRC is wrong, was not checked, or does not cover them
     /// (the base offset is never under it; what is wrong there would show as a gap or an overlap).
     pub fn offsets_verified(&self) -> bool {
         self.verified
     }
 
-    /// The offset behind the entry, to which the application may seek to go on without it; `None` if the header is
-    /// too broken to tell where the entry ends.
+    /// The offset after the entry, to which the application may seek to skip it; `None` if the header is unreadable.
     pub fn step_over(&self) -> Option<i64> {
         // a negative lastOffsetDelta must not lead back into the batch
         self.last_offset
             .map(|last| last.max(self.base_offset).saturating_add(1))
     }
 
-    /// What is wrong, with the numbers.
+    /// The cause.
     pub fn kind(&self) -> &BatchErrorKind {
         &self.kind
     }
@@ -122,14 +120,14 @@ pub enum BatchErrorKind {
     Truncated {
         /// Size of the whole entry in bytes.
         needed: usize,
-        /// Bytes there.
+        /// Bytes available.
         present: usize,
     },
 
     /// More bytes than one batch where exactly one is needed.
     #[error("{extra} trailing bytes after the batch")]
     MoreThanOneBatch {
-        /// Bytes behind the first batch.
+        /// Bytes after the first batch.
         extra: usize,
     },
 
@@ -187,7 +185,7 @@ pub enum BatchErrorKind {
         reason: String,
     },
 
-    /// Decompression would give more bytes than the configured cap.
+    /// Decompression would produce more bytes than the configured cap.
     #[error(
         "the {codec} batch decompresses to more than {cap} bytes (max.decompressed.batch.bytes)"
     )]
@@ -207,7 +205,7 @@ pub enum BatchErrorKind {
         problem: RecordProblem,
     },
 
-    /// Bytes are left behind the last record.
+    /// Bytes are left after the last record.
     #[error("{left} trailing bytes after the last of {count} records")]
     BytesLeft {
         /// Number of bytes.
@@ -218,7 +216,7 @@ pub enum BatchErrorKind {
 }
 
 impl BatchErrorKind {
-    /// Whether nothing is wrong with the bytes but this crate does not know their magic or codec.
+    /// Whether the bytes may be valid, but their magic or codec is unsupported.
     pub fn is_unsupported(&self) -> bool {
         matches!(
             self,
@@ -226,12 +224,12 @@ impl BatchErrorKind {
         )
     }
 
-    /// Whether the batch may be sound, and only the configured cap on decompressed bytes forbids to read it.
+    /// Whether the batch may be valid, but exceeds the configured cap on decompressed bytes.
     pub fn is_too_large(&self) -> bool {
         matches!(self, Self::TooLarge { .. })
     }
 
-    /// Whether the bytes contradict themselves: neither unsupported nor too large.
+    /// Whether the bytes are corrupt: neither unsupported nor too large.
     pub fn is_corrupt(&self) -> bool {
         !self.is_unsupported() && !self.is_too_large()
     }
@@ -276,7 +274,7 @@ pub enum RecordProblem {
     },
 
     /// Offsets within a batch must rise and lie between its base and its last offset: the position of a consumer
-    /// could not be told otherwise.
+    /// would be ambiguous otherwise.
     #[error("offset {offset} is not between {least} and {most}")]
     Offset {
         /// The record's offset.

@@ -323,7 +323,7 @@ impl SessionActor {
         // the machine's own deadlines bring no error with them
         let error = self.error.take().unwrap_or_else(|| WireError::Timeout {
             peer: self.peer.clone(),
-            what: "a fetch",
+            what: "Fetch",
             after: self.options.config.request_timeout,
         });
         self.detect_stall(|stalls, now| stalls.failed(now, error.clone()));

@@ -84,7 +84,7 @@ pub enum Error {
 
     /// An offset that the log does not have, or that is not below its high watermark.
     #[error(
-        "{partition}: offset {offset} is outside of the log, which has {log_start} to {high_watermark}"
+        "{partition}: offset {offset} is out of range (log start {log_start}, high watermark {high_watermark})"
     )]
     OffsetOutOfRange {
         /// The partition.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::ConsumerConfig;
 use super::error::excerpt;
 
-/// Writes what was given, each value as a string under its dotted key. Secrets are left out.
+/// Writes the keys that are set, each value as a string under its dotted key. Secrets are left out.
 impl Serialize for ConsumerConfig {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let shown = self.given_values().filter(|(key, _)| !key.is_secret());
@@ -18,8 +18,8 @@ impl Serialize for ConsumerConfig {
     }
 }
 
-/// Reads a table. Its values are strings, numbers, booleans, and lists of these; null means not given. The error
-/// tells all that is wrong with the keys and values.
+/// Reads a table. Its values are strings, numbers, booleans, and lists of these; null means unset. The error
+/// lists every invalid key and value.
 impl<'de> Deserialize<'de> for ConsumerConfig {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut pairs = Vec::new();

@@ -8,11 +8,11 @@ use super::source::Finding;
 use super::{ConsumerConfig, compat, dialect, providers};
 
 impl ConsumerConfig {
-    /// A configuration of those variables whose names begin with the prefix, `KAFKA_` as a rule: what follows it is
-    /// the key, in capitals and with `_` for `.`. Meant for [`std::env::vars_os`].
+    /// Reads the variables with this prefix, usually `KAFKA_`, from a source such as [`std::env::vars_os`]. The rest of the
+    /// name is the key, in capitals and with `_` for `.`: `KAFKA_GROUP_ID` sets `group.id`.
     ///
-    /// Others use the prefix too (`KAFKA_HOME`, `KAFKA_OPTS`), so a variable that is no key is left alone, unless it
-    /// looks like a misspelt one. For the same reason, librdkafka's keys do not select librdkafka's defaults here.
+    /// Other programs use the prefix too (`KAFKA_HOME`, `KAFKA_OPTS`), so an unknown variable is ignored, unless it
+    /// looks like a misspelt key. For the same reason, librdkafka's keys do not select librdkafka's defaults here.
     ///
     /// ```
     /// use consumer_app::config::ConsumerConfig;
@@ -23,7 +23,7 @@ impl ConsumerConfig {
     /// ```
     ///
     /// # Errors
-    /// What is wrong with each variable.
+    /// One error per invalid variable.
     pub fn from_env<N: AsRef<OsStr>, V: AsRef<OsStr>>(
         prefix: &str,
         variables: impl IntoIterator<Item = (N, V)>,

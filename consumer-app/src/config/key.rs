@@ -8,7 +8,7 @@ use super::feature::Feature;
 use super::kind::{Kind, Refusal};
 use super::{ConsumerConfig, client, compat, fetch, group, kerberos, registry, sasl, tls, tokens};
 
-/// What a key of the configuration is: [`ConsumerConfig::keys`] has all of them.
+/// Describes a configuration key; [`ConsumerConfig::keys`] lists them all.
 pub struct ConfigKey {
     pub(super) name: &'static str,
     pub(super) meaning: &'static str,
@@ -62,15 +62,15 @@ impl Nature {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum KeyStatus {
-    /// It has.
+    /// The key takes effect.
     Supported,
-    /// It will have one together with what is named here.
+    /// The key requires the named feature, which is unavailable.
     NotYet(&'static str),
-    /// It cannot have one, for the reason given here.
+    /// The key is rejected, for this reason.
     Refused(&'static str),
-    /// It is another name for the key given here.
+    /// The key is an alias of the named key.
     Alias(&'static str),
-    /// It is ignored for the reason given here, and named in [`ConfigWarning::Skipped`](super::ConfigWarning::Skipped).
+    /// The key is ignored for this reason, and named in [`ConfigWarning::Skipped`](super::ConfigWarning::Skipped).
     Skipped(&'static str),
 }
 
@@ -81,7 +81,7 @@ impl ConfigKey {
         self.name
     }
 
-    /// What it is for, in a sentence or a few.
+    /// The key's description.
     #[must_use]
     pub const fn meaning(&self) -> &'static str {
         self.meaning.trim_ascii_start()
@@ -99,7 +99,7 @@ impl ConfigKey {
         }
     }
 
-    /// What holds when it is not given; `None` when that is nothing.
+    /// The default value, if any.
     #[must_use]
     pub fn default_value(&self) -> Option<String> {
         match &self.slot {
@@ -109,7 +109,7 @@ impl ConfigKey {
         }
     }
 
-    /// What is allowed, in words; empty when all values of the type are.
+    /// A description of the valid values; empty if the type is the only restriction.
     #[must_use]
     pub fn allowed(&self) -> String {
         match &self.slot {
@@ -147,7 +147,7 @@ impl ConfigKey {
         }
     }
 
-    /// Whether its value is shown to nobody.
+    /// Whether the value is a secret, which is never displayed.
     #[must_use]
     pub fn is_secret(&self) -> bool {
         self.type_name() == "password"

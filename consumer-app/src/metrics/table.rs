@@ -11,7 +11,7 @@ use kafka_types::TopicPartition;
 
 use super::snapshot::{Metrics, PartitionMetrics};
 
-/// What a metric is, whatever its value.
+/// A metric's name, type, unit and description.
 #[derive(Debug, Clone, Copy)]
 pub struct MetricDefinition {
     name: &'static str,
@@ -23,7 +23,7 @@ pub struct MetricDefinition {
     read: Read,
 }
 
-/// How a metric's values follow one another.
+/// The metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricKind {
     /// Only ever rises, from 0.
@@ -32,7 +32,7 @@ pub enum MetricKind {
     Gauge,
 }
 
-/// What a metric has a value for, beside the consumer: its tags.
+/// A metric's scope, which determines its tags.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricScope {
     /// `client-id`.
@@ -52,12 +52,12 @@ enum Read {
 }
 
 impl MetricDefinition {
-    /// Its name: the Java client's, if that has it.
+    /// The name, which is the Java client's where one exists.
     pub const fn name(&self) -> &'static str {
         self.name
     }
 
-    /// The group that it belongs to, as Java has it.
+    /// The metric group, as in Java.
     pub const fn group(&self) -> &'static str {
         self.group
     }
@@ -67,7 +67,7 @@ impl MetricDefinition {
         self.kind
     }
 
-    /// In what it is counted.
+    /// The unit.
     pub const fn unit(&self) -> &'static str {
         self.unit
     }
@@ -77,12 +77,12 @@ impl MetricDefinition {
         self.is_java
     }
 
-    /// What it says.
+    /// The description.
     pub const fn meaning(&self) -> &'static str {
         self.meaning
     }
 
-    /// What it has values for.
+    /// The scope.
     pub const fn scope(&self) -> MetricScope {
         match self.read {
             Read::Client(_) | Read::Group(_) => MetricScope::Client,
@@ -109,11 +109,11 @@ pub struct MetricValue<'a> {
     pub definition: &'static MetricDefinition,
     /// `client.id`, which may be empty.
     pub client_id: &'a str,
-    /// Of a metric by topic or partition.
+    /// The topic, if the metric has one.
     pub topic: Option<&'a str>,
-    /// Of a metric by partition.
+    /// The partition, if the metric has one.
     pub partition: Option<i32>,
-    /// A finite number. Of what is not known there is no value at all.
+    /// A finite number. Unknown values are omitted.
     pub value: f64,
 }
 
@@ -123,8 +123,7 @@ pub const fn definitions() -> &'static [MetricDefinition] {
 }
 
 impl Metrics {
-    /// All values that are known, by the names of the Java client (and a few of our own): the same as the fields, in a form that
-    /// can be walked over.
+    /// Iterates over all known values of the fields, under the Java client's names where they exist.
     ///
     /// ```no_run
     /// # async fn example(consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
@@ -139,7 +138,7 @@ impl Metrics {
             .flat_map(move |definition| self.values_of(definition))
     }
 
-    /// The value of a metric of the whole consumer; `None` if it is not known, or there is none of this name.
+    /// The value of a consumer-level metric; `None` if the name does not exist or the value is unknown.
     pub fn get(&self, group: &str, name: &str) -> Option<f64> {
         let named = |known: &&MetricDefinition| {
             known.name == name && known.group == group && known.scope() == MetricScope::Client

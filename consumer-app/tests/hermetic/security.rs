@@ -162,7 +162,7 @@ fn a_mechanism_that_the_broker_does_not_have_is_told_with_those_that_it_has() {
         });
         let error = refusal(alice(&broker, "SASL_PLAINTEXT", "PLAIN")).await;
         assert!(
-            error.contains("(enabled: SCRAM-SHA-512, OAUTHBEARER); set sasl.mechanism"),
+            error.contains("(UNSUPPORTED_SASL_MECHANISM; enabled: SCRAM-SHA-512, OAUTHBEARER); set sasl.mechanism"),
             "{error}"
         );
     });

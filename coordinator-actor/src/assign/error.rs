@@ -1,10 +1,10 @@
 use thiserror::Error;
 
-/// Why assignors cannot be used together, or what members tell each other cannot be read or written.
+/// Assignors are incompatible or failed, or a subscription or assignment cannot be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AssignError {
-    /// The configured assignors share no way to rebalance.
+    /// The configured assignors have no rebalance protocol in common.
     #[error(
         "the assignors {assignors:?} have no rebalance protocol in common: configure `partition.assignment.strategy` with at least one assignor, \
          and with eager or with cooperative ones only"
@@ -13,14 +13,14 @@ pub enum AssignError {
         /// Their names.
         assignors: Vec<String>,
     },
-    /// An assignor that returned what a group cannot go by.
+    /// An assignor returned an invalid assignment.
     #[error(
         "the assignor {assignor} failed: {reason}; fix it, or remove it from `partition.assignment.strategy`"
     )]
     Nonsense {
         /// Its name.
         assignor: String,
-        /// What it did.
+        /// The problem.
         reason: String,
     },
     /// Fewer bytes than a field needs.
@@ -32,9 +32,9 @@ pub enum AssignError {
         message: &'static str,
         /// The field.
         field: &'static str,
-        /// What it needs at least.
+        /// The minimum number of bytes needed.
         needed: usize,
-        /// What there is.
+        /// The number of bytes left.
         left: usize,
     },
     /// A negative length or count where none is allowed.
@@ -49,7 +49,7 @@ pub enum AssignError {
         /// The length.
         length: i32,
     },
-    /// A string that is none.
+    /// A string is not valid UTF-8.
     #[error(
         "the {field} in {message} is not UTF-8; the client that wrote it does not follow the consumer protocol"
     )]
@@ -67,14 +67,14 @@ pub enum AssignError {
         /// The version.
         version: i16,
     },
-    /// What does not fit into the format.
+    /// A value cannot be encoded.
     #[error(
         "cannot encode {message}: {reason}; topic names have at most 249 characters, rack ids at most 32767 bytes"
     )]
     Unwritable {
         /// `Subscription` or `Assignment`.
         message: &'static str,
-        /// What the encoder says.
+        /// The encoder's error message.
         reason: String,
     },
 }

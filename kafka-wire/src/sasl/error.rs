@@ -6,11 +6,12 @@ use std::fmt::Write as _;
 pub enum AuthenticationError {
     /// The broker rejected the credentials.
     #[error(
-        "the broker rejected the credentials ({0}); check them (sasl.jaas.config or the other sasl.* keys) and that the user exists"
+        "the broker rejected the credentials (SASL_AUTHENTICATION_FAILED: {0}); check them (sasl.jaas.config, sasl.username and \
+         sasl.password, or the token settings) and that the user exists"
     )]
     Refused(String),
     /// The mechanism is not enabled on this listener.
-    #[error("the listener does not enable this mechanism (enabled: {}); set sasl.mechanism", listed(.offered))]
+    #[error("the listener does not enable this mechanism (UNSUPPORTED_SASL_MECHANISM; enabled: {}); set sasl.mechanism", listed(.offered))]
     Mechanism {
         /// The enabled mechanisms.
         offered: Vec<String>,

@@ -115,7 +115,7 @@ impl SessionActor {
         self.options.stats.request(self.ticket.is_none());
         match self.encode(&request.plan, request.max_wait, request.max_bytes) {
             Ok(()) => self.flush(ctx),
-            Err(error) => warn!(peer = %self.peer, %error, "a fetch request cannot be sent"),
+            Err(error) => warn!(peer = %self.peer, %error, "cannot encode the Fetch request"),
         }
     }
 
