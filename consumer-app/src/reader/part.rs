@@ -181,7 +181,9 @@ impl Part {
     pub(super) fn give_back(self) -> Completed {
         Completed {
             from: self.position,
-            from_epoch: self.leader_epoch,
+            from_epoch: self
+                .leader_epoch
+                .filter(|_| !self.state.has_foreign_epochs()),
             ..self.completed
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use actix::Addr;
-use buffer_actor::messages::{Assign, Seek, SeekTo};
+use buffer_actor::messages::{Assign, Seek, SeekTo, TopicsRecreated};
 use buffer_actor::{
     BatchBuffers, BufferActor, Completed, FetchedRecords, Origin, PartitionId, Start, TicketId,
 };
@@ -36,7 +36,9 @@ fn tp(partition: i32) -> TopicPartition {
 impl World {
     /// Partitions 0 and 1 of a topic, assigned at offset 0, the reader holding two records of each.
     async fn new() -> Self {
-        let builder = builder(&broker("t", 2)).set("max.poll.records", "3");
+        let builder = builder(&broker("t", 2))
+            .set("max.poll.records", "3")
+            .set("auto.offset.reset", "latest");
         let wiring = Harness::buffer(builder).wiring;
         let mut world = Self {
             reader: wiring.ports.reader(&wiring.plan.config),
@@ -185,6 +187,22 @@ fn what_is_given_back_begins_behind_the_leader_epoch_that_was_read() {
         };
         let left = part.give_back();
         assert_eq!((left.from, left.from_epoch), (1, Some(7)));
+    });
+}
+
+/// An eviction would make that epoch the fetch position's, which the new topic's leader cannot validate.
+#[test]
+fn a_returned_lease_has_no_leader_epoch_after_a_topic_id_change() {
+    run(async {
+        let mut world = World::new().await;
+        world.reader.gather(clock()).unwrap().unwrap();
+        let Some(Held::Part(part)) = world.reader.parts.pop_front() else {
+            panic!("three of four records were delivered");
+        };
+        let changed = TopicsRecreated(vec![part.partition()]);
+        world.buffer.send(changed).await.unwrap();
+        let left = part.give_back();
+        assert_eq!((left.from, left.from_epoch), (1, None));
     });
 }
 
