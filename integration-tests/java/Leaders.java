@@ -53,7 +53,7 @@ final class Leaders {
             Optional<Throwable> failed = clients.admin().electLeaders(ElectionType.PREFERRED, Set.of(partition)).partitions().get().get(partition);
             return failed.filter(thrown -> !(thrown instanceof ElectionNotNeededException)).map(Throwable::toString).orElse(now.toString());
         });
-        Topics.awaitServed(clients, Set.of(partition));
+        Topics.awaitServed(clients, Set.of(partition), deadline);
         return null;
     }
 

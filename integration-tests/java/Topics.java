@@ -176,15 +176,27 @@ final class Topics {
                 .map(partition -> partition.partition()).collect(Collectors.toSet());
             return led.size() == partitions ? null : "leaders only for " + led;
         });
-        awaitServed(clients, IntStream.range(0, partitions).mapToObj(partition -> new TopicPartition(name, partition)).collect(Collectors.toList()));
+        awaitServed(clients, IntStream.range(0, partitions).mapToObj(partition -> new TopicPartition(name, partition)).collect(Collectors.toList()), deadline);
     }
 
     /**
      * Waits until the leaders know that they lead, by asking each for an offset: they may learn it later than clients do. An idempotent
      * producer that is refused its first batch for that reason, and has its second one taken, never gets over it.
      */
-    static void awaitServed(Clients clients, Collection<TopicPartition> partitions) throws Exception {
-        clients.admin().listOffsets(partitions.stream().collect(Collectors.toMap(Function.identity(), p -> OffsetSpec.latest()))).all().get();
+    static void awaitServed(Clients clients, Collection<TopicPartition> partitions, Deadline deadline) throws Exception {
+        Map<TopicPartition, OffsetSpec> latest = partitions.stream().collect(Collectors.toMap(Function.identity(), p -> OffsetSpec.latest()));
+        deadline.await("a ListOffsets response from each leader", () -> {
+            try {
+                clients.admin().listOffsets(latest).all().get();
+                return null;
+            } catch (ExecutionException failed) {
+                // The admin client does not retry when it looks up the leaders at a broker that has not seen the topic yet.
+                if (failed.getCause() instanceof UnknownTopicOrPartitionException) {
+                    return failed.getCause().getMessage();
+                }
+                throw failed;
+            }
+        });
     }
 
     private TopicDescription find(String name) throws Exception {
