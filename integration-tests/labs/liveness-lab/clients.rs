@@ -14,17 +14,20 @@ use crate::place::Place;
 use crate::setting::Setting;
 
 /// Who reads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Mode {
     Ours,
+    /// The reader of another build of this lab.
+    Earlier(PathBuf),
     JavaClassic,
     JavaAsync,
 }
 
 impl Mode {
-    pub(crate) fn name(self) -> &'static str {
+    pub(crate) fn name(&self) -> &'static str {
         match self {
             Self::Ours => "ours",
+            Self::Earlier(_) => "ours (earlier build)",
             Self::JavaClassic => "Java classic 4.4.0",
             Self::JavaAsync => "Java async 4.4.0",
         }
@@ -58,10 +61,20 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    pub(crate) fn read(mode: Mode, setting: Setting, place: &Place, folder: &Path) -> Result<Self> {
+    pub(crate) fn read(
+        mode: &Mode,
+        setting: Setting,
+        place: &Place,
+        folder: &Path,
+    ) -> Result<Self> {
         let mut command = match mode {
             Mode::Ours => {
                 let mut command = Command::new(std::env::current_exe()?);
+                command.arg("read");
+                command
+            }
+            Mode::Earlier(program) => {
+                let mut command = Command::new(program);
                 command.arg("read");
                 command
             }
@@ -78,7 +91,7 @@ impl Client {
         command.arg(habit.get_name());
         command.args(setting.properties(&place.readers_servers(setting)?));
         match mode {
-            Mode::Ours => {}
+            Mode::Ours | Mode::Earlier(_) => {}
             Mode::JavaClassic => {
                 command.args(["group.protocol=classic", "enable.metrics.push=false"]);
             }

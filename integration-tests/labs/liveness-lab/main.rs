@@ -4,6 +4,7 @@
 //! the same records. One writer sends them one at a time. Prints a Markdown table per setting and, below it, whether our figures are reached;
 //! fails if one is not.
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -17,6 +18,7 @@ mod reader;
 mod report;
 mod setting;
 
+use clients::Mode;
 use measure::Plan;
 use place::Place;
 use setting::{ALL, Setting};
@@ -37,6 +39,9 @@ struct Arguments {
     /// Our consumer alone.
     #[arg(long)]
     ours: bool,
+    /// Adds the consumer of another build of this lab, which reads the same records.
+    #[arg(long, value_name = "PROGRAM")]
+    against: Option<PathBuf>,
     #[command(subcommand)]
     role: Option<Role>,
 }
@@ -54,17 +59,22 @@ fn main() -> Result<ExitCode> {
         reader::run(&arguments)?;
         return Ok(ExitCode::SUCCESS);
     }
+    let mut modes = vec![Mode::Ours];
+    modes.extend(arguments.against.map(Mode::Earlier));
+    if !arguments.ours {
+        modes.extend([Mode::JavaClassic, Mode::JavaAsync]);
+    }
     let plan = if arguments.short {
         Plan {
             records: 200,
             silence: Duration::from_secs(4),
-            ours_alone: arguments.ours,
+            modes,
         }
     } else {
         Plan {
             records: 2_000,
             silence: Duration::from_secs(15),
-            ours_alone: arguments.ours,
+            modes,
         }
     };
     let settings = match arguments.settings.as_slice() {

@@ -17,11 +17,11 @@ const FIRST: usize = 200;
 const PATIENCE: Duration = Duration::from_secs(90);
 const A_MOMENT: Duration = Duration::from_millis(200);
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 pub(crate) struct Plan {
     pub(crate) records: usize,
     pub(crate) silence: Duration,
-    pub(crate) ours_alone: bool,
+    pub(crate) modes: Vec<Mode>,
 }
 
 #[derive(Debug)]
@@ -70,14 +70,9 @@ impl Cost {
 }
 
 pub(crate) fn run(setting: Setting, plan: &Plan, place: &Place) -> Result<Measured> {
-    let modes: &[Mode] = if plan.ours_alone {
-        &[Mode::Ours]
-    } else {
-        &[Mode::Ours, Mode::JavaClassic, Mode::JavaAsync]
-    };
     let folder = Folder::create()?;
     let mut readers = Vec::new();
-    for &mode in modes {
+    for mode in &plan.modes {
         readers.push(Client::read(mode, setting, place, &folder.0)?);
     }
     let mut first = Client::write(setting, FIRST, place, &folder.0)?;
@@ -101,11 +96,11 @@ pub(crate) fn run(setting: Setting, plan: &Plan, place: &Place) -> Result<Measur
     let over: Vec<Cost> = readers.iter().map(Cost::of).collect::<Result<_>>()?;
     place.restore(setting)?;
     let mut measured = Vec::new();
-    for (index, (reader, &mode)) in readers.iter().zip(modes).enumerate() {
+    for (index, (reader, mode)) in readers.iter().zip(&plan.modes).enumerate() {
         let (busy_share, busy_requests) = end[index].since(&begin[index]);
         let (idle_share, idle_requests) = over[index].since(&silence[index]);
         measured.push(MeasuredReader {
-            mode,
+            mode: mode.clone(),
             delays: delays(setting, &written, &reader.given()?),
             idle_share,
             busy_share,

@@ -29,7 +29,12 @@ pub(crate) struct Spread {
 
 impl Spread {
     fn of(runs: &[&Run], figure: impl Fn(&Run) -> f64) -> Self {
-        let all = || runs.iter().map(|run| figure(run));
+        let values: Vec<f64> = runs.iter().map(|run| figure(run)).collect();
+        Self::of_values(&values)
+    }
+
+    pub(crate) fn of_values(values: &[f64]) -> Self {
+        let all = || values.iter().copied();
         Self {
             median: median(all()),
             least: all().fold(f64::INFINITY, f64::min),

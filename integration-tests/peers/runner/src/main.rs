@@ -14,6 +14,7 @@ mod figures;
 mod output;
 mod peer;
 mod programs;
+mod regression;
 mod run;
 #[cfg(test)]
 mod sample;
@@ -52,6 +53,9 @@ struct Arguments {
     /// Measures nothing: writes the tables and the chart of the runs that are there.
     #[arg(long)]
     render: bool,
+    /// Compares this client with its build in another checkout, instead of with other clients.
+    #[arg(long, value_name = "CHECKOUT", conflicts_with_all = ["render", "out"])]
+    against: Option<PathBuf>,
 }
 
 fn topic(name: &str) -> Result<&'static Topic> {
@@ -114,22 +118,30 @@ impl Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
+    let passed = match &arguments.against {
+        Some(checkout) => regression::check(&arguments, checkout)?,
+        None => compare_clients(&arguments)?,
+    };
+    Ok(if passed {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}
+
+fn compare_clients(arguments: &Arguments) -> Result<bool> {
     let folder = arguments.folder()?;
     let measured = if arguments.render {
         Measured::load(&folder)?
     } else {
-        measure(&arguments, &folder)?
+        measure(arguments, &folder)?
     };
     let good = measured.report(&folder)?;
     if arguments.is_whole() {
         measured.publish(arguments.suite())?;
     }
     eprintln!("written to {}", folder.display());
-    Ok(if good {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(good)
 }
 
 fn measure(arguments: &Arguments, folder: &std::path::Path) -> Result<Measured> {

@@ -37,7 +37,19 @@ impl Programs {
         Ok(programs)
     }
 
+    /// Builds only our program, from another checkout of this project and into that checkout's target folder.
+    pub(crate) fn build_ours_in(checkout: &Path) -> Result<Self> {
+        let sources = checkout.join("integration-tests/peers");
+        let programs = Self {
+            target: sources.join("target"),
+            jars: Jars::fetch()?,
+        };
+        programs.cargo(&sources, "peer-ours")?;
+        Ok(programs)
+    }
+
     fn build_one(&self, program: Program) -> Result<()> {
+        let cargo = |package| self.cargo(Path::new(SOURCES), package);
         match program {
             Program::Floor => cargo("peer-floor"),
             Program::Ours => cargo("peer-ours"),
@@ -58,6 +70,21 @@ impl Programs {
                 run(go, "Go 1.26 or newer")
             }
         }
+    }
+
+    fn cargo(&self, sources: &Path, package: &str) -> Result<()> {
+        let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+        let mut command = Command::new(cargo);
+        command.args(["build", "--release", "--package", package]);
+        command
+            .arg("--manifest-path")
+            .arg(sources.join("Cargo.toml"));
+        command.arg("--target-dir").arg(&self.target);
+        run(
+            command,
+            "Rust, and for librdkafka a C compiler, make and the OpenSSL headers",
+        )
+        .with_context(|| format!("build {package}"))
     }
 
     /// What is neither cargo's.
@@ -121,19 +148,6 @@ impl Programs {
 
 /// Seconds that a pass may take: an idle machine needs 20 for the slowest.
 pub(crate) const LIMIT: u64 = 180;
-
-fn cargo(package: &str) -> Result<()> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
-    command.args(["build", "--release", "--package", package]);
-    command.arg("--manifest-path");
-    command.arg(Path::new(SOURCES).join("Cargo.toml"));
-    run(
-        command,
-        "Rust, and for librdkafka a C compiler, make and the OpenSSL headers",
-    )
-    .with_context(|| format!("build {package}"))
-}
 
 fn run(mut command: Command, needed: &str) -> Result<()> {
     let tool = command.get_program().to_string_lossy().into_owned();
