@@ -49,16 +49,20 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let records = match arguments.habit {
-            Habit::Waits => Some(reader.consumer.poll(POLL).await?),
+            Habit::Waits => Some(reader.consumer.poll(POLL).await),
             Habit::Storms => tokio::select! {
                 biased;
                 _ = tick.tick() => None,
-                records = reader.consumer.poll(POLL) => Some(records?),
+                records = reader.consumer.poll(POLL) => Some(records),
             },
-            Habit::Pauses => Some(reader.consumer.poll(PAUSES).await?),
+            Habit::Pauses => Some(reader.consumer.poll(PAUSES).await),
         };
-        if let Some(records) = records {
-            reader.tell(&records)?;
+        match records {
+            Some(Ok(records)) => reader.tell(&records)?,
+            // A frozen broker is reported, while the others keep delivering.
+            Some(Err(error)) if error.is_retriable() => eprintln!("{error}"),
+            Some(Err(error)) => return Err(error.into()),
+            None => {}
         }
         if arguments.habit == Habit::Pauses {
             reader.pause_or_resume().await?;
