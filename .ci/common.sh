@@ -3,6 +3,9 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=false
 
+# The client comparison is a separate workspace, whose default member is the runner.
+peers=integration-tests/peers/Cargo.toml
+
 step() { printf '\n== %s (at %d s)\n' "$*" "$SECONDS"; }
 
 # need PROGRAM DEBIAN_PACKAGE
