@@ -3,28 +3,40 @@
 
     RUSTC_BOOTSTRAP=1 RUSTDOCFLAGS='-Zunstable-options --output-format json --document-hidden-items' \\
         cargo doc --workspace --exclude integration-tests --exclude stage-bench --lib --no-deps --all-features
-    generate.py target/doc/*.json > v0_2.rs
+    generate.py target/doc/*.json > v0_1_1.rs
 """
 import collections, json, re, sys
 
 # Only with the feature `mutants`, which consumer-app does not enable.
 MUTANTS = {"Mutant", "mutate", "forget_touches"}
+# The test is always built with these. Code that needs another feature is put behind consumer-app's feature of the same name.
+ALWAYS = {"cli", "default", "inspector", "json", "metrics", "opentelemetry", "test-util", "tls", "tower"}
+OPTIONAL_CRATES = {
+    "kafka_auth": 'any(feature = "aws-msk-iam", feature = "google", feature = "kerberos", feature = "oidc")',
+    "schema_registry": 'feature = "schema-registry"',
+}
+# The async functions whose futures are not Send, which rustdoc does not show.
+NOT_SEND = {"<Check>::run_local", "<Harness<BufferActor>>::take", "consumer_app::testing::snapshot", "<Link>::client"}
 IGNORED_TRAITS = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "TrivialClone", "Drop"}
 # rustdoc gives the defining module of a foreign item, which is often private.
 FOREIGN = [
     (r"^(core|alloc)::", "std::"),
-    (r"^(std::\w+|tokio::(?:io|net|time|sync::(?:oneshot|mpsc|watch)))::.*(::\w+)$", r"\1\2"),
+    (r"^(std::\w+|tokio::(?:io|net|runtime|time|sync::(?:oneshot|mpsc|watch)))::.*(::\w+)$", r"\1\2"),
     (r"^(bytes|uuid|actix|actix_rt|rcgen|rustls)::.*(::\w+)$", r"\1\2"),
     (r"^actix::(ToEnvelope|MessageResponse)", r"actix::dev::\1"),
     (r"^(kafka_protocol::messages)::\w+(::\w+(Request|Response|Header))$", r"\1\2"),
     (r"^serde_core::", "serde::"),
     (r"^futures_core::", "futures_util::"),
+    (r"^prost::.*(::\w+)$", r"schema_registry::prost\1"),
+    (r"^aws_credential_types::.*(::\w+)$", r"kafka_auth::aws\1"),
     (r"^rustls_pki_types::(server_name::)?", "session_actor::wire::connect::tls::"),
 ]
 crates = [json.load(open(file)) for file in sorted(sys.argv[1:])]
 items = {tuple(p["path"]): (c, c["index"][i]) for c in crates for i, p in c["paths"].items()
          if i in c["index"] and p["crate_id"] == 0}
 public = collections.defaultdict(list)  # defining path -> public paths
+conditions = {}  # public path -> the cfg predicates under which it exists
+needed = set()  # the cfg predicates of the line that is being written
 imports, counts = {}, collections.Counter()
 join = ", ".join
 
@@ -37,18 +49,43 @@ def lookup(ids):
     return [crate["index"][str(i)] for i in ids if str(i) in crate["index"]]
 
 
-def walk(c, module, prefix):
+def cfg(item):
+    """The item's own cfg predicates. rustdoc prints them only as the compiler's debug output."""
+    traces = [a["other"] for a in item["attrs"] if isinstance(a, dict) and "CfgTrace" in a.get("other", "")]
+    features = [set(re.findall(r'"feature", value: Some\("([\w-]+)"', trace)) for trace in traces]
+    assert all(len(f) <= 1 for f in features), traces
+    return {f'feature = "{f}"' for f in set().union(*features) - ALWAYS}
+
+
+def attribute(predicates):
+    # A feature of an optional crate enables the crate.
+    all = sorted(p for p in predicates if not any(q != p and q in p for q in predicates))
+    return f"#[cfg({all[0] if len(all) == 1 else f'all({join(all)})'})] " if all else ""
+
+
+def condition_of(full):
+    """The predicates of `full`, or of the foreign module that we re-export around it."""
+    while full and full not in conditions:
+        full = full.rpartition("::")[0]
+    return conditions.get(full, set())
+
+
+def walk(c, module, prefix, outer):
     for item in (c["index"][str(i)] for i in module["inner"]["module"]["items"]):
         use = item["inner"].get("use", item)
         if use["name"] in MUTANTS or item["visibility"] != "public":
             continue
+        local = str(use["id"]) in c["index"]
         if use.get("is_glob"):
-            walk(c, c["index"][str(use["id"])], prefix)
+            target = (c, c["index"][str(use["id"])]) if local else items[tuple(c["paths"][str(use["id"])]["path"])]
+            walk(*target, prefix, outer | cfg(item))
             continue
-        key = tuple(c["paths"][str(use["id"])]["path"])
-        public[key].append(f"{prefix}::{use['name']}")
-        if key in items and "module" in items[key][1]["inner"]:
-            walk(*items[key], public[key][-1])
+        key, full = tuple(c["paths"][str(use["id"])]["path"]), f"{prefix}::{use['name']}"
+        public[key].append(full)
+        conditions[full] = outer | cfg(item)
+        # A crate that is re-exported under its own name is covered already.
+        if key in items and "module" in items[key][1]["inner"] and key != (use["name"],):
+            walk(*items[key], full, conditions[full])
 
 
 def name(id):
@@ -56,6 +93,7 @@ def name(id):
     full = public[key][0] if key[:1] in items else "::".join(key)
     for rule in FOREIGN:
         full = re.sub(*rule, full)
+    needed.update(condition_of(full))
     last = full.split("::")[-1]
     return last if last[0].isupper() and imports.setdefault(last, full) == full else full
 
@@ -132,6 +170,7 @@ def signature(label, f, params, where, method=False):
 def use_of(item, target, params=(), where=()):
     """Calls a function or reads a constant, with its released types."""
     kind, f = tag(item["inner"])
+    needed.update(cfg(item))
     if kind != "function":
         return f"fn {fresh(item['name'])}{angle(params)}(){clause(where)} {{ let _: {ty(f['type'])} = {target}; }}"
     own, own_where = generics(f)
@@ -140,7 +179,8 @@ def use_of(item, target, params=(), where=()):
     params = sorted([*params, *own], key=lambda p: p[0] != "'")
     head = signature(fresh(item["name"]), f, params, [*where, *own_where])
     if f["header"]["is_async"]:  # whether a generic future is Send depends on the caller
-        call = f"{call}.await" if params or re.search("impl |dyn ", head) else f"super::send({call}).await"
+        is_local = target in NOT_SEND
+        call = f"{call}.await" if params or is_local or re.search("impl |dyn ", head) else f"super::send({call}).await"
     return f"{head} {{ {call} }}"
 
 
@@ -159,7 +199,8 @@ def arm(item, target):
 
 def implementations(ids, declared=()):
     traits = collections.defaultdict(list)
-    for i in (item["inner"]["impl"] for item in lookup(ids)):
+    for item in lookup(ids):
+        i = item["inner"]["impl"]
         if i["blanket_impl"] or i["is_negative"] or i["trait"] and i["trait"]["path"].split("::")[-1] in IGNORED_TRAITS:
             continue
         me, (params, where), members = ty(i["for"]), generics(i), lookup(i["items"])
@@ -167,22 +208,28 @@ def implementations(ids, declared=()):
         if i["trait"]:
             types = [f"{m['name']} = {ty(m['inner']['assoc_type']['type'])}" for m in members
                      if "assoc_type" in m["inner"] and not i["trait"]["path"].endswith("Handler")]
-            traits[me, angle(params), clause(where)].append(path(i["trait"], types))
+            bound = path(i["trait"], types)
+            traits[me, angle(params), clause(where), frozenset(needed | cfg(item))].append(bound)
+            needed.clear()
         if "'_" in me:
             me, params = me.replace("'_", "'i"), ["'i", *params]
         for m in members:
             if not i["trait"] and m["name"] not in MUTANTS:
-                yield re.sub(r"\bSelf\b", me, use_of(m, f"<Self>::{m['name']}", params, where))
-    for (me, params, where), all in traits.items():
+                needed.update(cfg(item))
+                yield re.sub(r"\bSelf\b", me, use_of(m, f"<{me}>::{m['name']}", params, where))
+    for (me, params, where, predicates), all in traits.items():
         t, all = fresh("Is"), re.sub("&(?!')", "&'_ ", " + ".join(all)).replace("'_", "'static")
         all = all.replace("Send + Sync + Unpin + UnwindSafe + RefUnwindSafe", "super::Auto")
-        yield f"trait {t}{params}: {'Sized + ' * ('?Sized' not in where)}{all}{where} {{}} impl{params} {t}{re.sub('const |: [a-z0-9]+', '', params)} for {me}{where} {{}}"
+        needed.update(predicates)
+        yield f"trait {t}{params}: {'Sized + ' * ('?Sized' not in where)}{all}{where} {{}} \0impl{params} {t}{re.sub('const |: [a-z0-9]+', '', params)} for {me}{where} {{}}"
 
 
 def checks(item, paths):
     kind, v = tag(item["inner"])
     if kind in ("function", "constant", "static"):
-        yield from (use_of(item, p) for p in paths)
+        for p in paths:
+            needed.update(conditions[p])
+            yield use_of(item, p)
     if kind not in ("struct", "enum", "type_alias", "trait"):
         return
     base, (params, where) = name(item["id"]), generics(v)
@@ -197,7 +244,7 @@ def checks(item, paths):
             required.append(f"type {m['name']} = X;")
             own.append("X: " + bounds(m["inner"]["assoc_type"]["bounds"]))
         if members:  # otherwise an alias with a blanket impl
-            yield f"struct {mine}<X>(X); impl{angle([*params, 'X'])} {me} for {mine}<X>{clause(own)} {{ {' '.join(required)} }}"
+            yield f"struct {mine}<X>(X); \0impl{angle([*params, 'X'])} {me} for {mine}<X>{clause(own)} {{ {' '.join(required)} }}"
         if v["is_dyn_compatible"]:
             yield f"fn {fresh('object')}{angle(params)}(_: &dyn {me}) {{}}"
         for m in members:
@@ -205,7 +252,7 @@ def checks(item, paths):
                 yield re.sub(r"\bSelf\b", "X", use_of(m, f"<X as {me}>::{m['name']}", [*params, "X"], [*where, f"X: {me}"]))
         yield from implementations(v["implementations"])
         return
-    body = "".join(f"let v: {p}{angle(params)} = v; " for p in paths[1:])
+    body = "".join(f"{attribute(conditions[p] - conditions[paths[0]])}let v: {p}{angle(params)} = v; " for p in paths[1:])
     if kind == "type_alias":
         body += f"let _: {ty(v['type'])} = v;"
     elif kind == "struct":
@@ -219,16 +266,21 @@ def checks(item, paths):
 
 for crate in crates:
     root = crate["index"][str(crate["root"])]
-    walk(crate, root, root["name"])
+    walk(crate, root, root["name"], {OPTIONAL_CRATES[root["name"]]} if root["name"] in OPTIONAL_CRATES else set())
+for paths in public.values():
+    paths.sort(key=lambda p: (len(conditions[p]), "::testing::" in p))
 print("// @generated by generate.py. Do not edit: an error here is a breaking change.")
 for key, paths in public.items():
     if key in items:
         crate, item = items[key]
         for line in checks(item, paths):
-            print(line)
+            # NUL marks the start of a second item on the line.
+            gate = attribute(needed | conditions[paths[0]])
+            print(gate + line.replace("\0", gate))
+            needed.clear()
 modules = collections.defaultdict(list)
 for full in sorted({*imports.values(), *sum(public.values(), [])}):
     module, last = full.rsplit("::", 1)
-    modules[module].append(last if imports.get(last) == full else f"{last} as _")
-for module, names in modules.items():
-    print(f"use {module}::{{{join(names)}}};")
+    modules[module, attribute(condition_of(full))].append(last if imports.get(last) == full else f"{last} as _")
+for (module, gate), names in modules.items():
+    print(f"{gate}use {module}::{{{join(names)}}};")

@@ -1,6 +1,7 @@
 //! Programs, configurations, dashboards and scripts written for a release keep working.
 //!
-//! `v0_1.rs` uses the Rust API of every library crate and only has to compile; `generate.py` writes such a file for each release.
+//! `v0_1_1.rs` uses the Rust API of every library crate and only has to compile; `generate.py` writes such a file for each release.
+//! It includes the API of 0.1.0. The parts behind optional features need `cargo check --all-features --test released_api`.
 //! cargo-semver-checks cannot do this, because it does not follow re-exports from other crates.
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -9,7 +10,7 @@ mod layers;
 mod names;
 #[rustfmt::skip]
 #[expect(unused, nonstandard_style, clippy::all, clippy::use_self, reason = "generated, and never run")]
-mod v0_1;
+mod v0_1_1;
 
 /// All auto traits.
 trait Auto: Send + Sync + Unpin + UnwindSafe + RefUnwindSafe {}

@@ -1,4 +1,4 @@
-//! Cargo features, configuration keys, metrics and command-line options. Each line of `names.txt` is one released name.
+//! Cargo features, configuration keys, metrics, commands and their options. Each line of `names.txt` is one released name.
 //!
 //! At a release, `UPDATE_RELEASED=1 cargo test --test released_api` adds the new names. It never removes one.
 
@@ -68,28 +68,45 @@ fn keys_and_metrics(names: &mut BTreeSet<String>) {
     }
 }
 
-fn options(names: &mut BTreeSet<String>) {
-    for command in ["", "quickstart", "broker", "consume", "perf", "lag"] {
-        let arguments: Vec<_> = command.split_whitespace().chain(["-h"]).collect();
-        let help = stdout(env!("CARGO_BIN_EXE_consumer-app"), &arguments);
-        // With long option names, clap puts each description on the next line.
-        let help = help.replace("\n          ", "  ");
-        for line in help
-            .lines()
-            .map(str::trim)
-            .filter(|line| line.starts_with('-'))
-        {
-            let words = line
-                .split_whitespace()
-                .take_while(|word| word.starts_with('-'));
-            let flags: Vec<_> = words.collect();
-            let long = format!("option {command} {}", flags.last().unwrap());
-            if let Some((_, values)) = line.split_once("[possible values: ") {
-                let values = values.trim_end_matches(']').split(", ");
-                names.extend(values.map(|value| format!("{long}={value}")));
-            }
-            names.extend([long, format!("option {command} {}", flags.join(" "))]);
+fn help(command: &str) -> String {
+    let arguments: Vec<_> = command.split_whitespace().chain(["-h"]).collect();
+    let help = stdout(env!("CARGO_BIN_EXE_consumer-app"), &arguments);
+    // With long option names, clap puts each description on the next line.
+    help.replace("\n          ", "  ")
+}
+
+fn commands(names: &mut BTreeSet<String>) {
+    options("", names);
+    let help = help("");
+    let lines = help.lines().skip_while(|line| *line != "Commands:").skip(1);
+    for command in lines.map_while(|line| line.split_whitespace().next()) {
+        names.insert(format!("command {command}"));
+        if command != "help" {
+            options(command, names);
         }
+    }
+}
+
+/// The items of a note such as `[possible values: text, json]`.
+fn listed<'a>(line: &'a str, label: &str) -> impl Iterator<Item = &'a str> {
+    let list = line
+        .split_once(label)
+        .and_then(|(_, rest)| rest.split_once(']'));
+    list.into_iter().flat_map(|(items, _)| items.split(", "))
+}
+
+fn options(command: &str, names: &mut BTreeSet<String>) {
+    let help = help(command);
+    let lines = help.lines().map(str::trim);
+    for line in lines.filter(|line| line.starts_with('-')) {
+        let words = line.split_whitespace();
+        let flags: Vec<_> = words.take_while(|word| word.starts_with('-')).collect();
+        let long = format!("option {command} {}", flags.last().unwrap());
+        let values = listed(line, "[possible values: ");
+        names.extend(values.map(|value| format!("{long}={value}")));
+        let aliases = listed(line, "[alias: ").chain(listed(line, "[aliases: "));
+        names.extend(aliases.map(|alias| format!("option {command} {alias}")));
+        names.extend([long, format!("option {command} {}", flags.join(" "))]);
     }
 }
 
@@ -99,7 +116,7 @@ fn released_names_still_exist() {
     let mut names = BTreeSet::new();
     features(&mut names);
     keys_and_metrics(&mut names);
-    options(&mut names);
+    commands(&mut names);
 
     let released = fs::read_to_string(FILE).unwrap();
     let missing: Vec<_> = released
