@@ -61,6 +61,8 @@ impl Default for Builder {
                     session_timeouts: Duration::from_secs(6)..=Duration::from_secs(1_800),
                     consumer_session_timeout: Duration::from_secs(45),
                     heartbeat_interval: Duration::from_secs(5),
+                    offsets_retention: None,
+                    max_commit_bytes: 1_048_588,
                 },
                 sasl: SaslSettings::default(),
                 #[cfg(feature = "tls")]
@@ -165,6 +167,19 @@ impl Builder {
     /// default, to keep tests fast; Kafka's default is 3 s.
     pub fn group_initial_rebalance_delay(mut self, delay: Duration) -> Self {
         self.settings.groups.initial_rebalance_delay = delay;
+        self
+    }
+
+    /// `offsets.retention.minutes`: how long an empty group keeps its offsets. As in Kafka, a classic group counts from when it
+    /// became empty, and other groups from each commit. By default offsets never expire.
+    pub fn offsets_retention(mut self, retention: Duration) -> Self {
+        self.settings.groups.offsets_retention = Some(retention);
+        self
+    }
+
+    /// `max.message.bytes` of `__consumer_offsets`; 1,048,588 by default. A larger commit fails with UNKNOWN_SERVER_ERROR.
+    pub fn max_commit_bytes(mut self, bytes: usize) -> Self {
+        self.settings.groups.max_commit_bytes = bytes;
         self
     }
 

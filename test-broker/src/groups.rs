@@ -53,6 +53,8 @@ pub(crate) struct Groups {
 pub(crate) struct Group {
     pub(crate) offsets: Offsets,
     membership: Membership,
+    /// When a classic group last had members. Tracked only if offsets expire.
+    occupied_at: Duration,
 }
 
 /// Which protocol the members use. An empty group can change it, except to or from a share group.
@@ -141,6 +143,25 @@ impl Group {
         match &mut self.membership {
             Membership::Classic(_) | Membership::Share(_) => Err(ResponseError::GroupIdNotFound),
             Membership::Consumer(group) => Ok(group),
+        }
+    }
+
+    /// Only an empty group loses offsets. A classic one counts the retention from when it became empty (KIP-211); a group of KIP-848
+    /// counts it from each commit.
+    fn expire_offsets(&mut self, now: Duration, retention: Duration) {
+        let retained_since = match &self.membership {
+            Membership::Classic(group) if group.is_empty() => self.occupied_at,
+            Membership::Consumer(group) if group.members().is_empty() => Duration::ZERO,
+            Membership::Classic(_) | Membership::Consumer(_) | Membership::Share(_) => {
+                self.occupied_at = now;
+                return;
+            }
+        };
+        if let Some(time) = now
+            .checked_sub(retention)
+            .filter(|time| retained_since <= *time)
+        {
+            self.offsets.expire(time);
         }
     }
 
@@ -272,8 +293,8 @@ impl Groups {
     ) -> Result<share::MemberUpdate, ResponseError> {
         if heartbeat.epoch == share::JOIN {
             self.by_id.entry(Arc::from(id)).or_insert_with(|| Group {
-                offsets: Offsets::default(),
                 membership: Membership::Share(Box::default()),
+                ..Group::default()
             });
         }
         let update = self.change(id, |group| match &mut group.membership {
@@ -300,7 +321,17 @@ impl Groups {
     pub(crate) fn advance(&mut self, now: Duration) {
         let delay = self.settings.initial_rebalance_delay;
         while let Some((time, id)) = self.due.first().filter(|(time, _)| *time <= now).cloned() {
+            self.expire_offsets(time);
             self.change(&id, |group| group.advance(time, delay));
+        }
+        self.expire_offsets(now);
+    }
+
+    fn expire_offsets(&mut self, now: Duration) {
+        if let Some(retention) = self.settings.offsets_retention {
+            for group in self.by_id.values_mut() {
+                group.expire_offsets(now, retention);
+            }
         }
     }
 

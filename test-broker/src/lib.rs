@@ -59,7 +59,7 @@
 //! - Logs are in memory, without segments or automatic retention.
 //! - Timestamps far from the broker's time are accepted. A batch with out-of-order offsets is rejected; Kafka renumbers it.
 //! - CreateTopics returns only the configs that were set.
-//! - Committed offsets last as long as their topics. There are no transactional commits.
+//! - Committed offsets last as long as their topics, unless [`Builder::offsets_retention`] is set. There are no transactional commits.
 //! - KIP-848 assignments and patterns are evaluated immediately. Kafka batches assignments for a second
 //!   (`group.consumer.assignment.interval.ms`) and refreshes patterns every ten minutes.
 //! - Patterns use the `regex` crate which, like Kafka's RE2J, has no look-around.

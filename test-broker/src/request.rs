@@ -1,5 +1,6 @@
 //! Requests, decoded behind the guard.
 
+mod offset_commit;
 mod share;
 mod summary;
 
@@ -14,6 +15,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::Decodable;
 
+pub(crate) use offset_commit::COMMIT_BY_TOPIC_ID;
 pub(crate) use share::{ShareFetchOptions, ShareRequest};
 
 use crate::cluster::{Cluster, PartitionId};
@@ -84,7 +86,7 @@ impl Request {
             ApiKey::ShareAcknowledge => {
                 Self::ShareAcknowledge(ShareRequest::decode_acknowledge(body, version)?)
             }
-            ApiKey::OffsetCommit => Self::OffsetCommit(decoded(body, version)?),
+            ApiKey::OffsetCommit => Self::OffsetCommit(offset_commit::decode(body, version)?),
             ApiKey::OffsetFetch => Self::OffsetFetch(decoded(body, version)?),
             ApiKey::SaslHandshake => Self::SaslHandshake(decoded(body, version)?),
             ApiKey::SaslAuthenticate => Self::SaslAuthenticate(decoded(body, version)?),
@@ -149,7 +151,8 @@ impl Request {
                 own.topic.as_str() == topic && own.partitions.iter().any(|p| is(p.partition))
             }),
             Self::OffsetCommit(request) => request.topics.iter().any(|own| {
-                own.name.as_str() == topic && own.partitions.iter().any(|p| is(p.partition_index))
+                (own.name.as_str() == topic || Some(own.topic_id) == id)
+                    && own.partitions.iter().any(|p| is(p.partition_index))
             }),
             // no list of topics asks for all of them
             Self::OffsetFetch(request) => {

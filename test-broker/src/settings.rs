@@ -48,6 +48,10 @@ pub(crate) struct GroupSettings {
     pub(crate) consumer_session_timeout: Duration,
     /// `group.consumer.heartbeat.interval.ms`.
     pub(crate) heartbeat_interval: Duration,
+    /// `offsets.retention.minutes`; `None` keeps offsets forever.
+    pub(crate) offsets_retention: Option<Duration>,
+    /// `max.message.bytes` of `__consumer_offsets`.
+    pub(crate) max_commit_bytes: usize,
 }
 
 /// How a node is reached, and where it stands.

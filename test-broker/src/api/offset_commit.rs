@@ -1,7 +1,9 @@
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
-use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestPartition;
+use kafka_protocol::messages::offset_commit_request::{
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
+};
 use kafka_protocol::messages::offset_commit_response::{
     OffsetCommitResponsePartition, OffsetCommitResponseTopic,
 };
@@ -11,6 +13,7 @@ use super::RequestContext;
 use crate::cluster::{Cluster, PartitionId};
 use crate::groups::Committed;
 use crate::groups::classic::Caller;
+use crate::request::COMMIT_BY_TOPIC_ID;
 
 /// `offset.metadata.max.bytes`.
 const MAX_METADATA: usize = 4096;
@@ -18,6 +21,10 @@ const MAX_METADATA: usize = 4096;
 const MEMBER_EPOCHS: i16 = 9;
 /// Since then a group that does not exist is called so.
 const GROUP_ID_NOT_FOUND: i16 = 9;
+/// The header of a record batch.
+const BATCH_OVERHEAD: usize = 61;
+/// A record of `__consumer_offsets` without its group id, topic name and metadata.
+const RECORD_OVERHEAD: usize = 60;
 
 /// Keeps what a group has consumed, partition by partition.
 pub(super) fn handle(
@@ -25,15 +32,22 @@ pub(super) fn handle(
     context: &RequestContext,
     request: &OffsetCommitRequest,
 ) -> OffsetCommitResponse {
-    let refused = accept(cluster, context, request).err();
+    let accepted = accept(cluster, context, request);
+    let refused = accepted
+        .and_then(|()| check_size(cluster, context, request))
+        .err();
     let topics = request.topics.iter().map(|topic| {
-        let name = topic.name.as_str();
+        let resolved = resolve(cluster, context, topic);
+        let name = resolved.as_deref().unwrap_or_default();
         let partitions = topic.partitions.iter().map(|asked| {
             let forced = context.forced_at(name, asked.partition_index).cloned();
             let code = match forced {
                 Some(forced) if !forced.after_applying => forced.error.code(),
                 forced => {
-                    let done = commit(cluster, context, request, name, asked, refused);
+                    let done = match resolved {
+                        Some(_) => commit(cluster, context, request, name, asked, refused),
+                        None => Err(ResponseError::UnknownTopicId),
+                    };
                     match (forced, done) {
                         (Some(forced), _) => forced.error.code(),
                         (None, Err(error)) => error.code(),
@@ -47,11 +61,52 @@ pub(super) fn handle(
         });
         OffsetCommitResponseTopic::default()
             .with_name(topic.name.clone())
+            .with_topic_id(topic.topic_id)
             .with_partitions(partitions.collect())
     });
     OffsetCommitResponse::default()
         .with_topics(topics.collect())
         .with_throttle_time_ms(context.throttle_ms)
+}
+
+/// The topic's name; `None` for an unknown id.
+fn resolve(
+    cluster: &Cluster,
+    context: &RequestContext,
+    topic: &OffsetCommitRequestTopic,
+) -> Option<Arc<str>> {
+    if context.version < COMMIT_BY_TOPIC_ID {
+        return Some(topic.name.as_str().into());
+    }
+    cluster.topics.name_of(topic.topic_id).map(Arc::clone)
+}
+
+/// Kafka appends a commit as one record batch. Version 4.4 rejects an oversized one with UNKNOWN_SERVER_ERROR.
+fn check_size(
+    cluster: &Cluster,
+    context: &RequestContext,
+    request: &OffsetCommitRequest,
+) -> Result<(), ResponseError> {
+    let mut size = BATCH_OVERHEAD;
+    for topic in &request.topics {
+        let Some(name) = resolve(cluster, context, topic) else {
+            continue;
+        };
+        let lengths = topic.partitions.iter().map(|partition| {
+            partition
+                .committed_metadata
+                .as_ref()
+                .map_or(0, |metadata| metadata.len())
+        });
+        size += lengths
+            .filter(|length| *length <= MAX_METADATA)
+            .map(|length| RECORD_OVERHEAD + request.group_id.len() + name.len() + length)
+            .sum::<usize>();
+    }
+    if size > cluster.groups.settings.max_commit_bytes {
+        return Err(ResponseError::UnknownServerError);
+    }
+    Ok(())
 }
 
 /// Whether who commits may. Without a generation it is a consumer that does not take part in the group, and is let in
@@ -128,6 +183,7 @@ fn commit(
         offset: asked.committed_offset,
         leader_epoch: asked.committed_leader_epoch,
         metadata: metadata.to_owned(),
+        time: context.now,
     };
     let group = request.group_id.as_str();
     cluster.groups.change_or_create(group, |group| {

@@ -74,12 +74,14 @@ impl TestBroker {
         partition: i32,
         offset: i64,
     ) -> Result<(), Error> {
+        let time = self.shared().now();
         let mut cluster = self.shared().cluster();
         find(&mut cluster, topic, partition)?;
         let committed = Committed {
             offset,
             leader_epoch: -1,
             metadata: String::new(),
+            time,
         };
         cluster.groups.change_or_create(group, |group| {
             group.offsets.set(topic, partition, committed);

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What is committed for one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,6 +9,8 @@ pub(crate) struct Committed {
     /// The epoch of the last record consumed; -1 if it was not told (KIP-320).
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: String,
+    /// When it was committed.
+    pub(crate) time: Duration,
 }
 
 /// What a group has committed.
@@ -34,6 +37,14 @@ impl Offsets {
             let partitions = partitions.iter();
             (&**topic, partitions.map(|(index, found)| (*index, found)))
         })
+    }
+
+    /// Removes the offsets that were committed at or before `time`.
+    pub(super) fn expire(&mut self, time: Duration) {
+        self.by_topic.retain(|_, partitions| {
+            partitions.retain(|_, committed| committed.time > time);
+            !partitions.is_empty()
+        });
     }
 
     pub(super) fn forget_topic(&mut self, topic: &str) {

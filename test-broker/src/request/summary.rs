@@ -76,8 +76,12 @@ impl Request {
             Self::OffsetCommit(request) => {
                 let all = request.topics.iter().flat_map(|topic| {
                     topic.partitions.iter().map(|partition| {
-                        let key =
-                            TopicPartition::new(topic.name.as_str(), partition.partition_index);
+                        let index = partition.partition_index;
+                        let key = if topic.topic_id.is_nil() {
+                            TopicPartition::new(topic.name.as_str(), index)
+                        } else {
+                            topics.label((topic.topic_id, index))
+                        };
                         (key, partition.committed_offset)
                     })
                 });

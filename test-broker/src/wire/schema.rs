@@ -471,7 +471,8 @@ static OFFSET_COMMIT: Layout = layout(
         since(Shape::Text, 7),
         span(INT64, 2, 4),
         field(list(&[
-            field(Shape::Text),
+            span(Shape::Text, 0, 9),
+            since(UUID, 10),
             field(list(&[
                 field(INT32),
                 field(INT64),
