@@ -1,5 +1,6 @@
 //! A client for everything but fetching, on a connection of its own: a lookup behind a long poll would wait as long as that.
 
+mod offset_commit;
 mod pool;
 #[cfg(test)]
 mod sasl_tests;
@@ -140,6 +141,24 @@ impl ControlClient {
     where
         R::Response: Send + 'static,
     {
+        self.call_with::<R>(version, limit, |out| {
+            request
+                .encode(out, version)
+                .map_err(|error| error.to_string())
+        })
+        .await
+    }
+
+    /// Like [`call_version`](Self::call_version), with the body that `write` appends.
+    async fn call_with<R: Request>(
+        &self,
+        version: i16,
+        limit: Duration,
+        write: impl FnOnce(&mut BytesMut) -> Result<(), String>,
+    ) -> Result<R::Response, WireError>
+    where
+        R::Response: Send + 'static,
+    {
         let api = api::<R>();
         let Some(schema) = guard::response(api) else {
             return Err(WireError::Unguarded { api });
@@ -153,7 +172,7 @@ impl ControlClient {
             client_id: &self.shared.client_id,
         };
         let mut frame = BytesMut::new();
-        header::append_request(self.peer(), api, version, header, request, &mut frame)?;
+        header::append_body::<R>(self.peer(), api, version, header, &mut frame, write)?;
         let (answered, answer) = oneshot::channel();
         let peer = self.peer().clone();
         let call = task::Call {

@@ -8,6 +8,9 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::Request;
 use kafka_types::Peer;
 
+/// An empty list of tagged fields (KIP-482).
+pub(super) const NO_TAGS: u8 = 0;
+
 /// What the header of a request says.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestHeader<'a> {
@@ -72,10 +75,25 @@ pub(super) fn append_request<R: Request>(
     request: &R,
     out: &mut BytesMut,
 ) -> Result<(), WireError> {
+    append_body::<R>(peer, api, version, header, out, |out| {
+        request
+            .encode(out, version)
+            .map_err(|error| error.to_string())
+    })
+}
+
+/// Appends one frame with the header of `R` and the body that `write` appends.
+pub(super) fn append_body<R: Request>(
+    peer: &Peer,
+    api: ApiKey,
+    version: i16,
+    header: RequestHeader<'_>,
+    out: &mut BytesMut,
+    write: impl FnOnce(&mut BytesMut) -> Result<(), String>,
+) -> Result<(), WireError> {
     let appended = append_frame(out, |out| {
         header.encode(api, version, R::header_version(version) >= 2, out)?;
-        let encoded = request.encode(out, version);
-        encoded.map_err(|error| Unencodable(error.to_string()))
+        write(out).map_err(Unencodable)
     });
     appended.map_err(|Unencodable(reason)| WireError::Encode {
         peer: peer.clone(),
@@ -83,6 +101,16 @@ pub(super) fn append_request<R: Request>(
         version,
         reason: reason.into(),
     })
+}
+
+/// The length of a compact string or array (KIP-482).
+pub(super) fn put_length(out: &mut BytesMut, length: usize) {
+    let mut rest = length + 1;
+    while rest >= 0x80 {
+        out.put_u8(rest as u8 | 0x80);
+        rest >>= 7;
+    }
+    out.put_u8(rest as u8);
 }
 
 /// The word of the crate's encoder, whose error has no type.

@@ -8,10 +8,9 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::ApiKey;
 
 use super::{PartitionKey, RENEWAL_SINCE};
-use crate::header::{RequestHeader, TooLong, append_frame};
+use crate::header::{NO_TAGS, RequestHeader, TooLong, append_frame, put_length};
 
 const GAP: i8 = 0;
-const NO_TAGS: u8 = 0;
 
 /// What the broker should do with a delivered record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -159,14 +158,4 @@ fn put_batches(out: &mut BytesMut, batches: &[AcknowledgementBatch]) {
 
 fn put_saturated(out: &mut BytesMut, value: impl TryInto<i32>) {
     out.put_i32(value.try_into().unwrap_or(i32::MAX));
-}
-
-/// The length of a compact string or array (KIP-482).
-fn put_length(out: &mut BytesMut, length: usize) {
-    let mut rest = length + 1;
-    while rest >= 0x80 {
-        out.put_u8(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.put_u8(rest as u8);
 }
