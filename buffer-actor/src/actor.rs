@@ -12,7 +12,7 @@ use std::time::Instant;
 
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Message, Recipient};
 use actor_kit::{Alarm, Command, Stop, Vital};
-use kafka_types::{ErrorCode, NodeId, TopicPartition};
+use kafka_types::{ClusterSnapshot, ErrorCode, NodeId, TopicPartition};
 use tokio::sync::oneshot;
 use tracing::{debug, error, warn};
 
@@ -56,6 +56,8 @@ pub struct BufferActor {
     memory: Memory,
     shared: SharedState,
     neighbours: Neighbours,
+    /// The source of the partitions' topic ids.
+    cluster: Arc<ClusterSnapshot>,
     abandoned: Option<Recipient<Abandoned>>,
     /// By slot.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
@@ -94,6 +96,7 @@ impl BufferActor {
             memory,
             shared,
             neighbours,
+            cluster: Arc::default(),
             abandoned: None,
             states: Vec::new(),
             waiting: BTreeMap::new(),
@@ -331,6 +334,7 @@ impl BufferActor {
         }
         for (id, name) in &added {
             let state = Arc::new(self.shared.partition(name.clone()));
+            state.identify(&self.cluster);
             self.shared.insert(Arc::clone(&state));
             if self.states.len() <= id.slot() {
                 self.states.resize(id.slot() + 1, None);

@@ -4,6 +4,7 @@
 mod end;
 mod lease;
 mod progress;
+mod topic_id;
 mod unbuffered;
 
 mod notices;

@@ -4,6 +4,7 @@
 //! brokers; the actor performs the I/O.
 
 mod actor;
+mod buffer;
 mod codec;
 mod failure;
 mod listing;

@@ -1,6 +1,9 @@
 //! What others found out about the cluster: positions, leaders, errors, topics that were made anew.
 
+use std::sync::Arc;
+
 use actix::{Context, Handler};
+use kafka_types::ClusterSnapshot;
 
 use super::BufferActor;
 use crate::error::PartitionError;
@@ -8,6 +11,16 @@ use crate::messages::{
     CommittedFound, EpochsEnd, IdChange, LeadersChanged, PositionsFound, ReportError,
     TopicIdChanged, TopicsRecreated, WakeReader,
 };
+
+impl BufferActor {
+    /// Labels the partitions' offsets with the topic ids of `cluster`. A changed id must have been reported by [`TopicIdChanged`].
+    pub fn identify_topics(&mut self, cluster: Arc<ClusterSnapshot>) {
+        for (_, state) in self.states.iter().flatten() {
+            state.identify(&cluster);
+        }
+        self.cluster = cluster;
+    }
+}
 
 impl Handler<LeadersChanged> for BufferActor {
     type Result = ();
@@ -34,12 +47,16 @@ impl Handler<TopicIdChanged> for BufferActor {
     fn handle(&mut self, message: TopicIdChanged, ctx: &mut Context<Self>) {
         let TopicIdChanged { partitions, change } = message;
         let states = partitions.iter().filter_map(|id| self.state(*id));
-        let errors: Vec<_> = states
-            .map(|state| PartitionError::TopicIdChanged {
-                partition: state.name().clone(),
-                position: state.offsets().given,
-            })
+        let positions: Vec<_> = states
+            .map(|state| (Arc::clone(state), state.offsets().given))
             .collect();
+        let errors = positions
+            .iter()
+            .map(|(state, position)| PartitionError::TopicIdChanged {
+                partition: state.name().clone(),
+                position: *position,
+            });
+        let errors: Vec<_> = errors.collect();
         let shared = self.shared.clone();
         Self::handle(self, ctx, |machine, now, effects| {
             if machine.topic_id_changed(now, partitions.clone(), change, effects) {
@@ -47,8 +64,9 @@ impl Handler<TopicIdChanged> for BufferActor {
                 machine.wake_reader(effects);
             }
         });
-        for state in partitions.iter().filter_map(|id| self.state(*id)) {
-            shared.topic_id_changed(state);
+        for (state, position) in positions {
+            state.remember_predecessor(position);
+            shared.topic_id_changed(&state);
         }
     }
 }

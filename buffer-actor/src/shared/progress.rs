@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use super::topic_id::TopicIds;
 use super::{Offsets, PartitionState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
@@ -24,6 +25,7 @@ pub(super) struct Progress {
     pub(super) has_foreign_epochs: bool,
     /// The offset that the coordinator stored last.
     pub(super) committed: Option<i64>,
+    pub(super) topic_ids: TopicIds,
 }
 
 /// `enable.auto.offset.store`.
@@ -51,6 +53,7 @@ impl Progress {
             is_blocked: false,
             has_foreign_epochs: false,
             committed: None,
+            topic_ids: TopicIds::UNKNOWN,
         }
     }
 
