@@ -1,5 +1,6 @@
 //! The shell of the coordinator: messages and answers in, the machine's effects out, on a connection of its own.
 
+mod commits;
 mod report;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -12,7 +13,9 @@ use actix::{
     SpawnHandle,
 };
 use actor_kit::{Alarm, Command, Stop, Vital};
-use buffer_actor::messages::{Assign, CommittedFound, LookUpCommitted, ReportError, WakeReader};
+use buffer_actor::messages::{
+    Assign, CommittedFound, LookUpCommitted, MetadataStale, ReportError, WakeReader,
+};
 use buffer_actor::{PartitionError, SharedState, Start};
 use kafka_types::{ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
@@ -23,15 +26,15 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info, warn};
 
 use crate::assign::AssignError;
-use crate::codec;
+use crate::codec::{self, Turnstile};
 use crate::config::GroupConfig;
-use crate::error::{GroupError, list};
+use crate::error::GroupError;
 use crate::holdings::Holdings;
 use crate::lasting_failure::LastingFailure;
 use crate::machine::CoordinatorMachine;
 use crate::messages::{
-    Close, Commit, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts,
-    GetGroupMetadata, GroupFailed, Rebalance, Subscribe, ToCommit, Unsubscribe,
+    Close, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts, GetGroupMetadata,
+    GroupFailed, Rebalance, Subscribe, Unsubscribe,
 };
 use crate::model::{Answer, AskId, CallId, Effect, LeaveOption, Note, Request};
 use crate::poll_clock::PollClock;
@@ -68,13 +71,15 @@ pub struct CoordinatorActor {
     neighbours: Neighbours,
     shared: SharedState,
     poll_clock: PollClock,
+    metadata_stale: Option<Recipient<MetadataStale>>,
     pool: Pool,
+    turnstile: Arc<Turnstile>,
     max_idle: Option<Duration>,
     /// Requests on their way to the coordinator.
     in_flight: BTreeMap<AskId, (SpawnHandle, Peer)>,
     holdings: Holdings,
     calls: u64,
-    commits: HashMap<CallId, oneshot::Sender<Result<(), GroupError>>>,
+    commits: HashMap<CallId, commits::Call>,
     fetches: HashMap<CallId, oneshot::Sender<Result<Committed, GroupError>>>,
     closing: Option<oneshot::Sender<()>>,
     alarm: Alarm,
@@ -105,7 +110,9 @@ impl CoordinatorActor {
             neighbours,
             shared,
             poll_clock,
+            metadata_stale: None,
             pool: Pool::default(),
+            turnstile: Arc::default(),
             max_idle: None,
             in_flight: BTreeMap::new(),
             calls: 0,
@@ -130,6 +137,13 @@ impl CoordinatorActor {
     #[must_use]
     pub fn with_max_idle(mut self, max_idle: Option<Duration>) -> Self {
         self.max_idle = max_idle;
+        self
+    }
+
+    /// Requests a metadata refresh when a commit finds that a topic has been deleted or recreated.
+    #[must_use]
+    pub fn reporting_stale_metadata(mut self, metadata: Recipient<MetadataStale>) -> Self {
+        self.metadata_stale = Some(metadata);
         self
     }
 
@@ -184,6 +198,7 @@ impl CoordinatorActor {
             } => self.ask(id, peer, request, limit, ctx),
             Effect::Disconnect => {
                 self.pool = Pool::default();
+                self.turnstile = Arc::default();
                 for (id, (handle, peer)) in std::mem::take(&mut self.in_flight) {
                     ctx.cancel_future(handle);
                     let gone = Err(WireError::ShutDown { peer });
@@ -219,24 +234,12 @@ impl CoordinatorActor {
                 &partitions,
                 self.machine.is_subscribed() || self.closing.is_some(),
             ),
-            Effect::Committed(call, result) => {
-                let is_awaited = self
-                    .commits
-                    .get(&call)
-                    .is_some_and(|reply| !reply.is_closed());
-                let (result, uncovered) = self.holdings.end_commit(call, result, is_awaited);
-                if !uncovered.is_empty() {
-                    warn!(
-                        group = &*self.config.group_id,
-                        partitions = list(&uncovered),
-                        "partitions were revoked before their records were committed; the records will be redelivered"
-                    );
-                }
-                if let Some(reply) = self.commits.remove(&call) {
-                    // whoever stopped waiting does not mind
-                    let _ = reply.send(result);
+            Effect::RefreshMetadata(partition) => {
+                if let Some(metadata) = &self.metadata_stale {
+                    metadata.do_send(MetadataStale(partition));
                 }
             }
+            Effect::Committed(call, outcome) => self.end_commit(call, outcome),
             Effect::Fetched(call, result) => {
                 if let Some(reply) = self.fetches.remove(&call) {
                     let _ = reply.send(result);
@@ -315,7 +318,7 @@ impl CoordinatorActor {
             // at once, so that all requests to the coordinator share one connection and keep their order
             self.pool.keep(now(), link.clone());
         }
-        let asking = call(link, request, limit, config);
+        let asking = call(link, Arc::clone(&self.turnstile), request, limit, config);
         let handle = ctx.spawn(wrap_future::<_, Self>(asking).map(
             move |answer: Result<Answer, WireError>, actor, ctx| {
                 if let Some((_, link)) = actor.in_flight.remove(&id).zip(kept) {
@@ -350,12 +353,13 @@ impl CoordinatorActor {
 
 async fn call(
     link: Link,
+    turnstile: Arc<Turnstile>,
     request: Request,
     limit: Duration,
     config: Arc<GroupConfig>,
 ) -> Result<Answer, WireError> {
     let client = link.client().await?;
-    codec::ask(client, request, &config, limit).await
+    codec::ask(client, &turnstile, request, &config, limit).await
 }
 
 fn now() -> Instant {
@@ -387,7 +391,15 @@ impl Actor for CoordinatorActor {
                 return;
             };
             let link = Link::new(peer, options);
-            if let Err(error) = call(link, request, config.request_timeout, config).await {
+            if let Err(error) = call(
+                link,
+                Arc::default(),
+                request,
+                config.request_timeout,
+                config,
+            )
+            .await
+            {
                 warn!(%error, "the failed consumer could not leave its group; its session will expire");
             }
         });
@@ -475,31 +487,6 @@ impl Handler<Confirm> for CoordinatorActor {
     fn handle(&mut self, message: Confirm, ctx: &mut Context<Self>) {
         self.run(ctx, |machine, now, effects| {
             machine.confirmed(now, message.0, effects);
-        });
-    }
-}
-
-impl Handler<Commit> for CoordinatorActor {
-    type Result = ();
-
-    fn handle(&mut self, message: Commit, ctx: &mut Context<Self>) {
-        let is_subscribed = self.machine.is_subscribed();
-        let is_of_all = !matches!(message.offsets, ToCommit::Chosen(_));
-        let offsets = match self.holdings.to_commit(message.offsets, is_subscribed) {
-            Ok(offsets) => offsets,
-            Err(error) => {
-                // whoever stopped waiting does not mind
-                let _ = message.reply.send(Err(error));
-                return;
-            }
-        };
-        let call = self.next_call();
-        self.commits.insert(call, message.reply);
-        if is_of_all {
-            self.holdings.begin_commit(call);
-        }
-        self.run(ctx, |machine, now, effects| {
-            machine.commit(now, call, offsets, effects);
         });
     }
 }

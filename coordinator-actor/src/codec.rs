@@ -1,5 +1,7 @@
 //! Between the machine's requests and answers and those of the wire, in whatever version the coordinator has.
 
+mod commit;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +9,6 @@ use std::time::Duration;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
-use kafka_protocol::messages::offset_commit_request::{
-    OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-};
 use kafka_protocol::messages::offset_fetch_request::{
     OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
 };
@@ -17,17 +16,19 @@ use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
     ApiKey, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, FindCoordinatorResponse,
     GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-    OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, TopicName,
+    OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, TopicName,
 };
 use kafka_protocol::protocol::{Message, StrBytes};
 use kafka_types::{Address, ErrorCode, Peer, TopicPartition};
 use kafka_wire::WireError;
 use kafka_wire::control::ControlClient;
+use tokio::sync::Mutex;
+use tokio::task::coop::unconstrained;
 
 use crate::config::GroupConfig;
 use crate::model::{
     Answer, ConsumerHeartbeat, ConsumerHeartbeatAnswer, Fetched, Identity, JoinGroup, Joined,
-    OffsetAndMetadata, Offsets, Request, SyncGroup,
+    OffsetAndMetadata, Request, SyncGroup,
 };
 
 /// The type of the groups that consumers form.
@@ -45,13 +46,25 @@ const BATCHED_FETCH: i16 = 8;
 /// OffsetFetch names the member from here on (KIP-848).
 const MEMBER_FETCHES: i16 = 9;
 
-/// Asks, and makes sense of the answer.
+/// Keeps the requests to the coordinator in order. A commit may need a Metadata request first, and a JoinGroup request that
+/// overtook it would block the connection for a whole rebalance.
+pub(crate) type Turnstile = Mutex<()>;
+
+/// Sends a request and decodes the response.
 pub(crate) async fn ask(
     client: &ControlClient,
+    turnstile: &Turnstile,
     request: Request,
     config: &GroupConfig,
     limit: Duration,
 ) -> Result<Answer, WireError> {
+    // FindCoordinator has its own connection.
+    if !matches!(
+        request,
+        Request::OffsetCommit { .. } | Request::FindCoordinator
+    ) {
+        drop(unconstrained(turnstile.lock()).await);
+    }
     match request {
         Request::FindCoordinator => find_coordinator(client, &config.group_id, limit)
             .await
@@ -66,7 +79,8 @@ pub(crate) async fn ask(
             consumer_heartbeat(client, heartbeat, config, limit).await
         }
         Request::OffsetCommit { identity, offsets } => {
-            offset_commit(client, identity.as_ref(), offsets, config, limit).await
+            let turn = unconstrained(turnstile.lock()).await;
+            commit::send(client, turn, identity.as_ref(), offsets, config, limit).await
         }
         Request::OffsetFetch {
             identity,
@@ -304,55 +318,6 @@ async fn consumer_heartbeat(
         )),
     };
     Ok(Answer::ConsumerHeartbeat(answer))
-}
-
-async fn offset_commit(
-    client: &ControlClient,
-    identity: Option<&Identity>,
-    offsets: Offsets,
-    config: &GroupConfig,
-    limit: Duration,
-) -> Result<Answer, WireError> {
-    let version = client.version::<OffsetCommitRequest>()?;
-    let mut topics: BTreeMap<Arc<str>, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
-    for (name, offset) in offsets {
-        let mut partition = OffsetCommitRequestPartition::default()
-            .with_partition_index(name.partition())
-            .with_committed_offset(offset.offset)
-            .with_committed_metadata(Some(StrBytes::from_string(offset.metadata)));
-        if version >= 6 {
-            partition.committed_leader_epoch = offset.leader_epoch.unwrap_or(-1);
-        }
-        topics
-            .entry(name.shared_topic())
-            .or_default()
-            .push(partition);
-    }
-    let topics = topics.into_iter().map(|(name, partitions)| {
-        OffsetCommitRequestTopic::default()
-            .with_name(TopicName(text(&name)))
-            .with_partitions(partitions)
-    });
-    let mut request = OffsetCommitRequest::default()
-        .with_group_id(group(config))
-        .with_generation_id_or_member_epoch(identity.map_or(-1, |identity| identity.epoch))
-        .with_member_id(
-            identity.map_or_else(StrBytes::default, |identity| text(&identity.member_id)),
-        )
-        .with_topics(topics.collect());
-    if version >= 7 && identity.is_some() {
-        request.group_instance_id = instance_id(config);
-    }
-    let response = client.call_version(version, &request, limit).await?;
-    let mut codes = BTreeMap::new();
-    for topic in response.topics {
-        let name: Arc<str> = topic.name.as_str().into();
-        for partition in topic.partitions {
-            let partition_name = TopicPartition::new(Arc::clone(&name), partition.partition_index);
-            codes.insert(partition_name, ErrorCode(partition.error_code));
-        }
-    }
-    Ok(Answer::OffsetCommit(codes))
 }
 
 async fn offset_fetch(

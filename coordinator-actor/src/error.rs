@@ -139,6 +139,30 @@ pub enum GroupError {
         /// The broker's error code.
         error: ErrorCode,
     },
+    /// The offset belongs to a deleted topic. Committed to the new topic of the same name, it would skip records.
+    #[error(
+        "group {group}: the offset of {partition} was not committed because it belongs to a topic that has been deleted and \
+         recreated (UNKNOWN_TOPIC_ID); poll, and commit the offsets of the new topic"
+    )]
+    #[non_exhaustive]
+    TopicRecreated {
+        /// `group.id`.
+        group: Arc<str>,
+        /// The partition.
+        partition: TopicPartition,
+    },
+    /// A processor could not make the last commit before it stopped or released partitions.
+    #[error(
+        "the final commit of {} failed, so records finished since the previous commit will be redelivered: {source}",
+        list(partitions)
+    )]
+    #[non_exhaustive]
+    FinalCommitFailed {
+        /// The partitions that were not committed, sorted.
+        partitions: Vec<TopicPartition>,
+        /// The cause.
+        source: Box<Self>,
+    },
     /// OffsetFetch returned an error.
     #[error("group {group}: OffsetFetch failed: {error}")]
     OffsetsUnreadable {
@@ -178,6 +202,19 @@ pub enum GroupError {
 }
 
 impl GroupError {
+    /// Wraps the error of a final commit, except [`CommitFailed`](Self::CommitFailed), on which applications match.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn in_final_commit(self, partitions: Vec<TopicPartition>) -> Self {
+        match self {
+            Self::CommitFailed { .. } => self,
+            source => Self::FinalCommitFailed {
+                partitions,
+                source: Box::new(source),
+            },
+        }
+    }
+
     /// Whether the same call may succeed later.
     pub const fn is_retriable(&self) -> bool {
         match self {
@@ -188,6 +225,7 @@ impl GroupError {
             Self::OffsetRefused { error, .. } | Self::OffsetsUnreadable { error, .. } => {
                 error.is_retriable()
             }
+            Self::FinalCommitFailed { source, .. } => source.is_retriable(),
             _ => false,
         }
     }

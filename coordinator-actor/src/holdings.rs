@@ -6,9 +6,10 @@ use std::sync::Arc;
 use buffer_actor::{CommittedOffset, PartitionState, SharedState};
 use kafka_types::{ErrorCode, TopicPartition};
 
+use crate::commit::{BoundOffset, BoundOffsets};
 use crate::error::GroupError;
-use crate::messages::ToCommit;
-use crate::model::{CallId, OffsetAndMetadata, Offsets, RebalanceEvent};
+use crate::messages::Selection;
+use crate::model::{CallId, Offsets, RebalanceEvent};
 
 /// What the length of a string is written in. A broker may close the connection for one that it cannot read.
 const LONGEST_METADATA: usize = i16::MAX as usize;
@@ -73,7 +74,7 @@ impl Holdings {
     }
 
     /// The coordinator has stored these offsets.
-    pub(crate) fn acknowledge(&self, offsets: &[(TopicPartition, i64)]) {
+    pub(crate) fn acknowledge(&self, offsets: &BoundOffsets) {
         for (name, offset) in offsets {
             self.shared.committed(name);
             let assigned = self.shared.get(name);
@@ -83,7 +84,10 @@ impl Holdings {
                 self.released.get(name),
             ];
             for state in states.into_iter().flatten() {
-                state.acknowledge(*offset);
+                // The topic may have been recreated since the offset was stored.
+                if offset.topic_id.is_none() || offset.topic_id == state.topic_id() {
+                    state.acknowledge(offset.next.offset);
+                }
             }
         }
     }
@@ -149,7 +153,7 @@ impl Holdings {
     }
 
     /// Offsets that were processed of these, or of all.
-    pub(crate) fn processed(&self, partitions: Option<&[TopicPartition]>) -> Offsets {
+    pub(crate) fn processed(&self, partitions: Option<&[TopicPartition]>) -> BoundOffsets {
         let states = match partitions {
             None => {
                 // The buffer may not have removed revoked partitions yet.
@@ -166,10 +170,7 @@ impl Holdings {
                 states.collect()
             }
         };
-        let offsets = states
-            .iter()
-            .filter_map(|state| Some(entry(state, state.auto_commit_offset()?)));
-        offsets.collect()
+        BoundOffset::read(&states, PartitionState::auto_commit_offset)
     }
 
     /// The offsets that a commit of the application is of.
@@ -178,19 +179,19 @@ impl Holdings {
     /// It chose a partition that is not this member's, or metadata that no request can carry.
     pub(crate) fn to_commit(
         &self,
-        wanted: ToCommit,
+        wanted: Selection,
         is_subscribed: bool,
-    ) -> Result<Offsets, GroupError> {
+    ) -> Result<BoundOffsets, GroupError> {
         let is_own = |name: &TopicPartition| {
             !is_subscribed || self.assigned.contains(name) || self.leaving.contains_key(name)
         };
         let mut offsets = match wanted {
-            ToCommit::Chosen(offsets) => return self.check(offsets, is_own),
-            ToCommit::Given(offsets) => offsets,
-            ToCommit::GivenByNow => given(&self.shared.all()),
+            Selection::Chosen(offsets) => return self.check(offsets, is_own),
+            Selection::Delivered(offsets) => offsets,
+            Selection::DeliveredByNow => BoundOffset::delivered(&self.shared.all()),
         };
         // what was taken away does not move any more
-        for (name, offset) in given(self.leaving.values()) {
+        for (name, offset) in BoundOffset::delivered(self.leaving.values()) {
             offsets.entry(name).or_insert(offset);
         }
         // the buffer may not have heard yet of what was taken away
@@ -207,10 +208,10 @@ impl Holdings {
 
     fn check(
         &self,
-        mut chosen: Offsets,
+        mut chosen: BoundOffsets,
         is_own: impl Fn(&TopicPartition) -> bool,
-    ) -> Result<Offsets, GroupError> {
-        for (partition, offset) in &chosen {
+    ) -> Result<BoundOffsets, GroupError> {
+        for (partition, BoundOffset { next: offset, .. }) in &chosen {
             let (group, partition) = (Arc::clone(&self.group), partition.clone());
             if !is_own(&partition) || self.is_stale(&partition, offset.offset) {
                 return Err(GroupError::NotAssigned { group, partition });
@@ -223,8 +224,10 @@ impl Holdings {
                 });
             }
         }
-        for (name, next) in &mut chosen {
-            if let Some(state) = self.shared.owned(name) {
+        for (name, BoundOffset { next, topic_id }) in &mut chosen {
+            if let Some(state) = self.shared.owned(name)
+                && (topic_id.is_none() || *topic_id == state.topic_id())
+            {
                 next.leader_epoch.take_if(|_| state.has_foreign_epochs());
                 // The next automatic commit must not undo this one.
                 state.store(CommittedOffset {
@@ -253,16 +256,6 @@ impl Holdings {
 /// Offsets that were given of these. Who commits them says that they are processed; else the next automatic commit would take that
 /// back.
 pub fn given<'a>(states: impl IntoIterator<Item = &'a Arc<PartitionState>>) -> Offsets {
-    let states = states.into_iter();
-    states
-        .filter_map(|state| Some(entry(state, state.begin_commit()?)))
-        .collect()
-}
-
-fn entry(state: &PartitionState, next: CommittedOffset) -> (TopicPartition, OffsetAndMetadata) {
-    let offset = OffsetAndMetadata {
-        leader_epoch: next.leader_epoch.filter(|_| !state.has_foreign_epochs()),
-        ..next.offset.into()
-    };
-    (state.name().clone(), offset)
+    let offsets = BoundOffset::delivered(states).into_iter();
+    offsets.map(|(name, bound)| (name, bound.next)).collect()
 }

@@ -5,6 +5,7 @@
 mod actor;
 pub mod assign;
 mod codec;
+mod commit;
 mod config;
 mod error;
 mod holdings;
@@ -19,6 +20,8 @@ mod stats;
 pub use actor::{CoordinatorActor, LinkOptions, Neighbours};
 #[doc(hidden)]
 pub use codec::find_coordinator;
+#[doc(hidden)]
+pub use commit::{BoundOffset, BoundOffsets, CommitOutcome};
 pub use config::{GroupConfig, GroupProtocol};
 pub use error::GroupError;
 #[doc(hidden)]

@@ -19,7 +19,7 @@ mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actor_kit::Jitter;
 use buffer_actor::{FetchEpoch, PartitionId};
@@ -40,10 +40,11 @@ use self::offsets::CommittedOffsets;
 use self::parts::Parts;
 use self::requests::Requests;
 use crate::assign::AssignError;
+use crate::commit::BoundOffsets;
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{
-    Answer, AskId, CallId, Effect, EventId, GroupMetadata, LastPoll, LeaveOption, Offsets, Request,
+    Answer, AskId, CallId, Effect, EventId, GroupMetadata, LastPoll, LeaveOption, Request,
     Subscription,
 };
 use crate::stats::{GroupCounts, GroupStats};
@@ -254,6 +255,11 @@ impl CoordinatorMachine {
         self.member.is_subscribed()
     }
 
+    /// Whether commits wait for the end of a rebalance.
+    pub(crate) fn are_commits_held(&self) -> bool {
+        self.member.will_know_who()
+    }
+
     /// Partitions were taken away that the application still has to let go.
     #[cfg(test)]
     pub(crate) fn is_handing_over(&self) -> bool {
@@ -366,10 +372,14 @@ impl CoordinatorMachine {
         &mut self,
         now: Instant,
         call: CallId,
-        offsets: Offsets,
+        offsets: BoundOffsets,
+        timeout: Option<Duration>,
         effects: &mut Vec<Effect>,
     ) {
-        let deadline = now + self.config.api_timeout;
+        let deadline = now
+            + timeout
+                .unwrap_or(Duration::MAX)
+                .min(self.config.api_timeout);
         self.commits.insert(Who::Call(call), offsets, deadline);
         self.commits.also_await(self.member.seat().draining());
         self.handle(now, effects, |_, _| ());
@@ -380,7 +390,7 @@ impl CoordinatorMachine {
         &mut self,
         now: Instant,
         partitions: Option<&[TopicPartition]>,
-        offsets: Offsets,
+        offsets: BoundOffsets,
         effects: &mut Vec<Effect>,
     ) {
         match (partitions, &mut self.closing) {

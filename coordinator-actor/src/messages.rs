@@ -9,6 +9,7 @@ use buffer_actor::PartitionState;
 use kafka_types::TopicPartition;
 use tokio::sync::oneshot;
 
+use crate::commit::{BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
 use crate::model::{
     EventId, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, RebalanceEvent, Subscription,
@@ -56,6 +57,52 @@ pub enum ToCommit {
     /// The same of when this is handled: it waited for what the application had asked for before.
     GivenByNow,
 }
+
+/// Handle -> Coordinator, *ask* by `reply`: like [`Commit`], for offsets that the caller has bound to their topic ids.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct CommitBound {
+    /// The offsets.
+    pub offsets: Selection,
+    /// Applies if it is shorter than `default.api.timeout.ms`.
+    pub timeout: Option<Duration>,
+    /// Receives the outcome.
+    pub reply: oneshot::Sender<CommitOutcome>,
+}
+
+impl CommitBound {
+    /// Creates the message.
+    pub const fn new(
+        offsets: Selection,
+        timeout: Option<Duration>,
+        reply: oneshot::Sender<CommitOutcome>,
+    ) -> Self {
+        Self {
+            offsets,
+            timeout,
+            reply,
+        }
+    }
+}
+
+/// The offsets of a [`CommitBound`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Selection {
+    /// As [`ToCommit::Chosen`].
+    Chosen(BoundOffsets),
+    /// As [`ToCommit::Given`].
+    Delivered(BoundOffsets),
+    /// As [`ToCommit::GivenByNow`].
+    DeliveredByNow,
+}
+
+/// Handle -> Coordinator, *ask*: do commits wait for the end of a rebalance? A [`Close`] ends that wait.
+#[derive(Debug, Default, Message)]
+#[rtype(result = "bool")]
+#[non_exhaustive]
+pub struct AreCommitsHeld;
 
 /// What the group committed, by partition; `None` for one of which it committed nothing.
 pub type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;

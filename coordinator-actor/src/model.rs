@@ -13,6 +13,7 @@ use metadata_actor::messages::WatchTopics;
 use regex::Regex;
 use uuid::Uuid;
 
+use crate::commit::{BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
 
 /// A partition's committed offset.
@@ -161,7 +162,7 @@ pub(crate) enum Request {
     ConsumerHeartbeat(ConsumerHeartbeat),
     OffsetCommit {
         identity: Option<Identity>,
-        offsets: Offsets,
+        offsets: BoundOffsets,
     },
     OffsetFetch {
         identity: Option<Identity>,
@@ -300,11 +301,13 @@ pub(crate) enum Effect {
     /// Find out whether these revoked partitions have delivered, uncommitted records, and call the machine's `inspected`.
     Inspect(Vec<TopicPartition>),
     /// The coordinator has stored these offsets.
-    Acknowledged(Vec<(TopicPartition, i64)>),
+    Acknowledged(BoundOffsets),
+    /// To metadata: the coordinator does not know this partition, so its topic may have been deleted or recreated.
+    RefreshMetadata(TopicPartition),
     /// The application may start no more commits for these partitions.
     Release(Vec<TopicPartition>),
     /// To who called.
-    Committed(CallId, Result<(), GroupError>),
+    Committed(CallId, CommitOutcome),
     /// To who called.
     Fetched(
         CallId,

@@ -62,7 +62,8 @@ impl<R: Route> Wiring<R> {
         let (id, seed) = (id.into_uuid().to_string().into(), fastrand::u64(..));
         let (shared, clock) = (ports.shared.clone(), port.poll_clock.clone());
         let mut actor = CoordinatorActor::new(group, link, neighbours, shared, clock, id, seed)?
-            .with_max_idle(config.connections_max_idle());
+            .with_max_idle(config.connections_max_idle())
+            .reporting_stale_metadata(route.to(&ports.metadata));
         if !config.enable_auto_offset_store() {
             actor.store_offsets_manually();
         }
@@ -156,7 +157,11 @@ impl<R: Route> Wiring<R> {
         let coordinator = ports.coordinator.iter().map(|actor| route.to(actor));
         let share = ports.share.iter().map(|actor| route.to(actor));
         // The facade keeps the broker list for a producer that starts later.
-        let others = [route.to(&ports.fetch), ports.facade.clone().recipient()];
+        let others = [
+            route.to(&ports.fetch),
+            ports.facade.clone().recipient(),
+            ports.buffer.clone().recipient(),
+        ];
         let neighbours = metadata_actor::Neighbours {
             snapshot: coordinator.chain(share).chain(others).collect(),
             found: route.to(&ports.buffer),

@@ -2,16 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use actix::Addr;
 use buffer_actor::messages::Assign;
 use coordinator_actor::messages::{
-    Commit, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupMetadata, Subscribe,
-    ToCommit, Unsubscribe,
+    AreCommitsHeld, CommitBound, Committed, Confirm, EnforceRebalance, FetchCommitted,
+    GetGroupMetadata, Selection, Subscribe, Unsubscribe,
 };
 use coordinator_actor::{
-    CoordinatorActor, EventId, GroupError, GroupMetadata, OffsetAndMetadata, Offsets, Subscription,
-    given,
+    BoundOffset, BoundOffsets, CommitOutcome, CoordinatorActor, EventId, GroupError, GroupMetadata,
+    OffsetAndMetadata, Offsets, Subscription,
 };
 use futures_util::future::Either;
 use kafka_types::TopicPartition;
@@ -117,18 +118,23 @@ impl ConsumerHandle {
     /// In a rebalance the member keeps partitions with uncommitted records until they are committed or the next poll begins, and the
     /// commit is retried. So a loop that commits before each poll processes no record twice.
     ///
+    /// A position in a topic that has been deleted and recreated is left out. One partition's error does not keep the others from
+    /// being committed.
+    ///
     /// # Errors
     /// [`Error::Group`] with [`GroupError::PartitionsRevoked`] if partitions were released before their records were committed;
     /// [`GroupError::CommitFailed`] if the member has been removed from the group; [`GroupError::TimedOut`] after
     /// `default.api.timeout.ms`; [`GroupError::NoGroup`].
     pub fn commit(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
-        self.send_commit(None)
+        let sent = self.send_commit(None, None);
+        async move { Ok(sent.await?.result()?) }
     }
 
     /// Commits these offsets, each the next one to read, as an `i64` or anything else that converts to [`OffsetAndMetadata`].
     ///
     /// # Errors
-    /// As [`commit`](Self::commit); [`Error::NegativeOffset`]; [`GroupError::NotAssigned`] for a released partition.
+    /// As [`commit`](Self::commit); [`Error::NegativeOffset`]; [`GroupError::NotAssigned`] for a released partition;
+    /// [`GroupError::TopicRecreated`] for an offset of a deleted topic.
     pub fn commit_offsets<I, O>(
         &self,
         offsets: I,
@@ -147,26 +153,29 @@ impl ConsumerHandle {
                 partition: partition.clone(),
                 offset: offset.offset,
             }),
-            None => Ok(self.send_commit(Some(offsets))),
+            None => {
+                Ok(self.send_commit(Some(BoundOffset::chosen(&self.ports.shared, offsets)), None))
+            }
         };
-        async move { sent?.await }
+        async move { Ok(sent?.await?.result()?) }
     }
 
     /// Commits behind what was called before. If all of that is done it is no [`Command`](buffer_actor::Command), since no poll need wait for it:
     /// what it commits is known.
-    fn send_commit(
+    pub(crate) fn send_commit(
         &self,
-        offsets: Option<Offsets>,
-    ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        offsets: Option<BoundOffsets>,
+        timeout: Option<Duration>,
+    ) -> impl Future<Output = Result<CommitOutcome>> + Send + 'static + use<> {
         let (reply, answer) = oneshot::channel();
         let shared = &self.ports.shared;
         let is_idle = shared.commands().is_idle();
         let offsets = match offsets {
-            Some(offsets) => ToCommit::Chosen(offsets),
-            None if is_idle => ToCommit::Given(given(&shared.all())),
-            None => ToCommit::GivenByNow,
+            Some(offsets) => Selection::Chosen(offsets),
+            None if is_idle => Selection::Delivered(BoundOffset::delivered(&shared.all())),
+            None => Selection::DeliveredByNow,
         };
-        let commit = Commit { offsets, reply };
+        let commit = CommitBound::new(offsets, timeout, reply);
         let sent = self.coordinator().map(|coordinator| {
             if is_idle {
                 coordinator.do_send(commit);
@@ -177,7 +186,18 @@ impl ConsumerHandle {
         let status = self.ports.status.clone();
         async move {
             sent?;
-            Ok(answer.await.map_err(|_| status.gone())??)
+            answer.await.map_err(|_| status.gone())
+        }
+    }
+
+    /// Whether commits wait for the end of a rebalance.
+    pub(crate) async fn are_commits_held(&self) -> bool {
+        match &self.ports.coordinator {
+            Some(coordinator) => coordinator
+                .send(AreCommitsHeld::default())
+                .await
+                .unwrap_or(false),
+            None => false,
         }
     }
 

@@ -1,6 +1,7 @@
 //! Members of groups: commits, assignment, listeners, faults of the coordinator.
 
 mod churn;
+mod commit_isolation;
 mod commits;
 mod coordinator;
 mod failures;
@@ -11,6 +12,7 @@ mod listener;
 mod membership;
 mod metrics;
 mod pace;
+mod recreated_topics;
 mod sessions;
 mod store;
 mod subscription;

@@ -1,44 +1,76 @@
 //! Commits, in order: one request at a time, and what is asked for meanwhile goes into the next, the newest offset of each
 //! partition. So an older commit never overwrites a newer one, and what waits is bounded by the partitions, not by the calls.
+//!
+//! Partitions succeed and fail independently: a commit ends when each of its partitions has. Offsets that exceed the size limit go
+//! into the following requests.
+
+mod codes;
+mod response;
+mod size;
+mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
+use kafka_types::{ClusterSnapshot, TopicPartition};
 use kafka_wire::WireError;
 
+use self::size::{SizeLimit, Split};
+use self::topics::MissingPartitions;
 use super::context::{Context, Retry};
-use super::finder::refused;
+use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
-use crate::model::{Answer, AskId, CallId, Effect, Identity, Note, Offsets, Request};
+use crate::model::{AskId, CallId, Effect, Identity, Note, Request};
 
 #[derive(Debug, Default)]
 pub(super) struct Commits {
     in_flight: Option<InFlight>,
     queued: Batch,
     retry: Retry,
+    size: SizeLimit,
+    missing: MissingPartitions,
 }
 
 #[derive(Debug)]
 struct InFlight {
     id: AskId,
+    /// Includes the deferred offsets.
     batch: Batch,
+    split: Split,
     identity: Option<Identity>,
-    /// Not this member's any more: a second attempt could undo what the next owner committed.
-    let_go: BTreeSet<TopicPartition>,
+    /// These must not be sent again: that could undo the next owner's commit, or reach a new topic of the same name.
+    cancelled: BTreeMap<TopicPartition, GroupError>,
 }
 
 #[derive(Debug, Default)]
 struct Batch {
-    offsets: Offsets,
+    offsets: BoundOffsets,
     waiters: Vec<Waiter>,
 }
 
 #[derive(Debug)]
 struct Waiter {
     who: Who,
+    /// The partitions that are still pending.
     partitions: Vec<TopicPartition>,
     deadline: Instant,
+    outcome: CommitOutcome,
+}
+
+impl Waiter {
+    fn end(self) -> Ended {
+        Ended {
+            who: self.who,
+            outcome: self.outcome,
+        }
+    }
+
+    fn abort(self, error: GroupError) -> Ended {
+        Ended {
+            who: self.who,
+            outcome: self.outcome.abort(self.partitions, error),
+        }
+    }
 }
 
 /// Who wants a commit.
@@ -58,17 +90,13 @@ impl Who {
     const fn is_call(self) -> bool {
         matches!(self, Self::Call(_))
     }
-
-    const fn is_retried(self) -> bool {
-        !matches!(self, Self::Interval)
-    }
 }
 
 /// Somebody's commit has ended.
 #[derive(Debug)]
 pub(super) struct Ended {
     pub(super) who: Who,
-    pub(super) result: Result<(), GroupError>,
+    pub(super) outcome: CommitOutcome,
 }
 
 impl Commits {
@@ -103,7 +131,7 @@ impl Commits {
     }
 
     /// Wants offsets committed until `deadline`.
-    pub(super) fn insert(&mut self, who: Who, mut offsets: Offsets, deadline: Instant) {
+    pub(super) fn insert(&mut self, who: Who, mut offsets: BoundOffsets, deadline: Instant) {
         if who == Who::Interval {
             // Merging would replace the offset and the metadata that the application chose.
             for name in self.called() {
@@ -114,6 +142,7 @@ impl Commits {
             who,
             partitions: offsets.keys().cloned().collect(),
             deadline,
+            outcome: CommitOutcome::default(),
         });
         self.queued.offsets.extend(offsets);
     }
@@ -142,47 +171,52 @@ impl Commits {
         if self.in_flight.is_some() || self.queued.waiters.is_empty() {
             return;
         }
+        self.fail_queued(
+            |name, offset| topics::obsolete(name, offset.topic_id, context),
+            ended,
+        );
         if self.queued.offsets.is_empty() {
-            // whoever wants nothing committed waits for those before, and there is none
-            self.end_queued(&Ok(()), ended);
+            // An empty commit waits only for earlier ones, and there is none.
+            ended.extend(self.queued.waiters.drain(..).map(Waiter::end));
             return;
         }
         let identity = match identity {
             Some(Ok(identity)) => identity,
-            Some(Err(error)) => {
-                self.end_queued(&Err(error), ended);
-                return;
-            }
+            Some(Err(error)) => return self.fail_all(&error, ended),
             None => return,
         };
-        if !self.retry.is_due(context.now) {
+        if !self.retry.is_due(context.now) || context.coordinator.is_none() {
             return;
         }
+        let split = self
+            .size
+            .split(&context.config.group_id, &self.queued.offsets, context.now);
+        let offsets = self
+            .queued
+            .offsets
+            .iter()
+            .filter(|(name, _)| !split.deferred.contains(*name));
         let request = Request::OffsetCommit {
             identity: identity.clone(),
-            offsets: self.queued.offsets.clone(),
+            offsets: offsets
+                .map(|(name, offset)| (name.clone(), offset.clone()))
+                .collect(),
         };
         if let Some(id) = context.ask(request) {
             self.in_flight = Some(InFlight {
                 id,
                 batch: std::mem::take(&mut self.queued),
+                split,
                 identity,
-                let_go: BTreeSet::new(),
+                cancelled: BTreeMap::new(),
             });
         }
     }
 
-    fn end_queued(&mut self, result: &Result<(), GroupError>, ended: &mut Vec<Ended>) {
-        let batch = std::mem::take(&mut self.queued);
-        ended.extend(batch.waiters.into_iter().map(|waiter| Ended {
-            who: waiter.who,
-            result: result.clone(),
-        }));
-    }
-
-    /// There is no coordinator to be had for the group.
+    /// Fails all queued commits.
     pub(super) fn fail_all(&mut self, error: &GroupError, ended: &mut Vec<Ended>) {
-        self.end_queued(&Err(error.clone()), ended);
+        let waiters = std::mem::take(&mut self.queued).waiters.into_iter();
+        ended.extend(waiters.map(|waiter| waiter.abort(error.clone())));
     }
 
     /// These are not this member's any more: what was not committed of them may be another's to commit (F018).
@@ -193,64 +227,84 @@ impl Commits {
         ended: &mut Vec<Ended>,
         context: &Context<'_>,
     ) {
-        if !partitions.is_empty() {
-            let error = |_: &_| match (context.group(), cause) {
-                (group, None | Some(WireError::Rejected { .. })) => {
-                    GroupError::RebalanceInProgress { group }
-                }
-                (group, last) => GroupError::TimedOut {
-                    group,
-                    last: last.cloned(),
-                },
-            };
-            self.cancel(|name| partitions.contains(name), error, ended);
+        if partitions.is_empty() {
+            return;
         }
+        let error = match (context.group(), cause) {
+            (group, None | Some(WireError::Rejected { .. })) => {
+                GroupError::RebalanceInProgress { group }
+            }
+            (group, last) => GroupError::TimedOut {
+                group,
+                last: last.cloned(),
+            },
+        };
+        self.cancel_in_flight(|name, _| partitions.contains(name).then(|| error.clone()));
+        let is_affected = |waiter: &mut Waiter| {
+            waiter
+                .partitions
+                .iter()
+                .any(|name| partitions.contains(name))
+        };
+        let affected = self.queued.waiters.extract_if(.., is_affected);
+        ended.extend(affected.map(|waiter| waiter.abort(error.clone())));
+        self.forget_the_unwanted();
     }
 
-    /// Fails the commits for topics deleted since `before`. A retry could reach a new topic of the same name and skip its records.
+    /// Fails the offsets without a topic id whose topics were deleted since `before`. A retry could reach a new topic of the same name.
     pub(super) fn drop_deleted(
         &mut self,
         before: &ClusterSnapshot,
         ended: &mut Vec<Ended>,
         context: &Context<'_>,
     ) {
-        const DELETED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        let is_deleted = |name: &TopicPartition| {
-            let id = |cluster: &ClusterSnapshot| Some(cluster.topics.get(name.topic())?.topic.id);
-            match (id(before), id(context.cluster)) {
-                (Some(old), Some(new)) => old != new && !old.is_nil() && !new.is_nil(),
-                (Some(_), None) => context.cluster.missing.get(name.topic()) == Some(&DELETED),
-                (None, _) => false,
-            }
+        let error = |name: &TopicPartition, offset: &BoundOffset| match offset.topic_id {
+            Some(_) => None,
+            None => topics::deleted_since(name, before, context),
         };
-        self.cancel(
-            is_deleted,
-            |name| commit_error(name, DELETED, context),
-            ended,
-        );
+        self.cancel_in_flight(error);
+        self.fail_queued(error, ended);
     }
 
-    /// Fails the queued commits of some partitions, and does not retry the one in flight.
-    fn cancel(
+    /// Prevents a retry of the offsets in flight for which there is an `error`.
+    fn cancel_in_flight(
         &mut self,
-        is_cancelled: impl Fn(&TopicPartition) -> bool,
-        error: impl Fn(&TopicPartition) -> GroupError,
-        ended: &mut Vec<Ended>,
+        error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
     ) {
         if let Some(sent) = &mut self.in_flight {
-            let names = sent.batch.offsets.keys();
-            sent.let_go
-                .extend(names.filter(|name| is_cancelled(name)).cloned());
+            let offsets = sent.batch.offsets.iter();
+            sent.cancelled.extend(
+                offsets.filter_map(|(name, offset)| Some((name.clone(), error(name, offset)?))),
+            );
         }
-        self.queued.waiters.retain(|waiter| {
-            let cancelled = waiter.partitions.iter().find(|name| is_cancelled(name));
-            ended.extend(cancelled.map(|name| Ended {
-                who: waiter.who,
-                result: Err(error(name)),
-            }));
-            cancelled.is_none()
-        });
-        self.forget_the_unwanted();
+    }
+
+    /// Fails the queued offsets for which there is an `error`. Their commits continue with the other partitions.
+    fn fail_queued(
+        &mut self,
+        error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
+        ended: &mut Vec<Ended>,
+    ) {
+        let offsets = self.queued.offsets.iter();
+        let errors: BTreeMap<_, _> = offsets
+            .filter_map(|(name, offset)| Some((name.clone(), error(name, offset)?)))
+            .collect();
+        if errors.is_empty() {
+            return;
+        }
+        self.queued
+            .offsets
+            .retain(|name, _| !errors.contains_key(name));
+        let is_over = |waiter: &mut Waiter| {
+            let failed = waiter
+                .partitions
+                .iter()
+                .filter_map(|name| Some((name.clone(), errors.get(name)?.clone())));
+            waiter.outcome.failed.extend(failed);
+            waiter.partitions.retain(|name| !errors.contains_key(name));
+            waiter.partitions.is_empty() && !waiter.outcome.failed.is_empty()
+        };
+        ended.extend(self.queued.waiters.extract_if(.., is_over).map(Waiter::end));
     }
 
     /// Gives up on whoever waited long enough.
@@ -265,10 +319,7 @@ impl Commits {
             for waiter in waiters.extract_if(.., |waiter| waiter.deadline <= context.now) {
                 let group = context.group();
                 let last = last.cloned();
-                ended.push(Ended {
-                    who: waiter.who,
-                    result: Err(GroupError::TimedOut { group, last }),
-                });
+                ended.push(waiter.abort(GroupError::TimedOut { group, last }));
             }
         }
         self.forget_the_unwanted();
@@ -292,107 +343,6 @@ impl Commits {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
 
-    /// The answer to what is in flight, while the member is `identity`. Returns the worst of what was answered; what it says of a
-    /// member that this one is not any more is nothing.
-    pub(super) fn answered(
-        &mut self,
-        answer: Result<Answer, WireError>,
-        identity: Option<&Identity>,
-        ended: &mut Vec<Ended>,
-        context: &mut Context<'_>,
-    ) -> ErrorCode {
-        let mut worst = ErrorCode::NONE;
-        let Some(sent) = self.in_flight.take() else {
-            return worst;
-        };
-        let codes = match answer {
-            Ok(Answer::OffsetCommit(codes)) => codes,
-            Ok(_) => BTreeMap::new(),
-            // as if the broker had said to look for another
-            Err(_) => sent
-                .batch
-                .offsets
-                .keys()
-                .map(|name| (name.clone(), ErrorCode::NETWORK_EXCEPTION))
-                .collect(),
-        };
-        let epoch_moved = identity != sent.identity.as_ref();
-        let mut acknowledged = Vec::new();
-        let mut again = Offsets::new();
-        let mut refused = BTreeMap::new();
-        for (name, offset) in sent.batch.offsets {
-            // a partition that the answer leaves out was not committed
-            let code = codes.get(&name).copied();
-            let code = code.unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR);
-            if code.is_ok() {
-                acknowledged.push((name, offset.offset));
-                continue;
-            }
-            if severity(code) > severity(worst) {
-                worst = code;
-            }
-            let meets_rebalance = match code {
-                ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::STALE_MEMBER_EPOCH => {
-                    sent.identity.is_some()
-                }
-                ErrorCode::ILLEGAL_GENERATION => epoch_moved && identity.is_some(),
-                _ => false,
-            };
-            if (meets_rebalance || is_retried(code)) && !sent.let_go.contains(&name) {
-                again.insert(name.clone(), offset);
-            }
-            refused.insert(name, code);
-        }
-        context.push(Effect::Acknowledged(acknowledged));
-        if refused.is_empty() {
-            self.retry.succeeded();
-        } else {
-            self.retry.failed(context);
-        }
-        for mut waiter in sent.batch.waiters {
-            waiter.partitions.retain(|name| refused.contains_key(name));
-            let fails = |name: &&TopicPartition| {
-                let code = refused.get(*name).copied().unwrap_or_default();
-                // An automatic commit must not hold up a rebalance for an error that may last.
-                let may_last = match code {
-                    ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::REBALANCE_IN_PROGRESS => {
-                        true
-                    }
-                    ErrorCode::STALE_MEMBER_EPOCH => !epoch_moved,
-                    _ => false,
-                };
-                !again.contains_key(*name)
-                    || !waiter.who.is_retried()
-                    || (may_last && !waiter.who.is_call())
-            };
-            let failed = waiter.partitions.iter().find(fails);
-            if let Some(name) = failed {
-                let code = refused.get(name).copied().unwrap_or_default();
-                ended.push(Ended {
-                    who: waiter.who,
-                    result: Err(commit_error(name, code, context)),
-                });
-            } else if waiter.partitions.is_empty() {
-                ended.push(Ended {
-                    who: waiter.who,
-                    result: Ok(()),
-                });
-            } else {
-                self.queued.waiters.push(waiter);
-            }
-        }
-        for (name, offset) in again {
-            // what came meanwhile is newer
-            self.queued.offsets.entry(name).or_insert(offset);
-        }
-        self.forget_the_unwanted();
-        if epoch_moved && is_about_the_member(worst) {
-            ErrorCode::NONE
-        } else {
-            worst
-        }
-    }
-
     /// Offsets for which nobody waits any more are not committed.
     fn forget_the_unwanted(&mut self) {
         let waiters = self.queued.waiters.iter();
@@ -401,77 +351,11 @@ impl Commits {
     }
 }
 
-/// Tells who waits, unless that is the machine itself.
-pub(super) fn tell(ended: Ended, context: &mut Context<'_>) {
-    match (ended.who, ended.result) {
-        (Who::Call(call), result) => context.push(Effect::Committed(call, result)),
-        (Who::Interval | Who::Handover | Who::Close, Err(error)) => {
-            context.log(Note::AutoCommitFailed(error));
-        }
-        (Who::Interval | Who::Handover | Who::Close, Ok(())) => {}
-    }
-}
-
-/// Whether the same commit may be made again, by the same member.
-const fn is_retried(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
-            | ErrorCode::COORDINATOR_NOT_AVAILABLE
-            | ErrorCode::NOT_COORDINATOR
-            | ErrorCode::REQUEST_TIMED_OUT
-            | ErrorCode::NETWORK_EXCEPTION
-            | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
-    )
-}
-
-/// Whether it says something about who committed, rather than about the commit.
-const fn is_about_the_member(code: ErrorCode) -> bool {
-    matches!(
-        code,
-        ErrorCode::FENCED_INSTANCE_ID
-            | ErrorCode::UNKNOWN_MEMBER_ID
-            | ErrorCode::ILLEGAL_GENERATION
-            | ErrorCode::FENCED_MEMBER_EPOCH
-            | ErrorCode::REBALANCE_IN_PROGRESS
-    )
-}
-
-const fn severity(code: ErrorCode) -> u8 {
-    match code {
-        ErrorCode::NONE => 0,
-        ErrorCode::FENCED_INSTANCE_ID => 4,
-        ErrorCode::UNKNOWN_MEMBER_ID
-        | ErrorCode::ILLEGAL_GENERATION
-        | ErrorCode::FENCED_MEMBER_EPOCH => 3,
-        ErrorCode::NOT_COORDINATOR
-        | ErrorCode::COORDINATOR_NOT_AVAILABLE
-        | ErrorCode::REQUEST_TIMED_OUT
-        | ErrorCode::NETWORK_EXCEPTION
-        | ErrorCode::REBALANCE_IN_PROGRESS => 2,
-        _ => 1,
-    }
-}
-
-fn commit_error(name: &TopicPartition, error: ErrorCode, context: &Context<'_>) -> GroupError {
-    let group = context.group();
-    match error {
-        ErrorCode::FENCED_INSTANCE_ID => GroupError::Fenced {
-            group,
-            instance_id: context.config.instance_id.clone(),
-        },
-        ErrorCode::REBALANCE_IN_PROGRESS => GroupError::RebalanceInProgress { group },
-        ErrorCode::UNKNOWN_MEMBER_ID
-        | ErrorCode::ILLEGAL_GENERATION
-        | ErrorCode::STALE_MEMBER_EPOCH
-        | ErrorCode::FENCED_MEMBER_EPOCH => GroupError::CommitFailed { group, error },
-        ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::INVALID_GROUP_ID => {
-            refused(context, error)
-        }
-        _ => GroupError::OffsetRefused {
-            group,
-            partition: name.clone(),
-            error,
-        },
+/// Reports the outcome to the caller, or logs the failure of an automatic commit.
+pub(super) fn tell(Ended { who, outcome }: Ended, context: &mut Context<'_>) {
+    if let Who::Call(call) = who {
+        context.push(Effect::Committed(call, outcome));
+    } else if let Err(error) = outcome.result() {
+        context.log(Note::AutoCommitFailed(error));
     }
 }

@@ -205,11 +205,11 @@ impl Parts<'_> {
                 if ended.who == Who::Interval
                     && let Some(auto_commit) = self.auto_commit
                 {
-                    if ended.result.is_ok() && self.commits.is_idle() {
+                    if ended.outcome.error().is_none() && self.commits.is_idle() {
                         // also when there was nothing left to commit
                         self.health.clear(Activity::Commit, context);
                     }
-                    let passes = ended.result.as_ref().is_err_and(GroupError::is_retriable);
+                    let passes = ended.outcome.error().is_some_and(GroupError::is_retriable);
                     let retry = passes.then(|| self.commits.retry_at(context.now)).flatten();
                     if auto_commit.ended(retry) && context.closes_at.is_none() {
                         context.push(Effect::Collect(None));

@@ -2,6 +2,7 @@
 
 mod classic;
 mod close;
+mod commit_isolation;
 mod commits;
 mod committed;
 mod consumer;
@@ -32,6 +33,7 @@ use super::CoordinatorMachine;
 use crate::assign::{
     Assignment, Assignor, CooperativeSticky, Member, Range, Subscription as Told, TopicsMetadata,
 };
+use crate::commit::{BoundOffset, BoundOffsets};
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{
@@ -138,6 +140,13 @@ fn offsets(pairs: &[(&str, i64)]) -> Offsets {
     let pairs = pairs.iter();
     pairs
         .map(|(name, offset)| (part(name), OffsetAndMetadata::from(*offset)))
+        .collect()
+}
+
+fn bound(offsets: Offsets, topic_id: Option<Uuid>) -> BoundOffsets {
+    let offsets = offsets.into_iter();
+    offsets
+        .map(|(name, next)| (name, BoundOffset::new(topic_id, next)))
         .collect()
 }
 

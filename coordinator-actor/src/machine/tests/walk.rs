@@ -217,7 +217,7 @@ impl Walk {
             }
             Request::OffsetCommit { offsets, .. } => {
                 for (name, offset) in offsets {
-                    self.stored.insert(name.clone(), offset.offset);
+                    self.stored.insert(name.clone(), offset.next.offset);
                 }
                 error(&request, ErrorCode::NONE)
             }
@@ -239,7 +239,7 @@ impl Walk {
             for (name, offset) in offsets {
                 let stored = self.stored.get(name).copied().unwrap_or(-1);
                 assert!(
-                    offset.offset >= stored,
+                    offset.next.offset >= stored,
                     "{name} goes back: {:?}",
                     self.world
                 );

@@ -29,6 +29,7 @@ pub(super) struct World {
     pub(super) failures: Vec<GroupError>,
     pub(super) watched: WatchTopics,
     pub(super) collects: usize,
+    pub(super) refreshes: usize,
     pub(super) disconnects: usize,
     pub(super) closed: usize,
     pub(super) calls: u64,
@@ -85,6 +86,7 @@ impl World {
             failures: Vec::new(),
             watched: WatchTopics::default(),
             collects: 0,
+            refreshes: 0,
             disconnects: 0,
             closed: 0,
             calls: 0,
@@ -168,7 +170,7 @@ impl World {
                     });
                 }
                 self.machine
-                    .collected(self.now, names.as_deref(), offsets, more);
+                    .collected(self.now, names.as_deref(), bound(offsets, None), more);
             }
             Effect::Inspect(names) => {
                 let is_held = names.iter().any(|name| self.uncommitted.contains(name));
@@ -179,8 +181,9 @@ impl World {
                     self.uncommitted.remove(&name);
                 }
             }
-            Effect::Committed(call, result) => {
-                let before = self.committed.insert(call, result);
+            Effect::RefreshMetadata(_) => self.refreshes += 1,
+            Effect::Committed(call, outcome) => {
+                let before = self.committed.insert(call, outcome.result());
                 assert!(before.is_none(), "{call:?} was answered twice");
             }
             Effect::Fetched(call, result) => {
@@ -284,10 +287,13 @@ impl World {
     }
 
     pub(super) fn commit(&mut self, pairs: &[(&str, i64)]) -> CallId {
+        self.commit_bound(bound(offsets(pairs), None))
+    }
+
+    pub(super) fn commit_bound(&mut self, offsets: BoundOffsets) -> CallId {
         self.calls += 1;
         let call = CallId(self.calls);
-        let offsets = offsets(pairs);
-        self.run(|machine, now, effects| machine.commit(now, call, offsets, effects));
+        self.run(|machine, now, effects| machine.commit(now, call, offsets, None, effects));
         call
     }
 
@@ -425,7 +431,8 @@ impl World {
         let Request::OffsetCommit { offsets, .. } = request else {
             unreachable!("it was taken as one");
         };
-        offsets
+        let offsets = offsets.into_iter();
+        offsets.map(|(name, bound)| (name, bound.next)).collect()
     }
 
     pub(super) fn told_last(&self) -> Option<&RebalanceEvent> {

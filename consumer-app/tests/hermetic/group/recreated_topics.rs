@@ -1,0 +1,163 @@
+//! No commit carries an offset of a deleted topic to its successor, although no Fetch reveals the new topic id.
+
+use std::time::Duration;
+
+use consumer_app::Consumer;
+use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
+use tokio::time::sleep;
+
+use super::support::{Listener, Protocol, asked, automatic, committed, each, manual};
+use crate::support::{older_broker, produce, read, tp};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Runs a test under each protocol, with OffsetCommit by topic name (v9) and by topic id (v10). The topic has 10 records.
+fn each_broker<F: Future>(test: impl Fn(TestBroker, Protocol) -> F) {
+    for version in [9, 10] {
+        println!("OffsetCommit v{version}");
+        each(|protocol| {
+            let test = &test;
+            async move {
+                let broker = older_broker(1, ApiKey::OffsetCommit, 2..=version);
+                produce(&broker, 0, 10);
+                test(broker, protocol).await
+            }
+        });
+    }
+}
+
+/// Reads the 10 records, and pauses the partition so that no Fetch names it.
+async fn read_and_pause(consumer: &mut Consumer) {
+    read(consumer, 10).await;
+    consumer.pause([&tp(0)]).await.unwrap();
+    consumer.poll(SECOND * 2).await.unwrap();
+}
+
+fn recreate(broker: &TestBroker) {
+    broker.recreate_topic("t").unwrap();
+    produce(broker, 0, 15);
+}
+
+#[track_caller]
+fn assert_nothing_skipped(broker: &TestBroker) {
+    assert_eq!(committed(broker, 0).unwrap_or(0), 0);
+}
+
+#[test]
+fn commit_drops_the_old_position_and_resets_the_partition() {
+    for is_subscribed in [true, false] {
+        each_broker(|broker, protocol| async move {
+            let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+            if is_subscribed {
+                consumer.subscribe(["t"]).await.unwrap();
+            } else {
+                consumer.assign([tp(0)]).await.unwrap();
+            }
+            read_and_pause(&mut consumer).await;
+            recreate(&broker);
+            consumer.commit().await.unwrap();
+            assert_nothing_skipped(&broker);
+            sleep(SECOND).await;
+            assert_ne!(consumer.position(&tp(0)), Some(10));
+        });
+    }
+}
+
+#[test]
+fn a_chosen_offset_of_the_old_topic_is_rejected_before_and_after_the_reset() {
+    each_broker(|broker, protocol| async move {
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        read_and_pause(&mut consumer).await;
+        recreate(&broker);
+        for _ in 0..2 {
+            let error = consumer.commit_offsets([(tp(0), 10)]).await.unwrap_err();
+            assert!(error.to_string().contains("recreated"), "{error}");
+            assert_nothing_skipped(&broker);
+            sleep(SECOND * 5).await;
+        }
+        consumer.resume([&tp(0)]).await.unwrap();
+        assert_eq!(read(&mut consumer, 15).await, Vec::from_iter(0..15));
+        consumer.commit_offsets([(tp(0), 10)]).await.unwrap();
+        assert_eq!(committed(&broker, 0), Some(10));
+    });
+}
+
+#[test]
+fn automatic_commits_drop_old_positions_and_stored_offsets() {
+    for auto_store in ["true", "false"] {
+        for closes in [true, false] {
+            each_broker(|broker, protocol| async move {
+                let builder =
+                    automatic(&broker, protocol).set("enable.auto.offset.store", auto_store);
+                let mut consumer = builder.spawn_local().unwrap();
+                consumer.subscribe(["t"]).await.unwrap();
+                read_and_pause(&mut consumer).await;
+                recreate(&broker);
+                if auto_store == "false" {
+                    consumer.store_next_offset(&tp(0), 10).unwrap();
+                }
+                if closes {
+                    consumer.close(SECOND * 30).await.unwrap();
+                }
+                for _ in 0..200 {
+                    assert_nothing_skipped(&broker);
+                    sleep(SECOND / 20).await;
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn a_commit_on_revocation_drops_the_old_position() {
+    each_broker(|broker, protocol| async move {
+        let mut listener = Listener::default();
+        listener.commits_on_revoke = true;
+        let builder = manual(&broker, protocol).rebalance_listener(listener.clone());
+        let mut consumer = builder.spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read_and_pause(&mut consumer).await;
+        recreate(&broker);
+        consumer.close(SECOND * 30).await.unwrap();
+        assert_eq!(listener.commits().len(), 1);
+        assert_nothing_skipped(&broker);
+    });
+}
+
+#[test]
+fn a_retry_does_not_reach_the_successor() {
+    each_broker(|broker, protocol| async move {
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.assign([tp(0)]).await.unwrap();
+        read_and_pause(&mut consumer).await;
+        let loading = Fault::error(ResponseError::CoordinatorLoadInProgress);
+        broker.inject(loading.on(ApiKey::OffsetCommit).times(3));
+        let commit = consumer.commit();
+        sleep(SECOND / 20).await;
+        assert_eq!(asked(&broker, ApiKey::OffsetCommit), 1);
+        recreate(&broker);
+        commit.await.unwrap();
+        assert_nothing_skipped(&broker);
+    });
+}
+
+#[test]
+fn only_a_commit_by_name_costs_a_metadata_request() {
+    each_broker(|broker, protocol| async move {
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        read_and_pause(&mut consumer).await;
+        broker.clear_requests();
+        for _ in 0..20 {
+            consumer.commit().await.unwrap();
+        }
+        let commits = broker.requests_of(ApiKey::OffsetCommit);
+        let checks = if commits[0].api_version == 10 { 0 } else { 20 };
+        assert_eq!(
+            (commits.len(), asked(&broker, ApiKey::Metadata)),
+            (20, checks)
+        );
+        assert_eq!(committed(&broker, 0), Some(10));
+    });
+}

@@ -1,0 +1,165 @@
+//! Applies an OffsetCommit response, partition by partition.
+
+use std::collections::BTreeMap;
+
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+
+use super::codes::{
+    commit_error, is_about_the_member, is_about_the_partition, is_missing, is_retried,
+    may_be_too_large, severity,
+};
+use super::{Commits, Ended, Waiter, Who, topics};
+use crate::commit::BoundOffsets;
+use crate::error::GroupError;
+use crate::machine::context::Context;
+use crate::model::{Answer, Effect, Identity};
+
+/// What becomes of an offset that was not stored.
+enum Fate {
+    /// It did not fit into the request, and goes into the next.
+    Deferred,
+    /// Every commit retries it, except a periodic one, which starts over with newer offsets.
+    Retried(GroupError),
+    /// The error may last, and an automatic commit must not hold up a rebalance for it.
+    RetriedByCalls(GroupError),
+    Failed(GroupError),
+}
+
+impl Commits {
+    /// Handles the response to the request in flight, while the member is `identity`. Returns the most severe error code, unless it
+    /// concerns an earlier identity.
+    pub(in crate::machine) fn answered(
+        &mut self,
+        answer: Result<Answer, WireError>,
+        identity: Option<&Identity>,
+        ended: &mut Vec<Ended>,
+        context: &mut Context<'_>,
+    ) -> ErrorCode {
+        let Some(mut sent) = self.in_flight.take() else {
+            return ErrorCode::NONE;
+        };
+        let is_member = sent.identity.is_some();
+        let code_of = |name: &TopicPartition| match &answer {
+            Ok(Answer::OffsetCommit(codes)) => codes
+                .get(name)
+                .copied()
+                .unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR),
+            Ok(_) => ErrorCode::UNKNOWN_SERVER_ERROR,
+            Err(_) => ErrorCode::NETWORK_EXCEPTION,
+        };
+        let epoch_moved = identity != sent.identity.as_ref();
+        let (mut worst, mut backs_off, mut stale) = (ErrorCode::NONE, false, None);
+        let (mut acknowledged, mut fates) = (BoundOffsets::new(), BTreeMap::new());
+        self.missing.expire(context.now);
+        for (name, offset) in sent.batch.offsets {
+            let fate = match (code_of(&name), sent.split.reducible_bytes) {
+                _ if sent.split.deferred.contains(&name) => Fate::Deferred,
+                (ErrorCode::NONE, _) => {
+                    self.missing.found(&name);
+                    acknowledged.insert(name, offset);
+                    continue;
+                }
+                (code, Some(bytes)) if may_be_too_large(code) => {
+                    self.size.lower(bytes, context.now);
+                    Fate::Deferred
+                }
+                (code, _) => {
+                    let (code, error) = if code == ErrorCode::GROUP_ID_NOT_FOUND && is_member {
+                        // The group was deleted after it had removed this member.
+                        let group = context.group();
+                        (
+                            ErrorCode::UNKNOWN_MEMBER_ID,
+                            GroupError::CommitFailed { group, error: code },
+                        )
+                    } else {
+                        (code, commit_error(&name, code, context))
+                    };
+                    if severity(code) > severity(worst) {
+                        worst = code;
+                    }
+                    let fate = match code {
+                        // As in Java, a commit for a topic that this consumer has not read waits for its creation.
+                        _ if is_missing(code) && !is_member && offset.topic_id.is_none() => {
+                            Fate::RetriedByCalls(error)
+                        }
+                        _ if is_missing(code) => {
+                            stale.get_or_insert_with(|| name.clone());
+                            match topics::obsolete(&name, offset.topic_id, context) {
+                                Some(error) => Fate::Failed(error),
+                                None if self.missing.is_retried(&name, context) => {
+                                    Fate::RetriedByCalls(error)
+                                }
+                                None => Fate::Failed(error),
+                            }
+                        }
+                        ErrorCode::STALE_MEMBER_EPOCH if is_member && epoch_moved => {
+                            Fate::Retried(error)
+                        }
+                        ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS
+                            if is_member =>
+                        {
+                            Fate::RetriedByCalls(error)
+                        }
+                        ErrorCode::ILLEGAL_GENERATION if epoch_moved && identity.is_some() => {
+                            Fate::Retried(error)
+                        }
+                        _ if is_retried(code) => Fate::Retried(error),
+                        _ => Fate::Failed(error),
+                    };
+                    // The backoff delays all partitions, so one partition's final failure does not start it.
+                    backs_off |= !(is_about_the_partition(code) && matches!(fate, Fate::Failed(_)));
+                    fate
+                }
+            };
+            let fate = match (fate, sent.cancelled.remove(&name)) {
+                (Fate::Deferred, Some(error))
+                | (Fate::Retried(error) | Fate::RetriedByCalls(error), Some(_))
+                | (Fate::Failed(error), _) => Fate::Failed(error),
+                (fate, None) => {
+                    // An offset that was queued meanwhile is newer.
+                    self.queued.offsets.entry(name.clone()).or_insert(offset);
+                    fate
+                }
+            };
+            fates.insert(name, fate);
+        }
+        context.push(Effect::Acknowledged(acknowledged));
+        context.effects.extend(stale.map(Effect::RefreshMetadata));
+        if backs_off {
+            self.retry.failed(context);
+        } else {
+            self.retry.succeeded();
+        }
+        for mut waiter in sent.batch.waiters {
+            waiter.apply(&fates);
+            if waiter.partitions.is_empty() {
+                ended.push(waiter.end());
+            } else {
+                self.queued.waiters.push(waiter);
+            }
+        }
+        self.forget_the_unwanted();
+        if epoch_moved && is_about_the_member(worst) {
+            ErrorCode::NONE
+        } else {
+            worst
+        }
+    }
+}
+
+impl Waiter {
+    /// Keeps only the partitions that will be sent again.
+    fn apply(&mut self, fates: &BTreeMap<TopicPartition, Fate>) {
+        self.partitions.retain(|name| match fates.get(name) {
+            None => false,
+            Some(Fate::Deferred) => true,
+            Some(Fate::Retried(_)) if self.who != Who::Interval => true,
+            Some(Fate::RetriedByCalls(_)) if self.who.is_call() => true,
+            Some(Fate::Retried(error) | Fate::RetriedByCalls(error) | Fate::Failed(error)) => {
+                self.outcome.failed.insert(name.clone(), error.clone());
+                false
+            }
+        });
+    }
+}

@@ -1,0 +1,74 @@
+//! Recognises offsets whose topic has been deleted or recreated.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
+use uuid::Uuid;
+
+use super::codes::commit_error;
+use crate::error::GroupError;
+use crate::machine::context::Context;
+
+/// How long a commit is retried for a partition that the coordinator does not know. That covers the propagation of a new topic, and
+/// the metadata refresh that reveals a recreated one. After that the topic counts as deleted.
+const GRACE: Duration = Duration::from_secs(2);
+/// How long a missing partition is remembered.
+const RETENTION: Duration = Duration::from_secs(300);
+
+const DELETED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+
+/// Since when the coordinator has not known these partitions. The grace spans commits, so only the first one waits.
+#[derive(Debug, Default)]
+pub(super) struct MissingPartitions(BTreeMap<TopicPartition, Instant>);
+
+impl MissingPartitions {
+    /// Records a rejection, and returns whether to retry.
+    pub(super) fn is_retried(&mut self, name: &TopicPartition, context: &Context<'_>) -> bool {
+        let since = *self.0.entry(name.clone()).or_insert(context.now);
+        context.now < since + GRACE && !is_deleted(name, context.cluster)
+    }
+
+    pub(super) fn found(&mut self, name: &TopicPartition) {
+        self.0.remove(name);
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.0.retain(|_, since| now < *since + RETENTION);
+    }
+}
+
+/// Why an offset that is bound to `topic_id` can never be committed, if metadata shows that.
+pub(super) fn obsolete(
+    name: &TopicPartition,
+    topic_id: Option<Uuid>,
+    context: &Context<'_>,
+) -> Option<GroupError> {
+    if is_replaced(name, topic_id?, context.cluster) {
+        return Some(GroupError::TopicRecreated {
+            group: context.group(),
+            partition: name.clone(),
+        });
+    }
+    is_deleted(name, context.cluster).then(|| commit_error(name, DELETED, context))
+}
+
+/// The error for an offset without a topic id, if its topic has been deleted or recreated since `before`.
+pub(super) fn deleted_since(
+    name: &TopicPartition,
+    before: &ClusterSnapshot,
+    context: &Context<'_>,
+) -> Option<GroupError> {
+    let id = before.topics.get(name.topic())?.topic.id;
+    (is_replaced(name, id, context.cluster) || is_deleted(name, context.cluster))
+        .then(|| commit_error(name, DELETED, context))
+}
+
+fn is_replaced(name: &TopicPartition, id: Uuid, cluster: &ClusterSnapshot) -> bool {
+    let current = cluster.topics.get(name.topic()).map(|known| known.topic.id);
+    !id.is_nil() && current.is_some_and(|current| !current.is_nil() && current != id)
+}
+
+fn is_deleted(name: &TopicPartition, cluster: &ClusterSnapshot) -> bool {
+    cluster.missing.get(name.topic()) == Some(&DELETED)
+}
