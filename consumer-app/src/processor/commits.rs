@@ -1,50 +1,64 @@
 //! Commits the trackers' checkpoints.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::time::Duration;
 
+use coordinator_actor::{BoundOffset, BoundOffsets, CommitOutcome};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::warn;
 
+use super::metadata::MAX_LENGTH;
 use super::shared::{Shared, State};
 use super::tracker::Checkpoint;
-use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Offsets, Result, TopicPartition};
+use crate::{Error, ErrorCode, GroupError, OffsetAndMetadata, Result, TopicPartition};
 
 /// Commits overlap, so that a partition whose commit is being retried does not delay the others. The coordinator keeps their order.
 const MAX_PENDING: usize = 64;
 
-pub(super) async fn commit_periodically(shared: &Shared) -> Infallible {
-    let mut ticks = interval(shared.settings.commit_interval);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut pending = FuturesUnordered::new();
-    loop {
-        tokio::select! {
-            biased;
-            Some(result) = pending.next() => match result {
-                Ok(()) => {}
-                Err(error) if is_transient(&error) => shared.tolerate(error),
-                Err(error) => shared.fail(error.into()),
-            },
-            _ = ticks.tick(), if pending.len() < MAX_PENDING => {
-                pending.push(async { commit(shared, &shared.assigned(), Scope::Changed).await });
-            }
-        }
+/// Unchanged offsets are committed again this often, as by Java's automatic commits. Under KIP-848 the broker counts an offset's
+/// retention from its last commit.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A lowered metadata limit doubles after this time, since the broker's limit may have been raised.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(60);
+
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub(super) struct CommitState {
+    /// The last commit of each partition, unless it failed.
+    sent: BoundOffsets,
+    /// For partitions whose metadata the broker rejected: the lowered limit, and its time.
+    limits: BTreeMap<TopicPartition, (usize, Instant)>,
+}
+
+impl CommitState {
+    pub(super) fn forget(&mut self, partition: &TopicPartition) {
+        self.sent.remove(partition);
+        self.limits.remove(partition);
+    }
+
+    fn metadata_limit(&self, partition: &TopicPartition) -> usize {
+        self.limits
+            .get(partition)
+            .map_or(MAX_LENGTH, |(limit, since)| {
+                let doublings = since.elapsed().as_secs() / RECOVERY_INTERVAL.as_secs();
+                (limit << doublings.min(MAX_LENGTH.ilog2().into())).min(MAX_LENGTH)
+            })
+    }
+
+    fn shorten(&mut self, partition: &TopicPartition, rejected_length: usize) {
+        let limit = self.metadata_limit(partition).min(rejected_length / 2);
+        self.limits
+            .insert(partition.clone(), (limit, Instant::now()));
     }
 }
 
-/// The last commit before these partitions are released.
-pub(super) async fn commit_finally(
-    shared: &Shared,
-    partitions: &[TopicPartition],
-    deadline: Instant,
-) -> Result<()> {
-    let committed = timeout_at(deadline, commit(shared, partitions, Scope::All)).await;
-    committed.map_err(|_| GroupError::TimedOut {
-        group: shared.group().into(),
-        last: None,
-    })?
-}
+/// The partitions that a commit did not store.
+type Failures = BTreeMap<TopicPartition, GroupError>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
@@ -52,37 +66,149 @@ enum Scope {
     All,
 }
 
-async fn commit(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Result<()> {
+pub(super) async fn commit_periodically(shared: &Shared) -> Infallible {
+    let mut ticks = interval(shared.settings.commit_interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut pending = FuturesUnordered::new();
+    let mut refreshed = Instant::now();
     loop {
-        let offsets = collect(shared, partitions, scope);
-        let Some(longest) = offsets.values().map(|next| next.metadata.len()).max() else {
-            return Ok(());
-        };
-        let Err(error) = shared.consumer.commit_offsets(offsets).await else {
-            return Ok(());
-        };
-        shared.with(|state| state.sent.clear());
-        let is_too_large = matches!(&error, Error::Group(error)
-            if matches!(**error, GroupError::OffsetRefused { error: ErrorCode::OFFSET_METADATA_TOO_LARGE, .. }));
-        if !is_too_large || longest == 0 {
-            return Err(error);
+        tokio::select! {
+            biased;
+            Some(result) = pending.next() => report(shared, result),
+            now = ticks.tick(), if pending.len() < MAX_PENDING => {
+                let scope = if now < refreshed + REFRESH_INTERVAL {
+                    Scope::Changed
+                } else {
+                    refreshed = now;
+                    Scope::All
+                };
+                pending.push(commit(shared, shared.assigned(), scope, None));
+            }
         }
-        warn!(
-            length = longest,
-            "commit metadata exceeds the broker's offset.metadata.max.bytes; shortening it, so a restart may repeat more records"
-        );
-        shared.with(|state| state.metadata_limit = state.metadata_limit.min(longest / 2));
     }
 }
 
-fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Offsets {
+/// Reports one error per periodic commit, and stops the processor if any of them needs an operator.
+fn report(shared: &Shared, result: Result<Failures>) {
+    match result.map(|failures| failures.into_values().min_by_key(is_transient)) {
+        Ok(None) => {}
+        Ok(Some(error)) if is_transient(&error) => shared.tolerate(error.into()),
+        Ok(Some(error)) => shared.fail(Error::from(error).into()),
+        Err(error) => shared.fail(error.into()),
+    }
+}
+
+/// The last commit before these partitions are released. A deleted topic has no records to redeliver, so it causes no error.
+pub(super) async fn commit_finally(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    deadline: Instant,
+) -> Result<()> {
+    // The coordinator's own timeout comes first, because its error names the cause.
+    let margin = deadline.saturating_duration_since(Instant::now()) / 50;
+    let committed = commit(
+        shared,
+        partitions.to_vec(),
+        Scope::All,
+        Some(deadline - margin),
+    );
+    let mut failures = match timeout_at(deadline, committed).await {
+        Ok(Ok(failures)) => failures,
+        // The close did not wait any longer.
+        Err(_) | Ok(Err(Error::Closed)) => {
+            let error = GroupError::TimedOut {
+                group: shared.group().into(),
+                last: None,
+            };
+            CommitOutcome::default()
+                .abort(partitions.to_vec(), error)
+                .failed
+        }
+        Ok(Err(error)) => return Err(error),
+    };
+    if let Some((_, error)) = failures
+        .extract_if(.., |_, error| is_topic_gone(error))
+        .last()
+    {
+        shared.tolerate(error.into());
+    }
+    let failed = failures.keys().cloned().collect();
+    let error = failures.into_values().min_by_key(is_transient);
+    error.map_or(Ok(()), |error| Err(error.in_final_commit(failed).into()))
+}
+
+/// Completes when commits wait for the end of a rebalance.
+pub(super) async fn until_held(shared: &Shared) {
+    loop {
+        sleep(HOLD_CHECK_INTERVAL).await;
+        if shared.consumer.are_commits_held().await {
+            return;
+        }
+    }
+}
+
+/// Commits these partitions, and again with shorter metadata those that the broker rejects as too large.
+async fn commit(
+    shared: &Shared,
+    mut partitions: Vec<TopicPartition>,
+    scope: Scope,
+    deadline: Option<Instant>,
+) -> Result<Failures> {
+    let mut failures = Failures::new();
+    loop {
+        let offsets = collect(shared, &partitions, scope);
+        if offsets.is_empty() {
+            return Ok(failures);
+        }
+        failures.retain(|partition, _| !offsets.contains_key(partition));
+        let mut lengths: BTreeMap<_, _> = offsets
+            .iter()
+            .map(|(partition, offset)| (partition.clone(), offset.next.metadata.len()))
+            .collect();
+        let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
+        let mut outcome = shared.consumer.send_commit(Some(offsets), timeout).await?;
+        if let (true, Err(error)) = (outcome.failed.is_empty(), outcome.result()) {
+            // The commit was rejected as a whole, before it was sent.
+            outcome = outcome.abort(lengths.keys().cloned(), error);
+        }
+        // The coordinator also reports on earlier commits of partitions that are being revoked.
+        outcome
+            .failed
+            .retain(|partition, _| lengths.contains_key(partition));
+        lengths.retain(|partition, length| {
+            *length > 0 && outcome.failed.get(partition).is_some_and(is_too_large)
+        });
+        if let Some(length) = lengths.values().min() {
+            warn!(
+                length,
+                partitions = lengths.len(),
+                "commit metadata exceeds the broker's offset.metadata.max.bytes; shortening it, so a restart may repeat more records"
+            );
+        }
+        shared.with(|state| {
+            for partition in outcome.failed.keys() {
+                state.commits.sent.remove(partition);
+            }
+            for (partition, length) in &lengths {
+                state.commits.shorten(partition, *length);
+            }
+        });
+        failures.extend(outcome.failed);
+        partitions = lengths.into_keys().collect();
+    }
+}
+
+fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> BoundOffsets {
     let offsets = partitions.iter().filter_map(|partition| {
+        // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
+        let topic_id = shared.consumer.ports.shared.owned(partition)?.topic_id();
         // There is no position during a reset, after which the tracker's offsets may name other records.
         let position = shared.consumer.position(partition)?;
         shared.with(|state| {
             state.scheduler.tracker(partition)?.observe(position);
             let (next, _) = encode(state, partition)?;
-            let previous = state.sent.insert(partition.clone(), next.clone());
+            let next = BoundOffset::new(topic_id, next);
+            let previous = state.commits.sent.insert(partition.clone(), next.clone());
             (scope == Scope::All || previous.as_ref() != Some(&next))
                 .then(|| (partition.clone(), next))
         })
@@ -96,7 +222,8 @@ pub(super) fn encode(
     partition: &TopicPartition,
 ) -> Option<(OffsetAndMetadata, bool)> {
     let Checkpoint { position, finished } = state.scheduler.tracker(partition)?.checkpoint()?;
-    let (metadata, count) = finished.encode(partition, position.offset, state.metadata_limit);
+    let limit = state.commits.metadata_limit(partition);
+    let (metadata, count) = finished.encode(partition, position.offset, limit);
     let next = OffsetAndMetadata {
         offset: position.offset,
         leader_epoch: position.leader_epoch,
@@ -105,13 +232,39 @@ pub(super) fn encode(
     Some((next, count == finished.ranges.len()))
 }
 
+const fn is_too_large(error: &GroupError) -> bool {
+    matches!(
+        error,
+        GroupError::OffsetRefused {
+            error: ErrorCode::OFFSET_METADATA_TOO_LARGE | ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
+            ..
+        }
+    )
+}
+
+const fn is_topic_gone(error: &GroupError) -> bool {
+    matches!(
+        error,
+        GroupError::TopicRecreated { .. }
+            | GroupError::OffsetRefused {
+                error: ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::UNKNOWN_TOPIC_ID,
+                ..
+            }
+    )
+}
+
 /// A member that has lost its partitions rejoins, and a later commit replaces one that the broker failed to store.
-fn is_transient(error: &Error) -> bool {
+const fn is_transient(error: &GroupError) -> bool {
     error.is_retriable()
-        || matches!(error, Error::Group(error) if matches!(
-            **error,
+        || is_topic_gone(error)
+        || is_too_large(error)
+        || matches!(
+            error,
             GroupError::CommitFailed { .. }
                 | GroupError::NotAssigned { .. }
-                | GroupError::OffsetRefused { error: ErrorCode::UNKNOWN_SERVER_ERROR, .. }
-        ))
+                | GroupError::OffsetRefused {
+                    error: ErrorCode::UNKNOWN_SERVER_ERROR,
+                    ..
+                }
+        )
 }

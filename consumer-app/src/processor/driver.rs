@@ -2,14 +2,16 @@
 //! poll or a commit.
 
 use std::convert::Infallible;
+use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::Either;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::dead_letter::TopicSink;
 use super::handover::{self, Listener};
@@ -151,24 +153,34 @@ async fn drive(shared: &Arc<Shared>, mut member: Member) {
 }
 
 async fn run_consumer_group(shared: &Shared, consumer: &mut Consumer) -> Result<(), Error> {
-    let shutdown = async {
+    let drained = async {
         shared.stopping.wait().await;
-        handover::hand_back(
-            shared,
-            &shared.assigned(),
-            shared.settings.drain_timeout,
-            CLOSE_TIMEOUT,
-        )
-        .await
+        let (partitions, drain_timeout) = (shared.assigned(), shared.settings.drain_timeout);
+        let close_at = Instant::now() + drain_timeout + CLOSE_TIMEOUT;
+        handover::end_handlers(shared, &partitions, drain_timeout, CLOSE_TIMEOUT).await;
+        let deadline = close_at + CLOSE_TIMEOUT;
+        let mut commit =
+            Box::pin(async move { commits::commit_finally(shared, &partitions, deadline).await });
+        // A commit that waits for a rebalance is sent only when the close abandons the join.
+        tokio::select! {
+            biased;
+            committed = &mut commit => (Either::Left(ready(committed)), CLOSE_TIMEOUT),
+            _ = timeout_at(close_at, commits::until_held(shared)) => {
+                (Either::Right(commit), deadline.saturating_duration_since(Instant::now()))
+            }
+        }
     };
-    let committed = tokio::select! {
+    let (commit, close_timeout) = tokio::select! {
         biased;
-        committed = shutdown => committed,
+        drained = drained => drained,
         never = fence::watch_membership(shared) => match never {},
         never = commits::commit_periodically(shared) => match never {},
         never = Intake::new(shared).run(consumer) => match never {},
     };
-    committed.and(consumer.close(CLOSE_TIMEOUT).await)
+    // The close revokes the partitions, which must not start a second final commit.
+    handover::release(shared, &shared.assigned());
+    let (committed, closed) = tokio::join!(commit, consumer.close(close_timeout));
+    committed.and(closed)
 }
 
 async fn end_backoffs(shared: &Shared) -> Infallible {

@@ -151,6 +151,19 @@ pub(super) async fn hand_back(
     commit_timeout: Duration,
 ) -> Result<()> {
     let deadline = Instant::now() + drain_timeout + commit_timeout;
+    end_handlers(shared, partitions, drain_timeout, commit_timeout).await;
+    let result = commits::commit_finally(shared, partitions, deadline).await;
+    release(shared, partitions);
+    result
+}
+
+/// Drains, then cancels. Cancelled handlers get up to half of `commit_timeout`.
+pub(super) async fn end_handlers(
+    shared: &Shared,
+    partitions: &[TopicPartition],
+    drain_timeout: Duration,
+    commit_timeout: Duration,
+) {
     if !drain(shared, partitions, drain_timeout).await {
         warn!(
             ?drain_timeout,
@@ -164,9 +177,6 @@ pub(super) async fn hand_back(
             warn!(%partition, offset = next.offset, "the commit metadata cannot list all finished records; the rest will be redelivered");
         }
     }
-    let result = commits::commit_finally(shared, partitions, deadline).await;
-    release(shared, partitions);
-    result
 }
 
 /// Waits for running handlers, and returns whether they ended in time. Waiting records start only while the commit metadata cannot
@@ -209,7 +219,7 @@ pub(super) fn release(shared: &Shared, partitions: &[TopicPartition]) {
         state.scheduler.revoke(partitions);
         for partition in partitions {
             state.assignments.remove(partition);
-            state.sent.remove(partition);
+            state.commits.forget(partition);
         }
     });
 }

@@ -9,13 +9,14 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, SetOnce};
 use tracing::{error, warn};
 
+use super::commits::CommitState;
 use super::delivery::{Assignment, Received};
 use super::scheduler::{Limits, Outcome, Scheduler, Work};
 use super::settings::{LastResort, Settings};
-use super::{ProcessorError, ProcessorMetrics, metadata};
+use super::{ProcessorError, ProcessorMetrics};
 use crate::metrics::application::clock;
 use crate::share::AcknowledgeType;
-use crate::{ConsumerHandle, Error, OffsetAndMetadata, TopicPartition};
+use crate::{ConsumerHandle, Error, TopicPartition};
 
 pub(super) struct Shared {
     pub(super) settings: Settings,
@@ -39,9 +40,7 @@ pub(super) struct State {
     pub(super) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions were assigned. A removal that was observed earlier does not concern them.
     pub(super) takeovers: u64,
-    /// The last commit of each partition, unless it failed.
-    pub(super) sent: BTreeMap<TopicPartition, OffsetAndMetadata>,
-    pub(super) metadata_limit: usize,
+    pub(super) commits: CommitState,
     /// In a share group, the finished records that the consumer has yet to acknowledge.
     pub(super) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
     pub(super) totals: ProcessorMetrics,
@@ -103,8 +102,7 @@ impl Shared {
                 scheduler: Scheduler::new(limits),
                 assignments: BTreeMap::new(),
                 takeovers: 0,
-                sent: BTreeMap::new(),
-                metadata_limit: metadata::MAX_LENGTH,
+                commits: CommitState::default(),
                 acknowledgements: Vec::new(),
                 totals: ProcessorMetrics::default(),
                 jitter: Jitter::new(fastrand::u64(..)),

@@ -140,7 +140,7 @@ fn p09_a_recreated_topic_is_not_committed_with_old_offsets() {
 }
 
 #[test]
-fn an_idle_partition_commits_its_start_once_so_that_a_restart_skips_nothing() {
+fn an_idle_partition_commits_its_start_every_five_seconds_so_that_a_restart_skips_nothing() {
     run(async {
         let broker = keyed(1, 10, 10);
         let service = Service::start(
@@ -149,13 +149,13 @@ fn an_idle_partition_commits_its_start_once_so_that_a_restart_skips_nothing() {
                 .processor(["t"]),
             succeed,
         );
-        sleep(SECOND * 30).await;
+        sleep(SECOND * 28).await;
         assert_eq!(
             (
                 committed(&broker, 0),
                 broker.requests_of(ApiKey::OffsetCommit).len()
             ),
-            (10, 1)
+            (10, 6)
         );
         assert_eq!(service.stop().await.len(), 0);
     });
