@@ -5,7 +5,7 @@ use crate::engine::{ABSENT, Known};
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
 /// Each has to occur; whatever else differs is a failure.
-pub(crate) const KNOWN_DIFFERENCES: [Known; 18] = [
+pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
     Known {
         subject: "share_acquisition",
         case: "share-retention: * the log start",
