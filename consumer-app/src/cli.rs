@@ -1,5 +1,6 @@
 //! The command line: what can be said on it and its exit codes: 0 done, 1 failed, 2 wrong usage.
 
+mod attached;
 mod broker;
 mod check;
 mod connect;
@@ -67,8 +68,10 @@ enum Command {
 }
 
 pub(crate) fn main() -> ExitCode {
+    let mut words = with_default_command(std::env::args_os().collect());
+    attached::keep_equals_signs(&Arguments::command(), &mut words);
     // wrong usage ends here, with the same exit code
-    let arguments = Arguments::parse_from(with_default_command(std::env::args_os().collect()));
+    let arguments = Arguments::parse_from(words);
     let is_quiet = matches!(&arguments.command, Command::Consume(consume) if consume.quiet);
     log::start(arguments.log_format, is_quiet);
     let runtime = tokio::runtime::Builder::new_current_thread()

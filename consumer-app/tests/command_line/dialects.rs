@@ -209,3 +209,23 @@ fn a_partition_that_returns_resumes_at_the_groups_offset() {
     );
     assert_eq!(program.wait_for_lines(7)[5..], ["d", "e"]);
 }
+
+#[test]
+fn attached_text_keeps_its_equals_sign() {
+    let broker = Broker::with_topic("t", 1);
+    let record = ProducerRecord::new("1").key("a");
+    broker.produce("t", 0, [record]).unwrap();
+    check(
+        &broker,
+        &[
+            ("consume -C -t t -e -K=", "a=1"),
+            ("-C -t t -eK=>", "a=>1"),
+            ("consume -t t -e -D=", "1="),
+            ("consume -C -t t -e -f=%s", "=1"),
+            ("consume -C -t t -e -K =", "a=1"),
+            ("consume -C -t t -e -f -K=", "-K="),
+            ("consume -C -t t -e --format -K=", "-K="),
+            ("consume -t=t -e --key-separator=:", "a:1"),
+        ],
+    );
+}
