@@ -69,7 +69,7 @@ async fn main() -> Result<()> {
         .auto_offset_reset(OffsetReset::Earliest)
         .set("isolation.level", "read_committed")
         .set("enable.auto.commit", "false")
-        .set("enable.auto.offset.store", "false")
+        .enable_auto_offset_store(false)
         .rebalance_listener(CommitOnRevoke)
         .build()
         .await?;

@@ -36,7 +36,7 @@ async fn main() -> Result<()> {
         .bootstrap_servers(&broker.bootstrap_servers())
         .auto_offset_reset(OffsetReset::Earliest)
         .set("isolation.level", "read_committed")
-        .set("enable.partition.eof", "true")
+        .enable_partition_eof(true)
         .build()
         .await?;
     let result = sum(&mut consumer).await;

@@ -22,7 +22,7 @@ async fn run(servers: &str, database: &Path) -> Result<()> {
         .bootstrap_servers(servers)
         .set("auto.offset.reset", "none") // fail if a stored offset is no longer valid
         .set("isolation.level", "read_committed")
-        .set("enable.partition.eof", "true")
+        .enable_partition_eof(true)
         .set("max.poll.records", "10") // records per transaction
         .build()
         .await?;

@@ -68,6 +68,26 @@ impl ConsumerBuilder {
         self.set("auto.offset.reset", &reset.to_string())
     }
 
+    /// `enable.auto.offset.store`: whether delivered records count as processed without a call of `store_offset`. Unlike the key,
+    /// which suggests settings written for librdkafka, this method causes no warning about the default `isolation.level`.
+    #[must_use]
+    pub fn enable_auto_offset_store(self, is_enabled: bool) -> Self {
+        self.set_flag("enable.auto.offset.store", is_enabled)
+    }
+
+    /// `enable.partition.eof`: whether polls report the partitions that have reached their end. Like
+    /// [`enable_auto_offset_store`](Self::enable_auto_offset_store), it causes no warning.
+    #[must_use]
+    pub fn enable_partition_eof(self, is_enabled: bool) -> Self {
+        self.set_flag("enable.partition.eof", is_enabled)
+    }
+
+    fn set_flag(mut self, key: &str, value: bool) -> Self {
+        let result = self.config.set_typed(key, &value.to_string());
+        self.errors.extend(result.err());
+        self
+    }
+
     /// Sets a key by its Java client name; see [`config`](crate::config).
     #[must_use]
     pub fn set(mut self, key: &str, value: &str) -> Self {
@@ -229,7 +249,11 @@ impl ConsumerBuilder {
         };
         let mut config = self.errors.into_result(self.config)?;
         config.ensure_client_id();
-        warnings.into_iter().for_each(on_warning);
+        // A share group's isolation level is a setting of the group.
+        let applies = |warning: &ConfigWarning| {
+            self.membership.share.is_none() || *warning != ConfigWarning::DefaultIsolationLevel
+        };
+        warnings.into_iter().filter(applies).for_each(on_warning);
         let options = TcpOptions {
             send_buffer_bytes: config.send_buffer_bytes(),
             receive_buffer_bytes: config.receive_buffer_bytes(),

@@ -53,6 +53,10 @@ pub(super) struct Own<'a> {
     pub(super) strong: Vec<(&'static str, &'a str)>,
     /// Whether a `group.id` from the settings applies without `--group`.
     pub(super) keeps_group: bool,
+    /// Turns `enable.partition.eof` on.
+    pub(super) needs_partition_eof: bool,
+    /// Overrides `enable.auto.offset.store`.
+    pub(super) auto_offset_store: Option<bool>,
 }
 
 impl<'a> Own<'a> {
@@ -129,6 +133,12 @@ impl Connection {
         }
         for (key, value) in &own.strong {
             builder = builder.set(key, value);
+        }
+        if own.needs_partition_eof {
+            builder = builder.enable_partition_eof(true);
+        }
+        if let Some(is_enabled) = own.auto_offset_store {
+            builder = builder.enable_auto_offset_store(is_enabled);
         }
         Ok(builder)
     }

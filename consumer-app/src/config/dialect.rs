@@ -13,6 +13,25 @@ pub(super) const LIBRDKAFKA_DEFAULTS: [(&str, &str); 2] = [
     ("allow.auto.create.topics", "false"),
 ];
 
+/// librdkafka's keys for features of this crate. Java-style configurations use them too, so they select no dialect.
+pub(super) const ADOPTED: [&str; 2] = ["enable.auto.offset.store", "enable.partition.eof"];
+
+/// The topic properties of librdkafka's legacy consumer, which do not affect a group member there.
+const LEGACY_KEYS: [&str; 4] = [
+    "auto.commit.enable",
+    "topic.auto.commit.enable",
+    "topic.auto.commit.interval.ms",
+    "topic.enable.auto.commit",
+];
+
+const MAX_AGE: &str = "metadata.max.age.ms";
+const REFRESH_INTERVAL: &str = "topic.metadata.refresh.interval.ms";
+const DEFAULT_REFRESH_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Stands for librdkafka's `auto.commit.interval.ms=0`. It is the largest valid value, so it survives serialization, and is beyond
+/// librdkafka's range.
+const NO_COMMIT_INTERVAL: Duration = Duration::from_millis(i32::MAX as u64);
+
 /// The TLS and SASL keys that only librdkafka has.
 const SECURITY_KEYS: &[&str] = &[
     "enable.sasl.oauthbearer.unsecure.jwt",
@@ -57,6 +76,45 @@ pub(super) fn is_librdkafka_only(name: &str) -> bool {
     NAMES.contains(name)
 }
 
+pub(super) fn is_legacy(name: &str) -> bool {
+    LEGACY_KEYS.contains(&name)
+}
+
+/// Whether two different keys of one field name the same setting, so that their values must agree within a source.
+pub(super) fn are_synonyms(one: &str, other: &str) -> bool {
+    one != other && is_legacy(one) == is_legacy(other) && ![one, other].contains(&REFRESH_INTERVAL)
+}
+
+/// The two keys that set the metadata refresh interval. In librdkafka, `metadata.max.age.ms` only limits the age of the cache, so it
+/// can shorten the interval but not extend it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Refresh {
+    interval: Option<Duration>,
+    max_age: Option<Duration>,
+}
+
+impl Refresh {
+    /// `parsed` holds the value of `key`.
+    pub(super) fn record(&mut self, key: &str, parsed: &ConsumerConfig) {
+        match key {
+            REFRESH_INTERVAL => self.interval = Some(parsed.metadata_max_age()),
+            MAX_AGE => self.max_age = Some(parsed.metadata_max_age()),
+            _ => {}
+        }
+    }
+
+    pub(super) fn override_with(&mut self, later: Self) {
+        self.interval = later.interval.or(self.interval);
+        self.max_age = later.max_age.or(self.max_age);
+    }
+
+    /// The smaller value, if both keys apply.
+    fn combined(self, is_librdkafka: bool) -> Option<Duration> {
+        let default = is_librdkafka.then_some(DEFAULT_REFRESH_INTERVAL);
+        Some(self.interval.or(default)?.min(self.max_age?))
+    }
+}
+
 /// Whether the key shows that a JVM reads the file too.
 pub(super) fn needs_jvm(name: &str) -> bool {
     matches!(name, "sasl.jaas.config" | "ssl.keystore.type")
@@ -83,6 +141,9 @@ pub(super) fn with_default_ports(servers: &str) -> String {
 impl ConsumerConfig {
     /// Gives shared keys librdkafka's meaning if the configuration was written for it.
     pub(super) fn apply_dialect(&mut self) {
+        if let Some(interval) = self.source.refresh.combined(self.source.is_librdkafka) {
+            self.imply(MAX_AGE, &interval.as_millis().to_string());
+        }
         if !self.source.is_librdkafka {
             return;
         }
@@ -94,9 +155,18 @@ impl ConsumerConfig {
         if self.connections_max_idle() == Some(Duration::ZERO) {
             self.imply("connections.max.idle.ms", "-1");
         }
+        if self.auto_commit_interval().is_zero() {
+            let never = NO_COMMIT_INTERVAL.as_millis().to_string();
+            self.imply("auto.commit.interval.ms", &never);
+        }
     }
 
-    fn imply(&mut self, name: &str, value: &'static str) {
+    /// Whether automatic commits are made on a timer, besides at revocation and on close.
+    pub(crate) fn commits_periodically(&self) -> bool {
+        !self.source.is_librdkafka || self.auto_commit_interval() != NO_COMMIT_INTERVAL
+    }
+
+    fn imply(&mut self, name: &str, value: &str) {
         if let Some(Slot::Field(field)) = key::named(name).map(|key| &key.slot) {
             let result = (field.set)(self, value);
             debug_assert!(result.is_ok());

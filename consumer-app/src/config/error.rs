@@ -282,7 +282,18 @@ pub enum ConfigWarning {
         /// The most similar key.
         did_you_mean: &'static str,
     },
-    /// The environment has librdkafka's keys, and nothing sets `isolation.level`.
+    /// A key of librdkafka's legacy consumer is set.
+    #[error(
+        "{key} is a legacy key that librdkafka ignores in a group; here it applies unless {replacement} is set; use {replacement}"
+    )]
+    #[non_exhaustive]
+    LegacyKey {
+        /// The key.
+        key: &'static str,
+        /// The current key.
+        replacement: &'static str,
+    },
+    /// Keys of librdkafka are set that do not select its defaults, and nothing sets `isolation.level`.
     #[error(
         "isolation.level is not set, so aborted records are delivered; librdkafka's default is read_committed"
     )]

@@ -51,7 +51,7 @@ section! {
     /// `close` commit only stored offsets, as in librdkafka.
     "enable.auto.offset.store" => pub enable_auto_offset_store: bool = LibrdkafkaFlag, true;
 
-    /// The time between automatic commits.
+    /// The time between automatic commits. In a librdkafka configuration, 0 leaves only those at revocation and on close.
     "auto.commit.interval.ms" => pub auto_commit_interval: Duration = Span::int_ms(0), Duration::from_secs(5);
 
     /// Whether a pattern subscription excludes internal topics.

@@ -1,7 +1,8 @@
 //! The rules that all sources share: aliases, skipped keys, placeholders and layering.
 //!
 //! A source is a file, the environment, a list of pairs, or a run of `set` calls. Within one, the order of different keys does not matter
-//! and aliases must agree. A later source overrides an earlier one under any name.
+//! and aliases must agree. A later source overrides an earlier one under any name, except for the keys that librdkafka keeps apart;
+//! see [`dialect`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,17 +11,17 @@ use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::key::{self, ConfigKey, KeyStatus, Slot};
 use super::{ConsumerConfig, Secret, dialect, providers};
 
-/// librdkafka has both keys of each pair, so their values may differ. The first has the meaning that the second has here.
-const PRECEDENCE: [(&str, &str); 2] = [
-    ("socket.timeout.ms", "request.timeout.ms"),
-    ("topic.metadata.refresh.interval.ms", "metadata.max.age.ms"),
-];
+/// librdkafka has both keys, so their values may differ. The first has the meaning that the second has here.
+const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
 
 /// The state of the source that is being read.
 #[derive(Clone, Default)]
 pub(super) struct Source {
     /// Whether this or an earlier source set a key that only librdkafka has.
     pub(super) is_librdkafka: bool,
+    /// The fields whose value comes from a legacy key.
+    legacy: BTreeSet<&'static str>,
+    pub(super) refresh: dialect::Refresh,
     providers: providers::Providers,
     /// For each field, the names under which it was set.
     names: BTreeMap<&'static str, BTreeSet<&'static str>>,
@@ -29,10 +30,18 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// The dialect and the providers carry over to the next source.
+    /// What concerns the dialect and the providers carries over to the next source.
     fn end(&mut self) {
         self.names.clear();
         self.templates.clear();
+    }
+
+    fn mark_legacy(&mut self, field: &'static str, is_legacy: bool) {
+        if is_legacy {
+            self.legacy.insert(field);
+        } else {
+            self.legacy.remove(field);
+        }
     }
 }
 
@@ -105,11 +114,13 @@ impl ConsumerConfig {
                 self.source.templates.remove(key.name);
             }
         }
+        if dialect::ADOPTED.contains(&key.name) {
+            self.warn_about_isolation_level();
+        }
         Ok(())
     }
 
     /// Sets a field for a typed builder method, whose choice of key says nothing about the dialect.
-    #[cfg(feature = "tls")]
     pub(crate) fn set_typed(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
         self.forget(name);
         self.assign(key::find(name)?, value)
@@ -157,6 +168,17 @@ impl ConsumerConfig {
             .insert(key.canonical().name, Finding::Warning(warning));
     }
 
+    /// The warning is withheld if any source sets `isolation.level` or selects librdkafka's default.
+    pub(super) fn warn_about_isolation_level(&mut self) {
+        let warning = Finding::Warning(ConfigWarning::DefaultIsolationLevel);
+        self.findings.entry("isolation.level").or_insert(warning);
+    }
+
+    /// Whether the field was set under a key that a legacy key must not override.
+    fn has_current_key(&self, field: &str) -> bool {
+        self.is_given(field) && !self.source.legacy.contains(field)
+    }
+
     /// Parses `text` into the field of `key`.
     fn assign(&mut self, key: &'static ConfigKey, text: &str) -> Result<(), ConfigError> {
         let ConfigKey {
@@ -182,14 +204,16 @@ impl ConsumerConfig {
         let mut parsed = Self::default();
         (field.set)(&mut parsed, &value).map_err(invalid)?;
 
+        let is_legacy = dialect::is_legacy(key.name);
+        let is_outranked = is_legacy && self.has_current_key(target);
         let mut names = self.source.names.get(target).into_iter().flatten();
-        if let Some(&other) = names.find(|name| **name != key.name) {
-            if PRECEDENCE.contains(&(other, key.name)) {
+        if let Some(&other) = names.find(|name| dialect::are_synonyms(name, key.name)) {
+            if PRECEDENCE == (other, key.name) {
                 return Ok(());
             }
             let mut current = Self::default();
             (field.copy)(self, &mut current);
-            if current != parsed && !PRECEDENCE.contains(&(key.name, other)) {
+            if current != parsed && !is_outranked && PRECEDENCE != (key.name, other) {
                 let rule =
                     "they name the same setting but have different values; remove one".to_owned();
                 return Err(ConfigError::Conflict {
@@ -199,7 +223,19 @@ impl ConsumerConfig {
                 });
             }
         }
+        if is_legacy {
+            let warning = ConfigWarning::LegacyKey {
+                key: key.name,
+                replacement: target,
+            };
+            self.findings.insert(key.name, Finding::Warning(warning));
+        }
+        if is_outranked {
+            return Ok(());
+        }
         (field.copy)(&parsed, self);
+        self.source.mark_legacy(target, is_legacy);
+        self.source.refresh.record(key.name, &parsed);
         self.given.insert(target);
         self.findings.remove(target);
         self.source
@@ -271,7 +307,8 @@ impl ConsumerConfig {
             .retain(|_, (key, _)| key.canonical().name != field);
     }
 
-    /// Overrides this configuration with the keys set in `later`, under whichever alias.
+    /// Overrides this configuration with the keys set in `later`, under whichever alias. A legacy key of librdkafka, such as
+    /// `auto.commit.enable`, does not override the current key.
     #[must_use]
     pub fn overridden_by(mut self, later: &Self) -> Self {
         self.source.end();
@@ -289,8 +326,12 @@ impl ConsumerConfig {
             }
         }
         for key in key::all().filter(|key| later.is_given(key.name)) {
-            if let Slot::Field(field) = &key.slot {
+            let is_legacy = later.source.legacy.contains(key.name);
+            if let Slot::Field(field) = &key.slot
+                && !(is_legacy && self.has_current_key(key.name))
+            {
                 (field.copy)(later, &mut self);
+                self.source.mark_legacy(key.name, is_legacy);
                 self.given.insert(key.name);
                 self.findings.remove(key.name);
             }
@@ -303,6 +344,7 @@ impl ConsumerConfig {
         }
         self.skipped.extend(later.skipped.iter().cloned());
         self.source.providers.override_with(&later.source.providers);
+        self.source.refresh.override_with(later.source.refresh);
         self.source.is_librdkafka |= later.source.is_librdkafka;
         self.apply_dialect();
         self

@@ -1,6 +1,7 @@
 //! From the keys of a group, and what the builder was given beside them, to what the coordinator needs.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use coordinator_actor::assign::{Assignor, CooperativeSticky, Range, RoundRobin, Sticky};
 use coordinator_actor::{GroupConfig, GroupProtocol};
@@ -37,9 +38,7 @@ pub(crate) fn group_config(
         rack: Some(config.client_rack())
             .filter(|rack| !rack.is_empty())
             .map(Into::into),
-        auto_commit: config
-            .enable_auto_commit()
-            .then(|| config.auto_commit_interval()),
+        auto_commit: config.enable_auto_commit().then(|| commit_interval(config)),
         has_listener: membership.listener.is_some(),
         exclude_internal_topics: config.exclude_internal_topics(),
         retry: retry(config),
@@ -48,6 +47,16 @@ pub(crate) fn group_config(
         api_timeout: config.default_api_timeout(),
         bootstrap: bootstrap(config),
     })
+}
+
+fn commit_interval(config: &ConsumerConfig) -> Duration {
+    /// A century: `Duration::MAX` would overflow a deadline.
+    const NEVER: Duration = Duration::from_secs(100 * 365 * 24 * 60 * 60);
+    if config.commits_periodically() {
+        config.auto_commit_interval()
+    } else {
+        NEVER
+    }
 }
 
 fn protocol(config: &ConsumerConfig, membership: &Membership) -> GroupProtocol {

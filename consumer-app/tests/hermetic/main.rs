@@ -10,6 +10,7 @@ mod corruption;
 mod coverage;
 mod deadlines;
 mod decoding;
+mod dialects;
 mod errors;
 mod fairness;
 mod fetch_pipeline;

@@ -184,9 +184,7 @@ impl Arguments {
         if let Some(level) = &self.isolation_level {
             own.strong.push(("isolation.level", level));
         }
-        if self.exit_at_end {
-            own.strong.push(("enable.partition.eof", "true"));
-        }
+        own.needs_partition_eof = self.exit_at_end;
         Ok(own)
     }
 
@@ -217,13 +215,13 @@ impl Arguments {
         // Auto-commit covers whole polls, so a bounded run must not use it. Otherwise the offset store is on, even if the
         // settings belong to a service that stores offsets itself.
         let store = match self.dialect() {
-            Dialect::Kcat if self.is_bounded() => "false",
+            Dialect::Kcat if self.is_bounded() => false,
             Dialect::Native if self.is_bounded() || self.group.is_none() => {
                 own.strong.push(("enable.auto.commit", "false"));
-                "true"
+                true
             }
-            Dialect::Kcat | Dialect::Native => "true",
+            Dialect::Kcat | Dialect::Native => true,
         };
-        own.strong.push(("enable.auto.offset.store", store));
+        own.auto_offset_store = Some(store);
     }
 }

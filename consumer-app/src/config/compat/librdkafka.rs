@@ -28,6 +28,13 @@ const fn translated(
     }
 }
 
+const fn legacy(name: &'static str, target: &'static str) -> ConfigKey {
+    ConfigKey {
+        meaning: "Legacy: applies only if no source sets the current key, and causes a warning.",
+        ..alias(name, target)
+    }
+}
+
 const fn socket_buffer(bytes: i64) -> i64 {
     if bytes == 0 { -1 } else { bytes }
 }
@@ -36,10 +43,10 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
     alias("metadata.broker.list", "bootstrap.servers"),
     alias("fetch.wait.max.ms", "fetch.max.wait.ms"),
     alias("fetch.message.max.bytes", "max.partition.fetch.bytes"),
-    alias("auto.commit.enable", "enable.auto.commit"),
-    alias("topic.auto.commit.enable", "enable.auto.commit"),
-    alias("topic.enable.auto.commit", "enable.auto.commit"),
-    alias("topic.auto.commit.interval.ms", "auto.commit.interval.ms"),
+    legacy("auto.commit.enable", "enable.auto.commit"),
+    legacy("topic.auto.commit.enable", "enable.auto.commit"),
+    legacy("topic.enable.auto.commit", "enable.auto.commit"),
+    legacy("topic.auto.commit.interval.ms", "auto.commit.interval.ms"),
     alias("topic.auto.offset.reset", "auto.offset.reset"),
     alias(
         "default.topic.config.auto.offset.reset",
@@ -66,7 +73,7 @@ pub(in crate::config) static KEYS: &[ConfigKey] = &[
     translated(
         "topic.metadata.refresh.interval.ms",
         "metadata.max.age.ms",
-        "Takes precedence if both are set; -1 and 0 disable the refresh.",
+        "The smaller value applies if both are set; -1 and 0 disable the refresh.",
         |ms| if matches!(ms, -1 | 0) { i64::MAX } else { ms },
     ),
     translated(

@@ -1,12 +1,9 @@
 //! Completeness against the keys of the real clients, which `clients/print-keys.py` collects.
 
-use crate::config::dialect::is_librdkafka_only;
+use crate::config::dialect::{ADOPTED, is_librdkafka_only};
 use crate::config::environment::is_consumer_key;
 use crate::config::key::lookup;
 use crate::config::{ConsumerConfig, KeyStatus};
-
-/// librdkafka's keys for features of this crate. Java-style configurations use them too.
-const ADOPTED: [&str; 2] = ["enable.auto.offset.store", "enable.partition.eof"];
 
 /// Each key, and the clients that have it.
 fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {

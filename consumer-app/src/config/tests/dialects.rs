@@ -63,7 +63,7 @@ fn conflicts_misspellings_and_unsupported_delivery_settings_fail_in_every_source
             "different values",
         ),
         (
-            "auto.commit.enable=false\nenable.auto.commit=true",
+            "auto.commit.enable=false\ntopic.auto.commit.enable=true",
             "different values",
         ),
         (
