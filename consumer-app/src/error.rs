@@ -111,7 +111,7 @@ pub enum Error {
         is_retriable: bool,
     },
     /// An offset lookup (ListOffsets) failed. The consumer's state is unchanged.
-    #[error("{}: ListOffsets failed: {error}{}", names(partitions), offsets_advice(*error))]
+    #[error("{}: ListOffsets failed: {error}{}", abridged(partitions, 3), offsets_advice(*error))]
     OffsetsUnknown {
         /// The partitions that are missing.
         partitions: Vec<TopicPartition>,
@@ -129,6 +129,16 @@ pub enum Error {
     /// A topic name is blank.
     #[error("the topic name is blank")]
     BlankTopic,
+    /// A subscription has a name that no topic can have, such as a regular expression. The subscription is unchanged.
+    #[error(
+        "cannot subscribe to {topic:?}: invalid topic name (INVALID_TOPIC_EXCEPTION); use 1 to 249 of the characters a-z, A-Z, \
+         0-9, '.', '_' and '-', or call Consumer::subscribe_pattern with a regular expression"
+    )]
+    #[non_exhaustive]
+    InvalidTopicName {
+        /// The name, shortened to 250 bytes.
+        topic: Arc<str>,
+    },
     /// The configured assignors are incompatible.
     #[error(transparent)]
     Assignors(#[from] AssignError),
@@ -189,12 +199,11 @@ fn advice(failure: &WireError) -> &'static str {
     }
 }
 
-/// A few of the names, and how many there are.
-fn names(partitions: &[TopicPartition]) -> String {
-    const SHOWN: usize = 3;
-    let shown = partitions.iter().take(SHOWN).map(ToString::to_string);
-    let mut names = shown.collect::<Vec<_>>().join(", ");
-    if let Some(more) = partitions.len().checked_sub(SHOWN).filter(|more| *more > 0) {
+/// The first `shown` items, and the number of the others.
+pub(crate) fn abridged(items: &[impl ToString], shown: usize) -> String {
+    let first = items.iter().take(shown).map(ToString::to_string);
+    let mut names = first.collect::<Vec<_>>().join(", ");
+    if let Some(more) = items.len().checked_sub(shown).filter(|more| *more > 0) {
         names.push_str(&format!(" and {more} more"));
     }
     names
@@ -236,6 +245,7 @@ impl Error {
             | Self::AutoOffsetStore
             | Self::OffsetBeyondPosition { .. }
             | Self::BlankTopic
+            | Self::InvalidTopicName { .. }
             | Self::Assignors(_)
             | Self::MixedUse
             | Self::NothingAssigned

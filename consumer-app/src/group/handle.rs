@@ -24,13 +24,15 @@ use crate::config::GroupProtocol;
 use crate::consumer::ConsumerHandle;
 use crate::error::{Error, Result};
 use crate::status::Mode;
+use crate::topics::check_subscribed_name;
 
 impl ConsumerHandle {
     /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty list unsubscribes. The
     /// rebalance proceeds as you poll. Each partition starts at its committed offset, or else by `auto.offset.reset`.
     ///
     /// # Errors
-    /// [`Error::Group`] without `group.id`; [`Error::BlankTopic`]; [`Error::MixedUse`] if there is a manual assignment.
+    /// [`Error::Group`] without `group.id`; [`Error::BlankTopic`]; [`Error::InvalidTopicName`]; [`Error::MixedUse`] if there is a
+    /// manual assignment.
     pub fn subscribe<I>(
         &self,
         topics: I,
@@ -41,9 +43,11 @@ impl ConsumerHandle {
     {
         let topics = topics.into_iter();
         let topics: BTreeSet<Arc<str>> = topics.map(|topic| topic.as_ref().into()).collect();
-        let is_blank = topics.iter().any(|topic| topic.trim().is_empty());
-        let subscribed = if is_blank {
-            Err(Error::BlankTopic)
+        let checked = topics
+            .iter()
+            .try_for_each(|name| check_subscribed_name(name));
+        let subscribed = if let Err(error) = checked {
+            Err(error)
         } else if topics.is_empty() {
             // as in Java: to subscribe to nothing is to unsubscribe
             Ok(None)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use actor_kit::Backoff;
 
 use super::dead_letter::AnySink;
+use crate::topics::is_topic_name;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(super) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -112,11 +113,4 @@ impl Settings {
             .into_iter()
             .find_map(|(holds, rule)| (!holds).then_some(rule))
     }
-}
-
-fn is_topic_name(name: &str) -> bool {
-    (1..=249).contains(&name.len())
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }

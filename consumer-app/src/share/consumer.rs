@@ -21,6 +21,7 @@ use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
 use crate::facade::reader_options;
 use crate::metrics::application::clock;
 use crate::reader::HeldToken;
+use crate::topics::check_subscribed_name;
 use crate::{Consumer, ConsumerHandle, Error, Result, Subscription};
 
 /// Keeps a deadline from overflowing.
@@ -84,14 +85,14 @@ impl ShareConsumer {
     /// still be acknowledged.
     ///
     /// # Errors
-    /// [`Error::BlankTopic`], [`Error::Closed`].
+    /// [`Error::BlankTopic`], [`Error::InvalidTopicName`], [`Error::Closed`].
     pub async fn subscribe(&mut self, topics: impl IntoIterator<Item: AsRef<str>>) -> Result<()> {
         let topics: BTreeSet<Arc<str>> = topics
             .into_iter()
             .map(|topic| topic.as_ref().into())
             .collect();
-        if topics.iter().any(|topic| topic.trim().is_empty()) {
-            return Err(Error::BlankTopic);
+        for topic in &topics {
+            check_subscribed_name(topic)?;
         }
         self.check_open()?;
         if topics.is_empty() {

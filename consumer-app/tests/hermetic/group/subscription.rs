@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use consumer_app::{Error, GroupError, LeaveOption, Subscription};
+use consumer_app::{Error, GroupError, LeaveOption, Subscription, testing};
 use test_broker::{ApiKey, Fault};
 use tokio::sync::Semaphore;
 
@@ -497,5 +497,34 @@ fn f036_the_first_records_of_a_partition_that_is_added_come_with_a_reset_by_dura
                 "{protocol:?}, {reset}"
             );
         }
+    });
+}
+
+#[test]
+fn an_illegal_topic_name_is_rejected_and_keeps_the_subscription() {
+    each(|protocol| async move {
+        let broker = broker(1);
+        let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
+        let longest = "a".repeat(249);
+        consumer.subscribe(["Az09._-", &longest]).await.unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        let (long, huge) = ("a".repeat(250), "€".repeat(40_000));
+        for name in [
+            "^ev-.*", "ev-*", "a,b", " t", "t\n", ".", "..", &long, &huge,
+        ] {
+            let error = consumer.subscribe(["u", name]).await.unwrap_err();
+            let text = error.to_string();
+            assert!(text.contains("subscribe_pattern"), "{text}");
+            assert!(text.len() < 600 && !text.contains('\n'), "{text}");
+            assert!(!error.is_retriable());
+        }
+        produce(&broker, 0, 1);
+        read(&mut consumer, 1).await;
+
+        let mut share = testing::share_builder(&broker, "s")
+            .spawn_share_local()
+            .unwrap();
+        let error = share.subscribe(["^ev-.*"]).await.unwrap_err();
+        assert!(error.to_string().contains("invalid topic name"), "{error}");
     });
 }
