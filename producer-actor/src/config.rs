@@ -15,7 +15,7 @@ pub struct ProducerConfig {
     pub retry: Backoff,
     /// `request.timeout.ms`.
     pub request_timeout: Duration,
-    /// `default.api.timeout.ms`: the limit for one send, including retries.
+    /// `default.api.timeout.ms`: how long one send is retried. A Produce request in flight is still awaited.
     pub delivery_timeout: Duration,
     /// `metadata.max.age.ms`.
     pub metadata_max_age: Duration,

@@ -64,7 +64,7 @@ pub enum ProduceError {
     },
     /// Retries did not succeed before the deadline.
     #[error(
-        "Produce to {topic} was not acknowledged within {} ms (default.api.timeout.ms){}",
+        "Produce to {topic} was not acknowledged within {} ms (default.api.timeout.ms, at least request.timeout.ms){}",
         after.as_millis(),
         suffix("; last error: ", last.as_ref())
     )]

@@ -193,7 +193,7 @@ impl ProducerMachine {
         }
     }
 
-    /// Applies the result of one batch. Some of its records may have expired or been cancelled.
+    /// Applies the result of one batch. Some of its records may have been cancelled.
     fn settle(
         &mut self,
         now: Instant,
@@ -261,6 +261,7 @@ impl ProducerMachine {
         let oldest = self
             .queues
             .values()
+            .filter(|queue| queue.can_expire())
             .filter_map(|queue| queue.records.values().next());
         let deadlines =
             oldest.filter_map(|pending| pending.enqueued.checked_add(self.config.delivery_timeout));
@@ -276,7 +277,7 @@ impl ProducerMachine {
 
     fn expire_records(&mut self, now: Instant) {
         let after = self.config.delivery_timeout;
-        for queue in self.queues.values_mut() {
+        for queue in self.queues.values_mut().filter(|queue| queue.can_expire()) {
             while let Some(oldest) = queue.records.first_entry()
                 && now - oldest.get().enqueued >= after
             {

@@ -51,6 +51,12 @@ pub(super) struct Queue {
 }
 
 impl Queue {
+    /// A request in flight runs to its own timeout. If its records expired, the caller would send them again although the broker
+    /// may be about to acknowledge them.
+    pub(super) fn can_expire(&self) -> bool {
+        self.state != State::InFlight
+    }
+
     /// The oldest records that fit into a request that already holds `request_bytes`. An empty request accepts any record.
     pub(super) fn next_batch(&self, request_bytes: &mut usize) -> Vec<(SendId, Message)> {
         let limit = self
