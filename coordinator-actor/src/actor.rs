@@ -255,7 +255,8 @@ impl CoordinatorActor {
                 self.neighbours.failed.do_send(GroupFailed(error));
             }
             Effect::Report(error) => {
-                warn!(%error, "consumer group error; retrying with backoff");
+                // The next poll returns it, and it repeats while the failure lasts.
+                debug!(%error, "consumer group error; retrying with backoff");
                 self.neighbours.lasting.set_retried(Some(error));
                 self.neighbours.wake_reader.do_send(WakeReader);
             }

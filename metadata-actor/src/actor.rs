@@ -2,7 +2,7 @@
 
 mod report;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -114,8 +114,8 @@ pub struct MetadataActor {
     effects: Vec<Effect>,
     alarm: Alarm,
     vital: Vital,
-    /// The failures that were logged: what an address fails with is said once, until it answers.
-    said: HashSet<(Option<Address>, Discriminant<WireError>)>,
+    /// The failures that were logged, with the broker's id if it is known. Each is logged once, until its address responds.
+    said: HashMap<(Option<Address>, Discriminant<WireError>), Option<i32>>,
 }
 
 impl MetadataActor {
@@ -144,7 +144,7 @@ impl MetadataActor {
             effects: Vec::new(),
             alarm: Alarm::default(),
             vital: Vital::default(),
-            said: HashSet::new(),
+            said: HashMap::new(),
         }
     }
 
@@ -197,7 +197,7 @@ impl MetadataActor {
                     |address: &Address| snapshot.brokers.values().any(|known| known == address);
                 self.connections.retain(is_broker);
                 self.said
-                    .retain(|(address, _)| address.as_ref().is_none_or(is_broker));
+                    .retain(|(address, _), _| address.as_ref().is_none_or(is_broker));
                 for neighbour in &self.neighbours.snapshot {
                     neighbour.do_send(SnapshotChanged(Arc::clone(&snapshot)));
                 }
@@ -374,7 +374,7 @@ impl MetadataActor {
     fn adopt(&mut self, link: Link) {
         let said = self.said.len();
         let address = Some(&link.peer().address);
-        self.said.retain(|(of, _)| of.as_ref() != address);
+        self.said.retain(|(of, _), _| of.as_ref() != address);
         if self.said.len() < said {
             info!(target: LOG, peer = %link.peer(), "metadata requests succeed again");
         }
@@ -385,10 +385,14 @@ impl MetadataActor {
     /// What an address fails with is said once, until it answers.
     fn complain(&mut self, error: &WireError) {
         let address = error.peer().map(|peer| peer.address.clone());
-        if self.said.insert((address, discriminant(error))) {
-            warn!(target: LOG, %error, "metadata or offset request failed; retrying with backoff");
+        let key = (address, discriminant(error));
+        let is_new = !self.said.contains_key(&key);
+        let node = self.said.entry(key).or_default();
+        *node = error.peer().and_then(|peer| peer.node).or(*node);
+        if is_new {
+            warn!(target: LOG, %error, "broker request failed; retrying with backoff");
         } else {
-            debug!(target: LOG, %error, "metadata or offset request failed again");
+            debug!(target: LOG, %error, "broker request failed again");
         }
     }
 }
@@ -515,8 +519,15 @@ impl Handler<NodeReached> for MetadataActor {
 
     fn handle(&mut self, message: NodeReached, ctx: &mut Context<Self>) {
         let NodeReached {
-            failure, failures, ..
+            node,
+            failure,
+            failures,
         } = message;
+        match &failure {
+            Some(error @ WireError::Connect { .. }) => self.complain(error),
+            Some(_) => {}
+            None => self.said.retain(|_, of| *of != Some(node.0)),
+        }
         self.run(ctx, |machine, now, effects| {
             machine.node_reached(now, failure, failures, effects);
         });

@@ -327,8 +327,9 @@ impl SessionActor {
             after: self.options.config.request_timeout,
         });
         self.detect_stall(|stalls, now| stalls.failed(now, error.clone()));
-        if !self.warned {
-            self.warned = true;
+        let is_first = !std::mem::replace(&mut self.warned, true);
+        // The metadata actor logs a failure to connect, once for all connections to the broker.
+        if is_first && !matches!(error, WireError::Connect { .. }) {
             warn!(lane = %self.lane, %error, "Fetch failed; retrying with backoff");
         }
         self.neighbours.reached.do_send(NodeReached {

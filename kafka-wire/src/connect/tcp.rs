@@ -2,7 +2,7 @@ use super::rotation::Rotation;
 use super::{Connect, ConnectFuture, Stream};
 use std::collections::HashMap;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -189,6 +189,10 @@ fn all_failed(host: &str, failed: &[(SocketAddr, io::Error)]) -> io::Error {
         let text = format!("the name {host:?} has no address");
         return io::Error::new(io::ErrorKind::NotFound, text);
     };
+    // The caller names the host, which is the only address if it is a literal.
+    if failed.len() == 1 && host.parse::<IpAddr>().is_ok() {
+        return io::Error::new(last.kind(), last.to_string());
+    }
     let each: Vec<_> = failed
         .iter()
         .map(|(address, error)| format!("{address}: {error}"))

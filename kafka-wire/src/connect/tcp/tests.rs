@@ -131,6 +131,16 @@ async fn f077_what_failed_is_named() {
 }
 
 #[tokio::test]
+async fn a_literal_address_is_not_repeated_in_the_cause() {
+    let (_holder, address) = closed();
+    let connector = TcpConnect::new(TcpOptions::default());
+    let result = connector.connect("127.0.0.1", address.port()).await;
+    let error = result.err().expect("no listener");
+    assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
+    assert!(!error.to_string().contains("127.0.0.1"), "{error}");
+}
+
+#[tokio::test]
 async fn socket_options_are_set() {
     let (_listener, address) = listening().await;
     let options = TcpOptions {
