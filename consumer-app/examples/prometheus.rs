@@ -4,6 +4,8 @@
 //! cargo run -p consumer-app --example prometheus -- localhost:9092 orders 127.0.0.1:9184
 //! curl http://127.0.0.1:9184/metrics
 //! ```
+//!
+//! It needs `metrics-exporter-prometheus` 0.18: later versions use another version of `metrics`, and would export nothing.
 
 use std::error::Error;
 use std::time::Duration;

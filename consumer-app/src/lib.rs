@@ -52,7 +52,7 @@
 //! | `tls` | on | `security.protocol=SSL` and `SASL_SSL` |
 //! | `oidc` | on | OAUTHBEARER tokens from an OIDC provider |
 //! | `json` | on | `key_json` and `value_json` |
-//! | `metrics` | on | export through the `metrics` crate |
+//! | `metrics` | on | export through `metrics` 0.24, for example to `metrics-exporter-prometheus` 0.18 |
 //! | `cli` | on | the command line, with clap and the embedded broker |
 //! | `inspector` | with `cli` | a status page, probes and Prometheus metrics |
 //! | `tls-openssl` | off | X.509 v1 and `CA:TRUE` broker certificates; links OpenSSL |

@@ -11,7 +11,10 @@ use crate::consumer::ConsumerHandle;
 const METADATA: Metadata<'static> =
     Metadata::new(module_path!(), Level::INFO, Some(module_path!()));
 
-/// Exports snapshots to the recorder of the [`metrics`](https://docs.rs/metrics/0.24) crate.
+/// Exports snapshots to the recorder of the [`metrics`](https://docs.rs/metrics/0.24) crate, version 0.24.
+///
+/// The exporter must use the same version, as `metrics-exporter-prometheus` 0.18 does. A recorder of another version receives
+/// nothing.
 ///
 /// Names are `kafka.<group>.<name>`, and tags become labels. A recorder keeps a gauge's last value, so stale gauges, such as the
 /// lag of a revoked partition, are set to NaN.

@@ -12,8 +12,12 @@ const HEAD: &str = "\
 
 `consumer.metrics()` returns a snapshot: as typed fields, and under the Java client's names (4.4) through `Metrics::iter`. With the
 feature `metrics` (on by default) `MetricsExporter::record` and `ConsumerHandle::export_metrics` pass the same values to the recorder of the
-[metrics](https://docs.rs/metrics) crate, and so to any exporter; see `consumer-app/examples/prometheus.rs`. Exported names are
+[metrics](https://docs.rs/metrics/0.24) crate, and so to any exporter; see `consumer-app/examples/prometheus.rs`. Exported names are
 `kafka.<group>.<name>`, which Prometheus shows as `kafka_consumer_fetch_manager_metrics_records_lag_max`, and tags are labels.
+
+**The exporter must be built on `metrics` 0.24**, such as `metrics-exporter-prometheus` 0.18. Each version of `metrics` has its own global recorder, so
+an exporter on 0.25 (`metrics-exporter-prometheus` 0.19) compiles and receives nothing. `cargo tree -i metrics` shows the versions in use. The
+[inspector](guide/inspector.md) serves the Prometheus format without that crate.
 
 Totals count since the consumer was created. Averages, extremes and rates cover the last 30 to 60 s: two windows of 30 s, Java's defaults. An unknown
 value is absent, where Java reports NaN or -1. Counting costs nothing per record: it is done once per response, and once per poll and partition.
