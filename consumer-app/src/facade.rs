@@ -5,6 +5,7 @@ mod producer;
 mod settings;
 mod share;
 mod shutdown;
+mod topic_status;
 pub(crate) mod wiring;
 
 use std::rc::Rc;

@@ -34,6 +34,7 @@ mod fence;
 mod handlers;
 mod handover;
 mod intake;
+mod log;
 mod metadata;
 mod metrics;
 mod queue;
@@ -140,6 +141,8 @@ impl<S> Processor<S> {
     /// Writes a record that fails its last attempt to `topic` on the same cluster, with its original bytes and
     /// [headers](DeadLetter::headers). It is finished once the write is acknowledged with `acks=all`; a rejected write stops the
     /// processor. Replaces [`skip_failed`](Self::skip_failed) or a sink.
+    ///
+    /// A missing topic causes a warning at the start. With `allow.auto.create.topics`, the broker may create it at the first letter.
     pub fn dead_letter_topic(mut self, topic: &str) -> Self {
         self.settings.dead_letter_topic = Some(topic.to_owned());
         self

@@ -1,16 +1,22 @@
 //! Records that failed their last attempt, and where they go.
 
+use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
+use actor_kit::Backoff;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use producer_actor::{Message, ProduceError};
+use tokio::time::sleep;
 use tracing::warn;
 
+use super::shared::Shared;
 use super::{BoxError, Delivery, Failure};
+use crate::ErrorCode;
 use crate::producer::Producer;
 
-/// The names that brokers use for the dead letters of share groups (KIP-1191).
+/// The prefix that brokers use for the dead letters of share groups (KIP-1191).
 const HEADER_PREFIX: &str = "__dlq.errors.";
 const MAX_MESSAGE_BYTES: usize = 1024;
 
@@ -27,8 +33,9 @@ pub struct DeadLetter {
 }
 
 impl DeadLetter {
-    /// The original headers, followed by `__dlq.errors.` + `topic`, `partition`, `offset`, `group`, `delivery.count` and `message`
-    /// (at most 1,024 bytes), as text. These six replace earlier ones, so a replayed record does not grow.
+    /// The original headers, followed by `__dlq.errors.` + `topic`, `partition`, `offset`, `group`, `delivery.count`, `message`
+    /// (at most 1,024 bytes) and `timestamp` (the record's, in milliseconds since 1970), as text. These replace earlier ones, so a
+    /// replayed record does not grow.
     pub fn headers(&self) -> Vec<(Bytes, Option<Bytes>)> {
         let added = [
             ("topic", self.record.topic().to_owned()),
@@ -37,6 +44,7 @@ impl DeadLetter {
             ("group", self.group.clone()),
             ("delivery.count", self.record.attempt().to_string()),
             ("message", summary(&self.failure)),
+            ("timestamp", self.record.timestamp().to_string()),
         ]
         .map(|(name, value)| {
             (
@@ -84,6 +92,40 @@ impl<S: DeadLetterSink> AnySink for S {
     fn write_boxed(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), BoxError>> {
         Box::pin(self.write(letter))
     }
+}
+
+/// Warns once if the dead-letter topic cannot be used. Otherwise a misspelt name would be noticed only at the first letter, or
+/// never if the broker creates the topic then.
+pub(super) async fn check_topic(shared: &Shared) -> Infallible {
+    const BACKOFF: Backoff = Backoff {
+        base: Duration::from_millis(100),
+        max: Duration::from_secs(30),
+    };
+    if let Some(topic) = shared.settings.dead_letter_topic.as_deref() {
+        let mut attempt = 0;
+        let error = loop {
+            if let Some(status) = shared.consumer.topic_status(topic.into(), attempt).await {
+                break status;
+            }
+            sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
+            attempt = attempt.saturating_add(1);
+        };
+        match error {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+                let outcome = if shared.consumer.config().allow_auto_create_topics() {
+                    "creates it with the broker's defaults, or stops the processor if the broker does not allow that"
+                } else {
+                    "stops the processor"
+                };
+                warn!(topic, %error, "the dead-letter topic does not exist; create it, or the first dead letter {outcome}");
+            }
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+                warn!(topic, %error, "the dead-letter topic is not accessible; grant Write on it, or the first dead letter stops the processor");
+            }
+            _ => {}
+        }
+    }
+    std::future::pending().await
 }
 
 pub(super) struct TopicSink {

@@ -13,13 +13,13 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::dead_letter::TopicSink;
+use super::dead_letter::{self, TopicSink};
 use super::handover::{self, Listener};
 use super::intake::Intake;
 use super::settings::LastResort;
 use super::shared::Shared;
 use super::stuck::StuckWatch;
-use super::{Processor, ProcessorError, commits, fence, share_group};
+use super::{Processor, ProcessorError, commits, fence, log, share_group};
 use crate::metrics::application::clock;
 use crate::{Consumer, Error, ShareConsumer};
 
@@ -52,6 +52,10 @@ impl Drop for Running {
 impl<S> Processor<S> {
     /// Returns the shutdown signal too, for the caller to watch.
     pub(super) async fn start(self) -> Result<(Running, S), ProcessorError> {
+        self.try_start().await.inspect_err(log::start_failed)
+    }
+
+    async fn try_start(self) -> Result<(Running, S), ProcessorError> {
         if let Some(rule) = self.settings.violation() {
             return Err(ProcessorError::InvalidSetting(rule));
         }
@@ -139,6 +143,8 @@ async fn drive(shared: &Arc<Shared>, mut member: Member) {
     let life = async {
         tokio::select! {
             biased;
+            never = log::lifecycle(shared) => match never {},
+            never = dead_letter::check_topic(shared) => match never {},
             never = end_backoffs(shared) => match never {},
             never = stuck.run() => match never {},
             result = run => result,
@@ -150,6 +156,7 @@ async fn drive(shared: &Arc<Shared>, mut member: Member) {
         shared.fail(error.into());
         handover::release(shared, &shared.assigned());
     }
+    log::stopped(shared);
 }
 
 async fn run_consumer_group(shared: &Shared, consumer: &mut Consumer) -> Result<(), Error> {

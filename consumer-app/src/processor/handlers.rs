@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::attempt::Attempt;
 use super::error::Unavailable;
-use super::{BoxError, Delivery, Processor, ProcessorError};
+use super::{BoxError, Delivery, Processor, ProcessorError, log};
 
 impl<S: Future> Processor<S> {
     /// Calls `handler` for each record, in tasks on the current tokio runtime, until [shutdown](Self::shutdown_on) or an error. A
@@ -109,6 +109,7 @@ impl<S: Future> Processor<S> {
         self.settings
             .handler_timeout
             .map_or(Ok(()), |_| Err(ProcessorError::InvalidSetting(RULE)))
+            .inspect_err(log::start_failed)
     }
 
     async fn run_workers<H, F, E>(self, handler: H) -> Result<(), ProcessorError>

@@ -48,6 +48,7 @@ impl Callbacks for Listener {
 }
 
 async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
+    super::log::rebalance(shared, event);
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
     match event {

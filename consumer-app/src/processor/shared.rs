@@ -7,10 +7,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use actor_kit::Jitter;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, SetOnce};
-use tracing::{error, warn};
+use tracing::error;
 
 use super::commits::CommitState;
 use super::delivery::{Assignment, Received};
+use super::log::ErrorLog;
 use super::scheduler::{Limits, Outcome, Scheduler, Work};
 use super::settings::{LastResort, Settings};
 use super::{ProcessorError, ProcessorMetrics};
@@ -32,6 +33,7 @@ pub(super) struct Shared {
     /// The application waits for the next item of the stream.
     pub(super) is_stream_waiting: AtomicBool,
     work_ready: Notify,
+    error_log: ErrorLog,
     state: Mutex<State>,
 }
 
@@ -98,6 +100,7 @@ impl Shared {
             retry_changed: Notify::new(),
             is_stream_waiting: false.into(),
             work_ready: Notify::new(),
+            error_log: ErrorLog::default(),
             state: Mutex::new(State {
                 scheduler: Scheduler::new(limits),
                 assignments: BTreeMap::new(),
@@ -193,7 +196,7 @@ impl Shared {
 
     /// Reports an error that does not stop the processor.
     pub(super) fn tolerate(&self, error: Error) {
-        warn!(group = self.group(), %error, "consumer error; the processor continues");
+        self.error_log.record(self, &error);
         self.count_error(error);
     }
 

@@ -2,8 +2,10 @@
 
 mod commit_failures;
 mod commits;
+mod dead_letters;
 mod entry_points;
 mod failures;
+mod logs;
 mod memory;
 mod observability;
 mod rebalances;

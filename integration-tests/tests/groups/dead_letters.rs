@@ -1,6 +1,6 @@
 //! Dead letters as the Java consumer reads them. The `older_brokers` suite runs this check too.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use consumer_app::processor::{Delivery, Order, Permanent, ProcessorError};
@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 const RECORDS: usize = 60;
 
-fn original(offset: usize) -> ExplicitRecord {
+fn original(offset: usize, timestamp: i64) -> ExplicitRecord {
     let shapes = [None, Some(Vec::new()), Some((0..=255).collect())];
     ExplicitRecord {
         partition: Some(3),
@@ -21,7 +21,7 @@ fn original(offset: usize) -> ExplicitRecord {
             .into_iter()
             .zip(shapes)
             .collect(),
-        timestamp: None,
+        timestamp: Some(timestamp),
     }
 }
 
@@ -29,7 +29,10 @@ fn original(offset: usize) -> ExplicitRecord {
 pub(crate) async fn check(kafka: &Cluster) -> Result<()> {
     kafka.create_topic("poison", 4, 1, &[])?;
     kafka.create_topic("letters", 2, 1, &[("max.message.bytes", "5000")])?;
-    let mut records: Vec<_> = (0..=RECORDS).map(original).collect();
+    let produced = i64::try_from(UNIX_EPOCH.elapsed()?.as_millis())? - 60_000;
+    let mut records: Vec<_> = (0..=RECORDS)
+        .map(|offset| original(offset, produced))
+        .collect();
     records[RECORDS].value = Some(vec![0; 5_000]);
     kafka.produce_records("poison", Codec::Lz4, &records)?;
     let processor = Consumer::builder()
@@ -68,6 +71,7 @@ pub(crate) async fn check(kafka: &Cluster) -> Result<()> {
             ("group", "billing"),
             ("delivery.count", "1"),
             ("message", "declined"),
+            ("timestamp", &produced.to_string()),
         ];
         record.headers.extend(
             added.map(|(name, value)| (format!("__dlq.errors.{name}"), Some(value.into()))),

@@ -125,7 +125,9 @@ fn p12_a_dead_letter_keeps_the_original_and_replaces_error_headers() {
         let original = ProducerRecord::new(vec![0xff_u8, 0])
             .header("a", "1")
             .null_header("a")
-            .header("__dlq.errors.message", "old");
+            .header("__dlq.errors.timestamp", "1")
+            .header("__dlq.errors.message", "old")
+            .timestamp(1_700_000_000_123);
         broker.produce("t", 0, [original]).unwrap();
         let _service = Service::start(processor(&broker).dead_letter_topic("dead"), async |_| {
             Err("€".repeat(9999).into())
@@ -159,6 +161,7 @@ fn p12_a_dead_letter_keeps_the_original_and_replaces_error_headers() {
                 ("__dlq.errors.group", Some("g")),
                 ("__dlq.errors.delivery.count", Some("5")),
                 ("__dlq.errors.message", Some(&"€".repeat(341))),
+                ("__dlq.errors.timestamp", Some("1700000000123")),
             ]
         );
     });

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use tracing::subscriber::{DefaultGuard, NoSubscriber};
-use tracing::{Dispatch, Subscriber};
+use tracing::{Dispatch, Level, Subscriber};
 
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<Vec<u8>>>);
@@ -36,12 +36,17 @@ pub(crate) fn subscribe(subscriber: impl Subscriber + Send + Sync) -> DefaultGua
 
 /// Runs a test and gives what was logged on its thread, warnings and errors, beside what it gives.
 pub(crate) fn logged<T>(test: impl FnOnce() -> T) -> (String, T) {
+    logged_from(Level::WARN, test)
+}
+
+/// Like [`logged`], for `level` and above.
+pub(crate) fn logged_from<T>(level: Level, test: impl FnOnce() -> T) -> (String, T) {
     let lines = Lines::default();
     let writer = lines.clone();
     let subscriber = tracing_subscriber::fmt()
         .with_writer(move || writer.clone())
         .with_ansi(false)
-        .with_max_level(tracing_subscriber::filter::LevelFilter::WARN)
+        .with_max_level(level)
         .finish();
     let _subscriber = subscribe(subscriber);
     let result = test();

@@ -1,0 +1,66 @@
+//! A dead-letter topic that is slow or missing.
+
+use test_broker::{ApiKey, Fault};
+
+use super::*;
+use crate::support::log::logged;
+use crate::support::run;
+
+async fn decline(_: Delivery) -> Handled {
+    Err("declined".into())
+}
+
+fn letters(broker: &TestBroker) -> i64 {
+    broker.offsets("dead", 0).unwrap().high_watermark
+}
+
+#[test]
+fn an_acknowledgement_after_the_api_timeout_causes_no_second_letter() {
+    // The second case uses up most of the delivery timeout before the Produce request.
+    for (metadata_delay, produce_delay) in [(0, 6), (20, 25)] {
+        run(async {
+            let broker = keyed(1, 3, 1);
+            broker.create_topic("dead", 1).unwrap();
+            let delay = |seconds| Fault::delay(SECOND * seconds).topic("dead");
+            broker.inject(delay(metadata_delay).on(ApiKey::Metadata));
+            broker.inject(delay(produce_delay).on(ApiKey::Produce).after_applying());
+            let processor = member(&broker)
+                .set("default.api.timeout.ms", "5000")
+                .processor(["t"]);
+            let _service = Service::start(processor.dead_letter_topic("dead"), decline);
+            until(|| committed(&broker, 0) == 3).await;
+            assert_eq!(letters(&broker), 3);
+        });
+    }
+}
+
+#[test]
+fn a_missing_topic_is_logged_at_the_start_and_created_only_by_a_letter() {
+    for (exists, is_down) in [(false, false), (false, true), (true, false)] {
+        let (log, ()) = logged(|| {
+            run(async {
+                let broker = broker(1);
+                if exists {
+                    broker.create_topic("dead", 1).unwrap();
+                }
+                if is_down {
+                    broker.kill_node(1).await.unwrap();
+                }
+                let service = Service::start(processor(&broker).dead_letter_topic("dead"), decline);
+                let started = timeout(SECOND / 100, service.handle.consumer()).await;
+                assert!(started.unwrap().is_some());
+                sleep(SECOND * 100).await;
+                if is_down {
+                    broker.restart_node(1).await.unwrap();
+                    sleep(SECOND * 100).await;
+                }
+                assert_eq!(broker.offsets("dead", 0).is_ok(), exists);
+                append(&broker, 0, [0], 1);
+                until(|| committed(&broker, 0) == 1).await;
+                assert_eq!(letters(&broker), 1);
+            });
+        });
+        let warnings = log.matches("the dead-letter topic does not exist").count();
+        assert_eq!(warnings, usize::from(!exists), "{log}");
+    }
+}
