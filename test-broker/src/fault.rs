@@ -114,7 +114,8 @@ impl Fault {
         Self::new(Action::AcknowledgeError(error))
     }
 
-    /// Sets `throttle_time_ms` and mutes the connection for that long (KIP-219). A Fetch response is empty, as in Kafka.
+    /// Sets `throttle_time_ms` and mutes the connection for that long (KIP-219). As in Kafka, a Fetch response is empty, and
+    /// a ShareFetch response lacks the records that it has acquired.
     pub fn throttle(time: Duration) -> Self {
         Self::new(Action::Throttle(time))
     }

@@ -7,6 +7,7 @@ mod acknowledgement;
 mod acquire;
 mod config;
 mod partition;
+mod quota;
 mod record;
 mod session;
 
@@ -31,6 +32,7 @@ pub(crate) struct Shares {
     pub(crate) sessions: BTreeMap<SessionKey, Session>,
     /// By group and partition.
     pub(crate) partitions: BTreeMap<(Arc<str>, PartitionId), SharePartition>,
+    pub(crate) quota: quota::Quota,
 }
 
 impl Shares {

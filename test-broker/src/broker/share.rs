@@ -1,4 +1,5 @@
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use record_batch::TopicPartition;
@@ -71,6 +72,14 @@ impl TestBroker {
     /// ```
     pub fn configure_share_group(&self, group: &str, config: ShareGroupConfig) {
         self.cluster_by_now().shares.configure(group, config);
+    }
+
+    /// Limits the ShareFetch responses of each node, for all clients together, like Kafka's `consumer_byte_rate`; 0 removes the limit.
+    ///
+    /// As in Kafka, the rate is averaged over 10 s, and a response that exceeds it is emptied after its records were acquired.
+    /// Unlike Kafka, the node does not mute the connection.
+    pub fn set_share_fetch_quota(&self, bytes_per_second: u64) {
+        self.cluster_by_now().shares.quota.bytes_per_second = NonZeroU64::new(bytes_per_second);
     }
 
     /// The state and delivery count of each offset that a share group has reached in a partition.

@@ -4,7 +4,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
 use super::response::{self, PartitionResult, Results};
-use super::{acknowledge, admit, close_if_final, continue_session};
+use super::{acknowledge, admit, close_if_final, continue_session, millis};
 use crate::api::{RequestContext, Step};
 use crate::cluster::{Cluster, Partition, PartitionId};
 use crate::request::{ShareFetchOptions, ShareRequest};
@@ -23,6 +23,8 @@ pub(crate) struct DelayedShareFetch {
     partitions: Vec<PartitionId>,
     /// The results of the acknowledgements, and the partitions that cannot be read.
     results: Results,
+    /// The partitions that have a result for their acknowledgements.
+    acknowledged: Vec<PartitionId>,
 }
 
 pub(in crate::api) fn handle(
@@ -51,6 +53,7 @@ pub(in crate::api) fn handle(
         session: request.session(context.node),
         options,
         partitions: Vec::new(),
+        acknowledged: results.keys().copied().collect(),
         results,
     };
     for id in partitions {
@@ -211,6 +214,7 @@ impl DelayedShareFetch {
                 results.insert(*id, result);
             }
         }
+        self.apply_quota(cluster, &mut results, now);
         response::encode(
             API,
             cluster,
@@ -218,6 +222,26 @@ impl DelayedShareFetch {
             &self.session.group,
             Ok(results),
         )
+    }
+
+    /// Kafka checks quotas after it has acquired the records. A throttled response keeps only the results of the acknowledgements,
+    /// and the records stay locked.
+    fn apply_quota(&mut self, cluster: &mut Cluster, results: &mut Results, now: Duration) {
+        let batches = results.values().flat_map(|result| &result.records);
+        let bytes = batches.map(|batch| batch.len() as u64).sum();
+        if self.context.throttle_ms == 0 {
+            match cluster.shares.quota.admit(self.context.node, bytes, now) {
+                Ok(()) => return,
+                Err(throttle) => self.context.throttle_ms = millis(throttle),
+            }
+        }
+        results.retain(|id, result| {
+            *result = PartitionResult {
+                acknowledge_error: result.acknowledge_error,
+                ..PartitionResult::default()
+            };
+            self.acknowledged.contains(id)
+        });
     }
 
     fn read(
