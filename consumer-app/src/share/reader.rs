@@ -49,6 +49,7 @@ impl ShareReader {
             acquisition: fetched.acquisition,
             deliver_by: fetched.deliver_by,
             state,
+            response: fetched.records.clone(),
             bytes: fetched.records,
             ranges: fetched.ranges.into(),
             bytes_in_range: 0,
@@ -128,6 +129,8 @@ struct Part {
     acquisition: Arc<Acquisition>,
     deliver_by: Option<Instant>,
     state: Arc<PartitionState>,
+    /// All batches, including those that were read.
+    response: Bytes,
     bytes: Bytes,
     ranges: VecDeque<AcquiredRange>,
     /// The prefix of `bytes` that is known to end within the first range.
@@ -166,6 +169,7 @@ impl Part {
                 return Ok(None);
             }
             truncated_or_invalid => {
+                self.skip_whole_batches(outbox);
                 self.release(outbox);
                 return truncated_or_invalid.transpose().map(|_| None);
             }
@@ -267,6 +271,21 @@ impl Part {
 
     fn skip_to(&mut self, offset: i64, outbox: &mut Outbox) {
         self.pass(offset, self.hole, Some(&mut outbox.ready));
+    }
+
+    /// Skips the remaining offsets of the batches that were read. Kafka may append the start of one that it has not acquired.
+    fn skip_whole_batches(&mut self, outbox: &mut Outbox) {
+        let Some(last) = entries(&self.response).flatten().last() else {
+            return;
+        };
+        let end = last.header().last_offset().saturating_add(1);
+        while self
+            .ranges
+            .front()
+            .is_some_and(|range| range.offsets.start < end)
+        {
+            self.skip_to(end, outbox);
+        }
     }
 
     fn release(&mut self, outbox: &mut Outbox) {

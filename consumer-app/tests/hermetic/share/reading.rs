@@ -164,3 +164,32 @@ fn no_damaged_byte_turns_a_record_into_a_gap() {
         }
     });
 }
+
+#[test]
+fn offsets_without_a_record_before_a_partial_batch_are_gaps() {
+    run(async {
+        let broker = broker(1);
+        let large = || BatchBuilder::new().record_at(0, vec![0_u8; 3000]);
+        // A marker, a batch whose last records were compacted, and an empty one. Each is read with the start of a large batch.
+        for batch in [
+            large().producer(1, 0, 0).transactional(),
+            BatchBuilder::end_transaction(1, 0, true).base_offset(1),
+            large().base_offset(2),
+            BatchBuilder::new()
+                .base_offset(3)
+                .record_at(0, "kept")
+                .last_offset_delta(2),
+            large().base_offset(6),
+            BatchBuilder::new().base_offset(7).last_offset_delta(1),
+            large().base_offset(9),
+        ] {
+            broker.append_raw("t", 0, &batch.build()).unwrap();
+        }
+        let mut consumer = member(&broker, &[("max.partition.fetch.bytes", "1000")]).await;
+        assert_eq!(drain(&mut consumer).await, [0, 2, 3, 6, 9]);
+        assert_eq!(
+            (in_state(&broker, Gap), attempts(&broker)),
+            (vec![1, 4, 5, 7, 8], 10)
+        );
+    });
+}
