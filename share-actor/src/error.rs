@@ -120,6 +120,35 @@ const fn remedy(error: ErrorCode) -> &'static str {
     }
 }
 
+/// Whether the broker no longer leads the partition.
+pub(crate) const fn is_partition_gone(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::NOT_LEADER_OR_FOLLOWER
+            | ErrorCode::FENCED_LEADER_EPOCH
+            | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            | ErrorCode::UNKNOWN_TOPIC_ID
+    )
+}
+
+const fn rejection_cause(error: ErrorCode) -> &'static str {
+    match error {
+        _ if is_partition_gone(error) => "the leader has moved, or the topic was deleted",
+        ErrorCode::INVALID_RECORD_STATE => {
+            "the lock may have expired (share.record.lock.duration.ms), or the leader moved"
+        }
+        ErrorCode::COORDINATOR_NOT_AVAILABLE
+        | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
+        | ErrorCode::NOT_COORDINATOR => {
+            "the share coordinator was unavailable until the lock ended; check the topic __share_group_state"
+        }
+        ErrorCode::SHARE_SESSION_NOT_FOUND | ErrorCode::INVALID_SHARE_SESSION_EPOCH => {
+            "the share session was lost"
+        }
+        _ => remedy(error),
+    }
+}
+
 /// Why an acknowledgement was not confirmed. The records may be delivered again, to any member.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
@@ -130,9 +159,8 @@ pub enum AcknowledgeError {
     )]
     NotHeld,
     /// The broker returned an error, such as `INVALID_RECORD_STATE` for an expired lock or `UNKNOWN_TOPIC_OR_PARTITION` from a former leader.
-    #[error(
-        "the broker rejected the acknowledgement: {0}; the lock may have expired, or the leader moved"
-    )]
+    /// A retriable error, such as `COORDINATOR_NOT_AVAILABLE`, is reported only when the lock ends.
+    #[error("the broker rejected the acknowledgement: {0}; {cause}", cause = rejection_cause(*_0))]
     Rejected(ErrorCode),
     /// The connection failed. The broker may have applied it.
     #[error(transparent)]

@@ -104,6 +104,8 @@ pub(crate) struct Acknowledgement {
     pub(crate) offsets: Range<i64>,
     /// `None` for a gap.
     pub(crate) kind: Option<AcknowledgeType>,
+    /// When its lock ends; `None` until a ledger has queued it.
+    pub(crate) expires_at: Option<Instant>,
 }
 
 impl Acknowledgement {
@@ -153,6 +155,7 @@ impl Acknowledgements {
                 acquisition: Arc::clone(acquisition),
                 offsets,
                 kind,
+                expires_at: None,
             });
         }
     }

@@ -207,7 +207,8 @@ impl ShareConsumer {
     /// Sends the pending acknowledgements and waits for all results, including those of acknowledgements that polls have sent
     /// since the previous commit. In implicit mode it accepts the delivered records. Cancel-safe.
     ///
-    /// Each request is limited by `request.timeout.ms`. A failed acknowledgement is logged and not retried.
+    /// Each request is limited by `request.timeout.ms`. After a retriable error, such as `COORDINATOR_NOT_AVAILABLE`, an acknowledgement is
+    /// retried while its lock lasts. A final failure is logged.
     ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Failed`].

@@ -1,6 +1,7 @@
 //! The locks that one session holds in one partition, and their acknowledgements.
 //!
-//! One invalid range makes the broker reject all of a partition's acknowledgements, so only held offsets are sent, each once.
+//! One invalid range makes the broker reject all of a partition's acknowledgements, so only held offsets are sent, and again only
+//! after an error that leaves their locks in place.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -11,6 +12,7 @@ use kafka_types::ErrorCode;
 use kafka_wire::share::{AcknowledgeType, AcknowledgementBatch};
 
 use super::context::{Context, Effect, count};
+use crate::error::is_partition_gone;
 use crate::model::Acknowledgement;
 use crate::{AcknowledgeError, Acquisition};
 
@@ -31,6 +33,7 @@ impl Lock {
             acquisition: Arc::clone(&self.acquisition),
             offsets: self.offsets.clone(),
             kind: Some(kind),
+            expires_at: Some(self.expires_at),
         }
     }
 
@@ -53,6 +56,19 @@ fn renewal_interval(lock_timeout: Duration) -> Duration {
     lock_timeout / 3
 }
 
+/// Whether the same acknowledgement may succeed later, such as after the share coordinator has moved. Locks do not follow a
+/// partition to its next leader, and acknowledgements fail with their session.
+const fn is_retriable(code: ErrorCode) -> bool {
+    code.is_retriable()
+        && !is_partition_gone(code)
+        && !matches!(
+            code,
+            ErrorCode::SHARE_SESSION_NOT_FOUND
+                | ErrorCode::INVALID_SHARE_SESSION_EPOCH
+                | ErrorCode::SHARE_SESSION_LIMIT_REACHED
+        )
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// Unacknowledged offsets, by the end of their range.
@@ -62,6 +78,9 @@ pub(super) struct Ledger {
     /// The maximum number of ranges per request while an invalid one is being isolated.
     limit: Option<usize>,
     reminded_at: Option<Instant>,
+    /// Consecutive retriable errors, and the end of their backoff.
+    failures: u32,
+    retry_at: Option<Instant>,
 }
 
 impl Ledger {
@@ -71,6 +90,10 @@ impl Ledger {
 
     pub(super) const fn is_settled(&self) -> bool {
         self.queued.is_empty() && self.sent.is_empty()
+    }
+
+    pub(super) fn can_send(&self, cx: &mut Context) -> bool {
+        !self.queued.is_empty() && self.retry_at.is_none_or(|at| cx.is_due(at))
     }
 
     pub(super) fn has_renewals(&self) -> bool {
@@ -176,6 +199,7 @@ impl Ledger {
             }
             self.queued.push(Acknowledgement {
                 offsets: lock.offsets.clone(),
+                expires_at: Some(lock.expires_at),
                 ..rest.clone()
             });
             rest.offsets.start = lock.offsets.end;
@@ -259,6 +283,12 @@ impl Ledger {
     /// Applies the broker's result to the ranges that were sent.
     pub(super) fn responded(&mut self, code: ErrorCode, timeout: Duration, cx: &mut Context) {
         let mut sent = std::mem::take(&mut self.sent);
+        if !sent.is_empty() {
+            if is_retriable(code) {
+                return self.retry(sent, code, cx);
+            }
+            (self.failures, self.retry_at) = (0, None);
+        }
         if code == ErrorCode::INVALID_RECORD_STATE && sent.len() > 1 {
             // The broker applied none of them. Halving finds the ranges that are still valid.
             self.limit = Some(sent.len() / 2);
@@ -275,6 +305,18 @@ impl Ledger {
                 self.lock(lock.acquisition, lock.offsets, timeout, cx.now);
             }
         }
+    }
+
+    /// Queues again the ranges whose locks outlast the backoff, and fails the others.
+    fn retry(&mut self, mut sent: Vec<Acknowledgement>, code: ErrorCode, cx: &mut Context) {
+        let backoff = cx.config.retry.delay(self.failures, cx.jitter.next());
+        let retry_at = cx.now + backoff.max(Duration::from_millis(1));
+        let is_held = |each: &mut Acknowledgement| each.expires_at.is_some_and(|at| retry_at < at);
+        let held: Vec<_> = sent.extract_if(.., is_held).collect();
+        self.failures = self.failures.saturating_add(1);
+        self.retry_at = (!held.is_empty()).then_some(retry_at);
+        self.queued.extend(held);
+        cx.complete(&sent, &Err(AcknowledgeError::Rejected(code)));
     }
 
     /// The broker has dropped the locks.

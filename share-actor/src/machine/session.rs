@@ -158,21 +158,21 @@ impl Session {
                 self.epoch = CLOSE;
                 self.send(ShareRequest::default(), cx);
             }
-            State::Idle if !self.can_piggyback() => self.flush(cx),
+            State::Idle if !self.can_piggyback(cx) => self.flush(cx),
             _ => {}
         }
     }
 
     /// A ShareFetch that acquires cannot renew, and would add an unwanted partition to the session by acknowledging it. Its long
     /// poll would not notice the records that it releases.
-    fn can_piggyback(&self) -> bool {
+    fn can_piggyback(&self, cx: &mut Context) -> bool {
         let is_wanted = |key| {
             self.wanted
                 .as_ref()
                 .is_some_and(|wanted| wanted.contains_key(key))
         };
         self.ledgers.iter().all(|(key, ledger)| {
-            ledger.is_settled()
+            !ledger.can_send(cx)
                 || (self.epoch != OPEN
                     && is_wanted(key)
                     && !ledger.has_renewals()
@@ -182,7 +182,7 @@ impl Session {
 
     /// Sends the queued acknowledgements without acquiring anything.
     pub(super) fn flush(&mut self, cx: &mut Context) {
-        if self.state == State::Idle && !self.is_settled() {
+        if self.state == State::Idle && self.ledgers.values().any(|ledger| ledger.can_send(cx)) {
             let mut request = ShareRequest::default();
             // Only a ShareFetch opens a session, and it must carry no acknowledgements.
             request.fetch = (self.epoch == OPEN).then(FetchLimits::default);
@@ -218,13 +218,13 @@ impl Session {
     fn send(&mut self, mut request: ShareRequest, cx: &mut Context) {
         request.epoch = self.epoch;
         if self.epoch != OPEN {
-            let unsettled = self
+            let ready = self
                 .ledgers
                 .iter_mut()
-                .filter(|(_, ledger)| !ledger.is_settled());
+                .filter(|(_, ledger)| ledger.can_send(cx));
             request
                 .partitions
-                .extend(unsettled.map(|(key, ledger)| (*key, ledger.send())));
+                .extend(ready.map(|(key, ledger)| (*key, ledger.send())));
         }
         self.state = request
             .fetch

@@ -68,6 +68,7 @@ fn only_held_offsets_are_sent_and_every_acknowledgement_gets_one_result() {
                             acquisition: Arc::clone(&acquisitions[index]),
                             offsets,
                             kind,
+                            expires_at: None,
                         },
                         &mut not_held,
                     );
@@ -121,6 +122,7 @@ fn an_invalid_range_is_isolated_in_few_requests() {
                 acquisition,
                 offsets,
                 kind: Some(Accept),
+                expires_at: None,
             },
             &mut Vec::new(),
         );

@@ -253,3 +253,59 @@ fn a_slow_loop_sends_its_acknowledgements_before_the_locks_expire() {
         assert!(broker.requests_of(ApiKey::ShareAcknowledge).len() <= 30);
     });
 }
+
+#[test]
+fn a_retriable_error_is_retried_whichever_request_carried_the_acknowledgement() {
+    run(async {
+        use ResponseError::*;
+        for error in [CoordinatorNotAvailable, RequestTimedOut, KafkaStorageError] {
+            for fault in [
+                Fault::acknowledge_error(error).times(3),
+                Fault::error(error).on(ApiKey::ShareAcknowledge).times(3),
+            ] {
+                for call in ["poll", "commit", "close"] {
+                    let broker = broker_with(&[2]);
+                    let mut consumer = member(&broker, &[EXPLICIT]).await;
+                    let records = poll(&mut consumer).await;
+                    acknowledge(&mut consumer, &records, Accept);
+                    broker.inject(fault.clone());
+                    match call {
+                        "poll" => assert!(poll(&mut consumer).await.is_empty()),
+                        "commit" => commit(&mut consumer).await.unwrap(),
+                        _ => {}
+                    }
+                    consumer.close(SECOND * 5).await.unwrap();
+                    assert_eq!(
+                        (in_state(&broker, Accepted), attempts(&broker)),
+                        (vec![0, 1], 2),
+                        "{call}, {fault:?}"
+                    );
+                }
+            }
+        }
+    });
+}
+
+#[test]
+fn sg1_retries_end_with_the_lock_and_delay_no_other_partition() {
+    run(async {
+        let broker = broker_with(&[1, 1]);
+        let mut consumer = member(&broker, &[]).await;
+        assert_eq!(poll(&mut consumer).await.len(), 2);
+        broker.inject(
+            Fault::acknowledge_error(ResponseError::CoordinatorNotAvailable).partition("t", 0),
+        );
+        consumer.commit_async();
+        produce(&broker, 1, 1);
+        assert_eq!(deliveries(&poll(&mut consumer).await), [(1, 1)]);
+        let error = commit(&mut consumer).await.unwrap_err().to_string();
+        assert!(
+            error.contains("COORDINATOR_NOT_AVAILABLE") && error.contains("share coordinator"),
+            "{error}"
+        );
+        assert_eq!(in_state(&broker, Accepted), [0, 1]);
+        // The lock lasts 30 s, and the backoff grows to 1 s.
+        let sent = broker.requests_of(ApiKey::ShareAcknowledge).len();
+        assert!((25..45).contains(&sent), "{sent}");
+    });
+}
