@@ -24,6 +24,7 @@ mod groups {
     pub(crate) mod rough;
     pub(crate) mod share;
     pub(crate) mod share_faults;
+    pub(crate) mod share_throttled;
     pub(crate) mod shared;
     pub(crate) mod statics;
     pub(crate) mod wrong;

@@ -180,6 +180,15 @@ impl ShareActor {
                 target: LOG, group, %peer,
                 "this broker acquires whole batches and cannot renew locks, so it may drop records that were never processed; upgrade to Kafka 4.2"
             ),
+            Effect::Throttled {
+                peer,
+                throttle,
+                total,
+            } => warn!(
+                target: LOG, group, %peer, ?throttle, total,
+                "the broker throttled a ShareFetch and discarded its records, which spent a delivery attempt and are dropped at \
+                 share.delivery.count.limit; slowing down; raise or remove this client's consumer_byte_rate or request_percentage quota"
+            ),
             Effect::PollDone => complete(self.poll.take()),
         }
     }

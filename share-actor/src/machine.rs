@@ -3,6 +3,7 @@
 mod context;
 mod ledger;
 mod membership;
+mod quota;
 mod retry;
 mod round;
 mod routes;

@@ -29,6 +29,8 @@ pub struct ShareMetrics {
     pub renewed: u64,
     /// Total records whose acknowledgement failed.
     pub acknowledgement_errors: u64,
+    /// Total ShareFetch responses with a throttle time. The broker discards their records, each of which spends a delivery attempt.
+    pub throttled_fetches: u64,
 }
 
 /// Totals and samples of the member's requests.
@@ -117,8 +119,12 @@ pub struct SessionReport {
     pub partitions: usize,
     /// Whether the last ShareFetch acquired records.
     pub has_records: bool,
-    /// The rest of the throttle time.
+    /// Whether a ShareFetch is in flight.
+    pub is_fetching: bool,
+    /// The rest of the throttle time, or of the delay that keeps the session below its quota.
     pub throttle: Duration,
+    /// The bytes per second to which the session limits itself after a throttled ShareFetch.
+    pub rate_limit: Option<u64>,
     /// Why its requests fail.
     pub failure: Option<(ShareError, Duration)>,
 }

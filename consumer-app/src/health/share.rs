@@ -39,7 +39,19 @@ pub(super) fn problems(reports: &Reports) -> Vec<Problem> {
             format!("topic {topic}: Metadata returned {code}"),
         )
     });
-    membership.into_iter().chain(missing).collect()
+    let throttled = share.sessions.iter().filter_map(|(node, session)| {
+        let message = format!(
+            "broker {} throttled a ShareFetch, which spends delivery attempts and can drop records; fetching at most {} bytes/s \
+             from it; raise or remove this client's quota",
+            node.0, session.rate_limit?
+        );
+        Some(Problem::new(ProblemKind::ShareFetchThrottled, Degraded, message))
+    });
+    membership
+        .into_iter()
+        .chain(missing)
+        .chain(throttled)
+        .collect()
 }
 
 pub(super) fn is_fetching(reports: &Reports) -> bool {

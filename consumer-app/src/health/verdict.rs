@@ -77,6 +77,8 @@ pub enum ProblemKind {
     PartitionsStalled,
     /// Records that the application holds use all of `buffer.memory`.
     MemoryHeld,
+    /// A broker has recently throttled a ShareFetch and discarded its records, so the share consumer has slowed down.
+    ShareFetchThrottled,
 }
 
 impl Health {

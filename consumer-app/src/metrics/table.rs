@@ -334,4 +334,5 @@ static DEFINITIONS: &[MetricDefinition] = &[
     own("share-rejected-total", Counter, "records", "Share groups: confirmed rejects.", Client(|m| Some(m.share?.rejected as f64))),
     own("share-renewed-total", Counter, "records", "Share groups: confirmed renewals.", Client(|m| Some(m.share?.renewed as f64))),
     own("share-acknowledgement-errors-total", Counter, "records", "Share groups: records whose acknowledgement failed.", Client(|m| Some(m.share?.acknowledgement_errors as f64))),
+    own("share-fetches-throttled-total", Counter, "responses", "Share groups: throttled ShareFetch responses, whose records the broker discards.", Client(|m| Some(m.share?.throttled_fetches as f64))),
 ];

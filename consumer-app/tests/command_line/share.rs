@@ -1,8 +1,10 @@
 //! `consume --share-group` and `perf --share-group`.
 
+use std::time::Duration;
+
 use nix::sys::signal::Signal;
 use test_broker::{
-    ApiKey, Builder, ShareGroupConfig, ShareOffsetReset, ShareRecordState, TestBroker,
+    ApiKey, Builder, Fault, ShareGroupConfig, ShareOffsetReset, ShareRecordState, TestBroker,
 };
 
 use crate::broker::Broker;
@@ -109,4 +111,14 @@ fn options_that_need_offsets_are_usage_errors() {
             "{option}"
         );
     }
+}
+
+#[test]
+fn a_throttled_fetch_is_a_warning() {
+    let broker = filled(TestBroker::builder(), 3);
+    broker.inject(Fault::throttle(Duration::from_millis(10)).on(ApiKey::ShareFetch));
+    let program = Program::start(&words(&broker, "consume -t t --share-group g"));
+    program.wait_for_word("throttled a ShareFetch");
+    program.signal(Signal::SIGTERM);
+    assert_eq!(program.ended().code, Some(0));
 }

@@ -3,6 +3,7 @@
 mod acknowledging;
 mod acquiring;
 mod failures;
+pub(crate) mod quotas;
 mod reading;
 mod sessions;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use actor_kit::Jitter;
 use kafka_types::{NodeId, Peer, TopicPartition};
@@ -16,6 +16,8 @@ use crate::{
     AcknowledgeError, Acknowledged, Acquisition, Event, ShareConfig, ShareError, ShareMetrics,
     Traffic,
 };
+
+const THROTTLE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) enum Effect {
@@ -36,6 +38,12 @@ pub(crate) enum Effect {
     PollIntervalExceeded,
     /// It supports only v1.
     OldBroker(Peer),
+    /// A broker has throttled a ShareFetch. `total` counts those of all brokers.
+    Throttled {
+        peer: Peer,
+        throttle: Duration,
+        total: u64,
+    },
     PollDone,
 }
 
@@ -50,6 +58,7 @@ pub(super) struct Context {
     pub(super) traffic: Traffic,
     /// The number of [`Event::Fetched`] so far.
     pub(super) emitted: u64,
+    next_throttle_log: Instant,
 }
 
 impl Context {
@@ -63,6 +72,7 @@ impl Context {
             metrics: ShareMetrics::default(),
             traffic: Traffic::default(),
             emitted: 0,
+            next_throttle_log: now,
         }
     }
 
@@ -82,6 +92,18 @@ impl Context {
             .any(|effect| matches!(effect, Effect::RefreshMetadata(node) if *node == avoid))
         {
             self.effects.push(Effect::RefreshMetadata(avoid));
+        }
+    }
+
+    pub(super) fn report_throttle(&mut self, peer: Peer, throttle: Duration) {
+        self.metrics.throttled_fetches += 1;
+        if self.next_throttle_log <= self.now {
+            self.next_throttle_log = self.now + THROTTLE_LOG_INTERVAL;
+            self.effects.push(Effect::Throttled {
+                peer,
+                throttle,
+                total: self.metrics.throttled_fetches,
+            });
         }
     }
 

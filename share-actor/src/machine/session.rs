@@ -13,6 +13,7 @@ use kafka_wire::share::{
 
 use super::context::{Context, Effect, count};
 use super::ledger::Ledger;
+use super::quota::Quota;
 use super::retry::Retry;
 use super::round::{GRACE, Pace};
 use super::routes::{Partitions, Routes};
@@ -57,6 +58,7 @@ pub(super) struct Session {
     pub(super) ledgers: BTreeMap<PartitionKey, Ledger>,
     lock_timeout: Duration,
     throttled_until: Instant,
+    quota: Quota,
     pub(super) pace: Pace,
     pub(super) retry: Retry,
     /// The last failure was a request's, so a new connection does not prove a recovery.
@@ -77,6 +79,7 @@ impl Session {
             ledgers: BTreeMap::new(),
             lock_timeout: DEFAULT_LOCK_TIMEOUT,
             throttled_until: now,
+            quota: Quota::default(),
             pace: Pace::default(),
             retry: Retry::default(),
             has_request_failed: false,
@@ -118,8 +121,13 @@ impl Session {
                 .as_ref()
                 .is_some_and(|wanted| !wanted.is_empty())
             && self.retry.is_due(cx)
-            && cx.is_due(self.throttled_until)
+            && cx.is_due(self.unthrottled_at())
             && self.pace.is_due(cx)
+    }
+
+    fn unthrottled_at(&self) -> Instant {
+        let paced = self.quota.next_fetch();
+        paced.map_or(self.throttled_until, |at| at.max(self.throttled_until))
     }
 
     /// Whether the session is closed and no longer needed.
@@ -200,6 +208,7 @@ impl Session {
             .max_partition_bytes
             .saturating_mul(self.partitions.len() as u64);
         limits.max_bytes = limits.max_bytes.min(partition_bytes).max(1);
+        self.quota.restrict(&mut limits, cx.now);
         limits.min_bytes = limits.min_bytes.min(limits.max_bytes);
         let added = self
             .partitions
@@ -288,6 +297,12 @@ impl Session {
         let state = std::mem::replace(&mut self.state, State::Idle);
         self.throttled_until = cx.now + response.throttle;
         cx.traffic.throttle.record_time(cx.now, response.throttle);
+        let is_throttled = !response.throttle.is_zero();
+        if is_throttled && api == ApiKey::ShareFetch {
+            self.quota
+                .exceeded(response.throttle, self.lock_timeout, cx.now);
+            cx.report_throttle(self.peer(), response.throttle);
+        }
         if self.epoch == CLOSE {
             return self.reset(cx);
         }
@@ -319,6 +334,9 @@ impl Session {
                 .into_values()
                 .map(|partition| self.acquire(partition, cx))
                 .sum();
+            if !is_throttled {
+                self.quota.passed(bytes, cx.now);
+            }
             self.pace.fetched(bytes > 0, self.started, max_wait, cx.now);
             cx.traffic.fetched(bytes, self.started, cx.now);
         }
@@ -393,7 +411,9 @@ impl Session {
             epoch: self.epoch.max(OPEN),
             partitions: self.partitions.len(),
             has_records: self.pace.has_records,
-            throttle: self.throttled_until.saturating_duration_since(now),
+            is_fetching: self.is_fetching(),
+            throttle: self.unthrottled_at().saturating_duration_since(now),
+            rate_limit: self.quota.rate(now),
             failure: self.retry.failure(),
         }
     }

@@ -1,0 +1,145 @@
+//! Keeps a session's fetches below a quota that the broker does not reveal.
+//!
+//! Kafka checks quotas after it has acquired a ShareFetch's records, and empties a throttled response. Those records spend a delivery
+//! attempt and return when their locks expire. The throttle time is too short to prevent the next throttle, so the session:
+//!
+//! 1. acquires nothing until the broker's measurement has forgotten the burst;
+//! 2. probes with a fetch of no records, then with one of a single record;
+//! 3. fetches below the rate that passed, until the discarded records have returned;
+//! 4. raises the rate, slowly near the old limit and then ever faster, until there is none.
+
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+use kafka_wire::share::FetchLimits;
+
+/// How long a response counts against a quota: by default 11 samples of one second, and the current one.
+const WINDOW: Duration = Duration::from_secs(12);
+const SAMPLE: Duration = Duration::from_secs(1);
+
+/// The backoff doubles up to this while throttles follow each other.
+const LONGEST_BACKOFF: Duration = Duration::from_secs(48);
+
+/// The part of the measured rate that is used.
+const MARGIN: f64 = 0.8;
+
+/// In bytes per second, for a session that received next to nothing before its first throttle.
+const LOWEST_FIRST_RATE: f64 = 4096.0;
+
+/// A paced fetch requests the bytes of this interval, so that a throttle discards few records.
+const FETCH_INTERVAL: Duration = Duration::from_millis(250);
+
+/// After `n` of these steps the rate has doubled `n * n` times.
+const GROWTH_STEP: Duration = Duration::from_secs(45);
+const GROWTH_STEPS: u32 = 4;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Probe {
+    NoRecord,
+    OneRecord,
+}
+
+#[derive(Debug)]
+struct Slowdown {
+    /// Bytes per second, before any growth.
+    rate: f64,
+    backoff: Duration,
+    probe: Option<Probe>,
+    next_fetch: Instant,
+    grows_from: Instant,
+}
+
+impl Slowdown {
+    fn rate(&self, now: Instant) -> f64 {
+        let growing = now.saturating_duration_since(self.grows_from);
+        self.rate * growing.div_duration_f64(GROWTH_STEP).powi(2).exp2()
+    }
+
+    fn has_ended(&self, now: Instant) -> bool {
+        self.grows_from + GROWTH_STEP * GROWTH_STEPS <= now
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Quota {
+    /// The start and the bytes of each sample.
+    received: VecDeque<(Instant, u64)>,
+    slowdown: Option<Slowdown>,
+}
+
+impl Quota {
+    fn active(&self, now: Instant) -> Option<&Slowdown> {
+        self.slowdown
+            .as_ref()
+            .filter(|slowdown| !slowdown.has_ended(now))
+    }
+
+    /// The limit in bytes per second, if there is one.
+    pub(super) fn rate(&self, now: Instant) -> Option<u64> {
+        Some(self.active(now)?.rate(now) as u64)
+    }
+
+    pub(super) fn next_fetch(&self) -> Option<Instant> {
+        self.slowdown.as_ref().map(|slowdown| slowdown.next_fetch)
+    }
+
+    pub(super) fn restrict(&self, limits: &mut FetchLimits, now: Instant) {
+        let Some(slowdown) = self.active(now) else {
+            return;
+        };
+        let bytes = (slowdown.rate(now) * FETCH_INTERVAL.as_secs_f64()) as u64;
+        limits.max_bytes = limits.max_bytes.min(bytes.max(1));
+        match slowdown.probe {
+            Some(Probe::NoRecord) => *limits = FetchLimits::default(),
+            Some(Probe::OneRecord) => (limits.max_records, limits.is_exact) = (1, true),
+            None => {}
+        }
+    }
+
+    /// A ShareFetch has returned these bytes without a throttle.
+    pub(super) fn passed(&mut self, bytes: u64, now: Instant) {
+        self.forget_samples(now);
+        match self.received.back_mut() {
+            Some((start, total)) if now < *start + SAMPLE => *total += bytes,
+            _ => self.received.push_back((now, bytes)),
+        }
+        self.slowdown.take_if(|slowdown| slowdown.has_ended(now));
+        if let Some(slowdown) = &mut self.slowdown {
+            slowdown.probe = slowdown
+                .probe
+                .filter(|_| bytes == 0)
+                .map(|_| Probe::OneRecord);
+            // A response that passed fits into a window, however low the estimate is.
+            let seconds = (bytes as f64 / slowdown.rate(now)).min(slowdown.backoff.as_secs_f64());
+            slowdown.next_fetch = slowdown
+                .next_fetch
+                .max(now + Duration::from_secs_f64(seconds));
+        }
+    }
+
+    /// A ShareFetch was throttled for `throttle`.
+    pub(super) fn exceeded(&mut self, throttle: Duration, lock_timeout: Duration, now: Instant) {
+        self.forget_samples(now);
+        let bytes: u64 = self.received.iter().map(|(_, bytes)| bytes).sum();
+        // The broker chooses the throttle time so that its count, spread over the window and that time, equals the quota.
+        let measured = MARGIN * bytes as f64 / (WINDOW + throttle).as_secs_f64();
+        let (rate, backoff) = match self.active(now) {
+            None => (measured.max(LOWEST_FIRST_RATE), WINDOW),
+            Some(last) if last.grows_from < now => (measured.max(last.rate / 2.0), WINDOW),
+            // The last reduction was too small, for example because other clients share the quota.
+            Some(last) => (last.rate / 2.0, LONGEST_BACKOFF.min(last.backoff * 2)),
+        };
+        let next_fetch = now + backoff.max(throttle);
+        self.slowdown = Some(Slowdown {
+            rate: rate.max(1.0),
+            backoff,
+            probe: Some(Probe::NoRecord),
+            next_fetch,
+            grows_from: next_fetch.max(now + lock_timeout) + WINDOW,
+        });
+    }
+
+    fn forget_samples(&mut self, now: Instant) {
+        self.received.retain(|(start, _)| now < *start + WINDOW);
+    }
+}
