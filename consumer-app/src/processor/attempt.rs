@@ -227,9 +227,17 @@ impl Attempt {
 impl Drop for Attempt {
     fn drop(&mut self) {
         if let Some(work) = self.work.take() {
-            let due = clock() + self.shared.settings.backoff.max;
+            let Shared {
+                settings, stopping, ..
+            } = &*self.shared;
+            // A stopping share group still starts records. These remain unacknowledged, so closing releases them.
+            let outcome = if settings.is_share_group && stopping.initialized() {
+                Outcome::Finished
+            } else {
+                Outcome::RetryAt(clock() + settings.backoff.max)
+            };
             self.shared
-                .with(|state| state.scheduler.settle(work, Outcome::RetryAt(due)));
+                .with(|state| state.scheduler.settle(work, outcome));
         }
     }
 }

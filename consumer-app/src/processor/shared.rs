@@ -182,16 +182,21 @@ impl Shared {
         self.stop();
     }
 
-    /// Halts. The first error becomes the processor's result.
+    /// Halts, or in a share group stops, as long as the handler works. The first error becomes the processor's result.
     pub(super) fn fail(&self, error: ProcessorError) {
         error!(
             group = self.group(),
             error = error.to_string(),
             "processor is stopping"
         );
+        let has_handler = !matches!(error, ProcessorError::HandlerUnavailable(_));
         let mut error = Some(error);
         self.with(|state| state.error = state.error.take().or_else(|| error.take()));
-        self.halt();
+        if self.settings.is_share_group && has_handler {
+            self.stop();
+        } else {
+            self.halt();
+        }
     }
 
     /// Reports an error that does not stop the processor.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kafka_wire::share::FetchLimits;
 use share_actor::messages::ShareCommand;
@@ -152,12 +152,7 @@ impl ShareConsumer {
         loop {
             self.receive();
             self.check_open()?;
-            let (mut records, unreadable) = self.reader.read(count, now, &mut self.outbox);
-            for error in unreadable {
-                self.base
-                    .send_to_share(ShareCommand::Unreadable(error.clone()));
-                self.failure = Some(error);
-            }
+            let mut records = self.read(count, now);
             let failure = if records.is_empty() {
                 self.take_failure()
             } else {
@@ -183,6 +178,36 @@ impl ShareConsumer {
             (now, has_requested) = (clock(), true);
             in_poll.goes_on(now);
         }
+    }
+
+    fn read(&mut self, count: usize, now: Instant) -> ShareRecords {
+        let (records, unreadable) = self.reader.read(count, now, &mut self.outbox);
+        for error in unreadable {
+            self.base
+                .send_to_share(ShareCommand::Unreadable(error.clone()));
+            self.failure = Some(error);
+        }
+        records
+    }
+
+    /// Returns up to `count` records that are already acquired, and acquires no others.
+    pub(crate) fn take_acquired(&mut self, count: usize) -> ShareRecords {
+        self.receive();
+        self.read(count, clock())
+    }
+
+    /// Whether acquired records are undelivered, or may arrive in a response that its poll did not wait for.
+    pub(crate) async fn expects_records(&mut self) -> bool {
+        let Ok(Some(report)) = self.base.share_report().await else {
+            return false;
+        };
+        self.has_backlog() || report.sessions.values().any(|session| session.is_fetching)
+    }
+
+    /// Whether acquired records are undelivered.
+    pub(crate) fn has_backlog(&mut self) -> bool {
+        self.receive();
+        self.reader.has_backlog()
     }
 
     /// Notes the outcome of a record. The next poll, commit or close sends it; in a slow loop, this call sends the

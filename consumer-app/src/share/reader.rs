@@ -58,6 +58,10 @@ impl ShareReader {
         });
     }
 
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.backlog.is_empty()
+    }
+
     pub(super) fn release_all(&mut self, outbox: &mut Outbox) {
         for mut part in self.backlog.drain(..) {
             part.release(outbox);

@@ -9,6 +9,7 @@ mod logs;
 mod memory;
 mod observability;
 mod rebalances;
+mod share_attempts;
 mod share_group;
 
 use std::sync::{Arc, Mutex};

@@ -9,7 +9,7 @@ use super::*;
 use crate::share::{attempts, in_state};
 use crate::support::{broker_of, produce_each, run};
 
-fn worker(broker: &TestBroker) -> Processor {
+pub(super) fn worker(broker: &TestBroker) -> Processor {
     testing::share_builder(broker, "g")
         .set("max.poll.interval.ms", "10000")
         .processor(["t"])
