@@ -59,9 +59,7 @@ impl ConsumerConfig {
         }
         let not_text = || ConfigError::invalid(key, "…", Some("the value is not UTF-8".to_owned()));
         self.insert(name, value.to_str().ok_or_else(not_text)?)?;
-        if dialect::is_librdkafka_only(name) && has_effect(key) {
-            self.warn_about_isolation_level();
-        }
+        self.source.resembles_librdkafka |= dialect::is_librdkafka_only(name) && has_effect(key);
         Ok(())
     }
 

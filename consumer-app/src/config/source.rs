@@ -19,6 +19,8 @@ const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
 pub(super) struct Source {
     /// Whether this or an earlier source set a key that only librdkafka has.
     pub(super) is_librdkafka: bool,
+    /// Whether a source set a key of librdkafka that does not select its defaults.
+    pub(super) resembles_librdkafka: bool,
     /// The fields whose value comes from a legacy key.
     legacy: BTreeSet<&'static str>,
     pub(super) refresh: dialect::Refresh,
@@ -114,9 +116,7 @@ impl ConsumerConfig {
                 self.source.templates.remove(key.name);
             }
         }
-        if dialect::ADOPTED.contains(&key.name) {
-            self.warn_about_isolation_level();
-        }
+        self.source.resembles_librdkafka |= dialect::ADOPTED.contains(&key.name);
         Ok(())
     }
 
@@ -166,12 +166,6 @@ impl ConsumerConfig {
     pub(super) fn warn(&mut self, key: &ConfigKey, warning: ConfigWarning) {
         self.findings
             .insert(key.canonical().name, Finding::Warning(warning));
-    }
-
-    /// The warning is withheld if any source sets `isolation.level` or selects librdkafka's default.
-    pub(super) fn warn_about_isolation_level(&mut self) {
-        let warning = Finding::Warning(ConfigWarning::DefaultIsolationLevel);
-        self.findings.entry("isolation.level").or_insert(warning);
     }
 
     /// Whether the field was set under a key that a legacy key must not override.
@@ -345,6 +339,7 @@ impl ConsumerConfig {
         self.skipped.extend(later.skipped.iter().cloned());
         self.source.providers.override_with(&later.source.providers);
         self.source.refresh.override_with(later.source.refresh);
+        self.source.resembles_librdkafka |= later.source.resembles_librdkafka;
         self.source.is_librdkafka |= later.source.is_librdkafka;
         self.apply_dialect();
         self
@@ -359,17 +354,14 @@ impl ConsumerConfig {
 
     pub(super) fn source_warnings(&self) -> impl Iterator<Item = ConfigWarning> {
         let is_isolation_chosen = self.source.is_librdkafka || self.is_given("isolation.level");
-        let findings = self
-            .findings
-            .values()
-            .filter_map(move |finding| match finding {
-                Finding::Warning(ConfigWarning::DefaultIsolationLevel) if is_isolation_chosen => {
-                    None
-                }
-                Finding::Warning(warning) => Some(warning.clone()),
-                Finding::Error(_) => None,
-            });
+        let isolation = (self.source.resembles_librdkafka && !is_isolation_chosen)
+            .then_some(ConfigWarning::DefaultIsolationLevel);
+        let findings = self.findings.values().filter_map(|finding| match finding {
+            Finding::Warning(warning) => Some(warning.clone()),
+            Finding::Error(_) => None,
+        });
         let keys = Vec::from_iter(self.skipped.iter().cloned());
-        findings.chain((!keys.is_empty()).then_some(ConfigWarning::Skipped { keys }))
+        let skipped = (!keys.is_empty()).then_some(ConfigWarning::Skipped { keys });
+        findings.chain(isolation).chain(skipped)
     }
 }
