@@ -36,11 +36,14 @@ use crate::messages::{
     Close, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts, GetGroupMetadata,
     GroupFailed, Rebalance, Subscribe, Unsubscribe,
 };
-use crate::model::{Answer, AskId, CallId, Effect, LeaveOption, Note, Request};
+use crate::model::{Answer, AskId, CallId, Connection, Effect, LeaveOption, Note, Request};
 use crate::poll_clock::PollClock;
 
 /// A close takes no longer, whatever it is given.
 const LONGEST_CLOSE: Duration = Duration::from_secs(3600);
+
+/// The spare connection is needed only during a long rebalance.
+const SPARE_IDLE: Duration = Duration::from_secs(30);
 
 /// Whom the coordinator tells.
 #[derive(Debug, Clone)]
@@ -74,6 +77,8 @@ pub struct CoordinatorActor {
     metadata_stale: Option<Recipient<MetadataStale>>,
     pool: Pool,
     turnstile: Arc<Turnstile>,
+    /// Holds the [`Connection::Spare`].
+    spare_pool: Pool,
     max_idle: Option<Duration>,
     /// Requests on their way to the coordinator.
     in_flight: BTreeMap<AskId, (SpawnHandle, Peer)>,
@@ -113,6 +118,7 @@ impl CoordinatorActor {
             metadata_stale: None,
             pool: Pool::default(),
             turnstile: Arc::default(),
+            spare_pool: Pool::default(),
             max_idle: None,
             in_flight: BTreeMap::new(),
             calls: 0,
@@ -169,7 +175,9 @@ impl CoordinatorActor {
             }
         }
         let idle = self.pool.close_idle(now, self.max_idle);
-        let next = self.machine.poll_timeout(now).into_iter().chain(idle).min();
+        let spare_idle = self.spare_pool.close_idle(now, Some(SPARE_IDLE));
+        let due = [self.machine.poll_timeout(now), idle, spare_idle];
+        let next = due.into_iter().flatten().min();
         self.alarm.set(next, ctx, Self::ring);
         result
     }
@@ -193,12 +201,14 @@ impl CoordinatorActor {
             Effect::Ask {
                 id,
                 peer,
+                connection,
                 request,
                 limit,
-            } => self.ask(id, peer, request, limit, ctx),
+            } => self.ask(id, peer, connection, request, limit, ctx),
             Effect::Disconnect => {
                 self.pool = Pool::default();
                 self.turnstile = Arc::default();
+                self.spare_pool = Pool::default();
                 for (id, (handle, peer)) in std::mem::take(&mut self.in_flight) {
                     ctx.cancel_future(handle);
                     let gone = Err(WireError::ShutDown { peer });
@@ -303,27 +313,40 @@ impl CoordinatorActor {
         }
     }
 
+    const fn pool_of(&mut self, connection: Connection) -> &mut Pool {
+        match connection {
+            Connection::Main => &mut self.pool,
+            Connection::Spare => &mut self.spare_pool,
+        }
+    }
+
     fn ask(
         &mut self,
         id: AskId,
         peer: Peer,
+        connection: Connection,
         request: Request,
         limit: Duration,
         ctx: &mut Context<Self>,
     ) {
         let config = Arc::clone(&self.config);
         let finds = matches!(request, Request::FindCoordinator);
-        let link = self.pool.link(peer.clone(), &self.link_options);
+        let options = self.link_options.clone();
+        let link = self.pool_of(connection).link(peer.clone(), &options);
         let kept = (!finds).then(|| link.clone());
         if let Some(link) = &kept {
             // at once, so that all requests to the coordinator share one connection and keep their order
-            self.pool.keep(now(), link.clone());
+            self.pool_of(connection).keep(now(), link.clone());
         }
-        let asking = call(link, Arc::clone(&self.turnstile), request, limit, config);
+        let turnstile = match connection {
+            Connection::Main => Arc::clone(&self.turnstile),
+            Connection::Spare => Arc::default(),
+        };
+        let asking = call(link, turnstile, request, limit, config);
         let handle = ctx.spawn(wrap_future::<_, Self>(asking).map(
             move |answer: Result<Answer, WireError>, actor, ctx| {
                 if let Some((_, link)) = actor.in_flight.remove(&id).zip(kept) {
-                    actor.pool.keep(now(), link);
+                    actor.pool_of(connection).keep(now(), link);
                 }
                 if let Err(error) = &answer {
                     debug!(%error, "coordinator request failed");

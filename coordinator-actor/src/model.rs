@@ -171,6 +171,15 @@ pub(crate) enum Request {
     },
 }
 
+/// A connection to the coordinator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Connection {
+    /// Carries all requests in order.
+    Main,
+    /// Carries heartbeats while JoinGroup or SyncGroup blocks the main one.
+    Spare,
+}
+
 impl Request {
     pub(crate) const fn api(&self) -> ApiKey {
         match self {
@@ -285,6 +294,7 @@ pub(crate) enum Effect {
     Ask {
         id: AskId,
         peer: Peer,
+        connection: Connection,
         request: Request,
         limit: Duration,
     },

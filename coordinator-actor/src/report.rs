@@ -44,6 +44,8 @@ pub struct Standing {
     pub is_removed: bool,
     /// The time since the coordinator last renewed the session; zero before the first join.
     pub unconfirmed_for: Duration,
+    /// How long a session lasts without a renewal. Under KIP-848 it is estimated from the heartbeat interval.
+    pub session_timeout: Duration,
 }
 
 /// A past change of the assignment, whether or not a listener saw it.

@@ -14,8 +14,7 @@ use super::shared::Shared;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) async fn watch_membership(shared: &Shared) -> Infallible {
-    // Under KIP-848 the broker has its own timeout and does not report it. The two defaults are equal.
-    let session_timeout = shared.consumer.config().session_timeout();
+    let mut has_warned = false;
     loop {
         sleep(CHECK_INTERVAL).await;
         let takeovers = shared.with(|state| state.takeovers);
@@ -26,14 +25,18 @@ pub(super) async fn watch_membership(shared: &Shared) -> Infallible {
         if standing.is_removed && takeovers == shared.with(|state| state.takeovers) {
             handover::cancel(shared, &shared.assigned());
         }
-        let has_expired = standing.unconfirmed_for + CHECK_INTERVAL >= session_timeout;
-        let had_expired = shared.with(|state| state.scheduler.set_suspended(has_expired));
-        if has_expired && !had_expired {
+        let has_expired = standing.unconfirmed_for + CHECK_INTERVAL >= standing.session_timeout;
+        shared.with(|state| state.scheduler.set_suspended(has_expired));
+        // A member without partitions sends no heartbeats while it waits for a rebalance.
+        let is_held_up = has_expired && !shared.assigned().is_empty();
+        if is_held_up && !has_warned {
             warn!(
                 group = shared.group(),
-                "no heartbeat has succeeded within session.timeout.ms; no record starts until the coordinator confirms the membership"
+                session_timeout = ?standing.session_timeout,
+                "no heartbeat has succeeded within the session timeout; no record starts until the coordinator confirms the membership"
             );
         }
+        has_warned = is_held_up;
     }
 }
 

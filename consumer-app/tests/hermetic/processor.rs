@@ -5,6 +5,7 @@ mod commits;
 mod dead_letters;
 mod entry_points;
 mod failures;
+mod fence;
 mod logs;
 mod memory;
 mod observability;

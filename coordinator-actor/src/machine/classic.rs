@@ -1,5 +1,6 @@
 //! Membership by the classic protocol: JoinGroup, SyncGroup, Heartbeat, LeaveGroup; eager and cooperative (KIP-429).
 
+mod beating;
 mod heartbeat;
 mod joining;
 mod leader;
@@ -15,7 +16,7 @@ use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 use metadata_actor::messages::WatchTopics;
 
-use self::heartbeat::{Beat, Heartbeat};
+use self::heartbeat::Heartbeat;
 use self::leader::Leader;
 use self::topics::Topics;
 use super::context::{Context, Retry};
@@ -26,7 +27,7 @@ use crate::assign::{AssignError, Assignor, RebalanceProtocol, common_protocol};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{
-    Answer, AskId, Identity, Joined, LeaveOption, Note, Request, Subscription as Wanted,
+    Answer, AskId, Connection, Identity, Joined, LeaveOption, Note, Request, Subscription as Wanted,
 };
 
 /// The longest reason that brokers take (KIP-800).
@@ -169,23 +170,6 @@ impl Classic {
         self.seat.take_all(true, context);
     }
 
-    fn beat(&mut self, context: &mut Context<'_>) {
-        if !self.is_member() || matches!(self.state, State::Joining(_)) {
-            return;
-        }
-        match self.heartbeat.next(context.now) {
-            Beat::Wait => {}
-            Beat::Dead => {
-                context.lose_coordinator("no heartbeat response within session.timeout.ms", None);
-            }
-            Beat::Due => {
-                if let Some(id) = context.ask(Request::Heartbeat(self.who())) {
-                    self.heartbeat.sent(id, context.now);
-                }
-            }
-        }
-    }
-
     fn unanswered(&mut self, id: AskId, context: &mut Context<'_>) {
         if self.heartbeat.awaits(id) {
             self.heartbeat.unanswered();
@@ -194,21 +178,6 @@ impl Classic {
         self.state = State::Unjoined;
         self.want_rejoin("a request got no response");
         self.retry.failed(context);
-    }
-
-    /// The answer to a heartbeat.
-    fn heard(&mut self, error: ErrorCode, context: &mut Context<'_>) {
-        let is_member = error.is_ok() || error == ErrorCode::REBALANCE_IN_PROGRESS;
-        self.heartbeat.answered(context.now, is_member);
-        if error == ErrorCode::REBALANCE_IN_PROGRESS && !matches!(self.state, State::Stable) {
-            // this member is on its way already
-            return;
-        }
-        if error == ErrorCode::ILLEGAL_GENERATION && matches!(self.state, State::Unjoined) {
-            // The response that carried the new generation was lost; the next JoinGroup request recovers it.
-            return;
-        }
-        self.in_trouble(error, String::new(), context);
     }
 }
 
@@ -357,6 +326,10 @@ impl Membership for Classic {
         !matches!(self.state, State::Stable)
     }
 
+    fn session_timeout(&self) -> Duration {
+        self.session_timeout
+    }
+
     fn shown(&self) -> (Arc<str>, i32) {
         if self.is_member() {
             (Arc::clone(&self.member_id), self.generation)
@@ -423,7 +396,7 @@ impl Membership for Classic {
             State::Assigning(_, until) if listens => Some(until),
             _ => None,
         };
-        let beats = self.is_member() && !matches!(self.state, State::Joining(_));
+        let beats = self.heartbeat_connection().is_some();
         let heartbeat = beats.then(|| self.heartbeat.due(listens)).flatten();
         let poll = self.poll_due(context);
         let leave = match self.leaving {
@@ -466,6 +439,10 @@ impl Membership for Classic {
             self.gone(context);
             return;
         }
+        if self.heartbeat.awaits(id) && self.heartbeat.connection() == Some(Connection::Spare) {
+            self.handle_spare_heartbeat(&answer, context);
+            return;
+        }
         let answer = match answer {
             Ok(answer) => answer,
             Err(error) => {
@@ -498,7 +475,7 @@ impl Membership for Classic {
                 self.want_rejoin("SyncGroup was rejected");
                 self.in_trouble(error, String::new(), context);
             }
-            Answer::Done(error) => self.heard(error, context),
+            Answer::Done(error) => self.handle_heartbeat(error, context),
             _ => {}
         }
     }

@@ -31,6 +31,11 @@ const LEAVE: i32 = -1;
 const LEAVE_STATIC: i32 = -2;
 /// A coordinator that wants heartbeats without a pause does not get them.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
+/// The default of the brokers' `group.consumer.session.timeout.ms`, and the number of default heartbeat intervals in it.
+const DEFAULT_SESSION: Duration = Duration::from_secs(45);
+const HEARTBEATS_PER_SESSION: u32 = 9;
+/// Time for two heartbeat round trips, which a session must allow beyond the interval.
+const HEARTBEAT_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(super) struct Consumer {
@@ -398,6 +403,15 @@ impl Membership for Consumer {
     fn will_know_who(&self) -> bool {
         // nobody, as soon as that is answered
         matches!(self.leaving, Some(Leaving::Asked(_)))
+    }
+
+    /// The coordinator reports only its heartbeat interval. Too short an estimate pauses a member that is cut off a little early,
+    /// whereas too long a one lets two members work on a partition.
+    fn session_timeout(&self) -> Duration {
+        let scaled = self.interval.saturating_mul(HEARTBEATS_PER_SESSION);
+        scaled
+            .min(DEFAULT_SESSION)
+            .max(self.interval + HEARTBEAT_MARGIN)
     }
 
     fn shown(&self) -> (Arc<str>, i32) {

@@ -10,7 +10,7 @@ use kafka_wire::WireError;
 use super::requests::{Requests, Sent};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
-use crate::model::{AskId, Effect, LastPoll, Note, Request};
+use crate::model::{AskId, Connection, Effect, LastPoll, Note, Request};
 use crate::stats::GroupStats;
 
 /// The least backoff after a rejection. Each attempt may fail a poll, so the configuration cannot shorten it.
@@ -49,16 +49,33 @@ impl Context<'_> {
         Some(self.ask_peer(peer, request, limit))
     }
 
+    pub(super) fn ask_on(&mut self, connection: Connection, request: Request) -> Option<AskId> {
+        let peer = self.coordinator.clone()?;
+        Some(self.send(peer, connection, request, self.config.request_timeout))
+    }
+
     pub(super) fn ask_peer(&mut self, peer: Peer, request: Request, limit: Duration) -> AskId {
+        self.send(peer, Connection::Main, request, limit)
+    }
+
+    fn send(
+        &mut self,
+        peer: Peer,
+        connection: Connection,
+        request: Request,
+        limit: Duration,
+    ) -> AskId {
         let id = self.requests.begin(Sent {
             api: request.api(),
             peer: peer.clone(),
+            connection,
             at: self.now,
         });
         self.stats.asked(self.now, id, &request);
         self.effects.push(Effect::Ask {
             id,
             peer,
+            connection,
             request,
             limit,
         });

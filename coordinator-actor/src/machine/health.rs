@@ -55,6 +55,19 @@ struct Failing {
 }
 
 impl Health {
+    /// Records a response that proves the membership. The coordinator restarted the session no earlier than the request was sent.
+    pub(super) fn observe_session(&mut self, sent: &Sent, answer: &Result<Answer, WireError>) {
+        if matches!(
+            (sent.api, answer.as_ref().map(Answer::error)),
+            (
+                ApiKey::Heartbeat,
+                Ok(None | Some(ErrorCode::REBALANCE_IN_PROGRESS))
+            ) | (ApiKey::ConsumerGroupHeartbeat | ApiKey::SyncGroup, Ok(None))
+        ) {
+            self.session_renewed = self.session_renewed.max(Some(sent.at));
+        }
+    }
+
     /// Records the outcome of a request that `activity` depends on.
     pub(super) fn observe(
         &mut self,
@@ -84,12 +97,6 @@ impl Health {
                 return;
             }
             (_, Ok(None)) | (ApiKey::Heartbeat, Ok(Some(ErrorCode::REBALANCE_IN_PROGRESS))) => {
-                if matches!(
-                    sent.api,
-                    ApiKey::Heartbeat | ApiKey::ConsumerGroupHeartbeat | ApiKey::SyncGroup
-                ) {
-                    self.session_renewed = self.session_renewed.max(Some(sent.at));
-                }
                 return self.clear(activity, context);
             }
             (api, Ok(Some(code))) => WireError::Rejected {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
@@ -59,6 +59,9 @@ pub(super) trait Membership: fmt::Debug {
     fn is_rejoining(&self) -> bool {
         false
     }
+
+    /// How long the coordinator keeps the member after a successful heartbeat, as far as the member can know.
+    fn session_timeout(&self) -> Duration;
 
     /// Its id and generation or epoch, for the application to see.
     fn shown(&self) -> (Arc<str>, i32);

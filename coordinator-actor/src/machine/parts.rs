@@ -12,7 +12,7 @@ use super::health::{Activity, Health};
 use super::membership::{FAILED, Membership};
 use super::offsets::CommittedOffsets;
 use crate::error::GroupError;
-use crate::model::{Answer, AskId, Effect, Identity};
+use crate::model::{Answer, AskId, Connection, Effect, Identity};
 
 /// The parts of the machine while it handles an event.
 pub(super) struct Parts<'a> {
@@ -78,7 +78,14 @@ impl Parts<'_> {
         let Some(sent) = context.requests.end(id) else {
             return;
         };
-        if sent.api == ApiKey::Heartbeat && answer.is_ok() && self.member.is_rejoining() {
+        if self.member.awaits(id) {
+            self.health.observe_session(&sent, answer);
+        }
+        // Only JoinGroup and SyncGroup show whether a rebalance makes progress.
+        let is_heartbeat_response = sent.api == ApiKey::Heartbeat && answer.is_ok();
+        if sent.connection == Connection::Spare
+            || (is_heartbeat_response && self.member.is_rejoining())
+        {
             return;
         }
         let finds = sent.api == ApiKey::FindCoordinator;

@@ -14,6 +14,7 @@ impl CoordinatorMachine {
         Standing {
             is_removed: self.member.seat().is_removed,
             unconfirmed_for: now - self.health.session_renewed.unwrap_or(now),
+            session_timeout: self.member.session_timeout(),
         }
     }
 

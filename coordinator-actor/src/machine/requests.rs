@@ -6,7 +6,7 @@ use std::time::Instant;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::Peer;
 
-use crate::model::AskId;
+use crate::model::{AskId, Connection};
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
@@ -18,6 +18,7 @@ pub(super) struct Requests {
 pub(super) struct Sent {
     pub(super) api: ApiKey,
     pub(super) peer: Peer,
+    pub(super) connection: Connection,
     pub(super) at: Instant,
 }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -136,6 +137,93 @@ impl AsyncWrite for MortalStream {
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
         self.check(cx)?;
+        Pin::new(&mut self.inner).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_shutdown(cx)
+    }
+}
+
+/// Connections that can become black holes: they stay open, and discard all bytes in both directions.
+pub(crate) struct CuttablePipe {
+    pipe: Pipe,
+    opened: AtomicU64,
+    /// The connections with a lower number are cut.
+    cut_below: Arc<AtomicU64>,
+}
+
+impl CuttablePipe {
+    pub(crate) fn new(pipe: Pipe) -> Arc<Self> {
+        Arc::new(Self {
+            pipe,
+            opened: AtomicU64::default(),
+            cut_below: Arc::default(),
+        })
+    }
+
+    /// Cuts the open connections and all later ones.
+    pub(crate) fn cut_all(&self) {
+        self.cut_below.store(u64::MAX, Ordering::Relaxed);
+    }
+
+    /// Cuts the open connections, and lets later ones work.
+    pub(crate) fn cut_open(&self) {
+        let opened = self.opened.load(Ordering::Relaxed);
+        self.cut_below.store(opened, Ordering::Relaxed);
+    }
+}
+
+impl Connect for CuttablePipe {
+    fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
+        Box::pin(async move {
+            Ok(Box::new(CuttableStream {
+                inner: self.pipe.connect(host, port).await?,
+                number: self.opened.fetch_add(1, Ordering::Relaxed),
+                cut_below: Arc::clone(&self.cut_below),
+            }) as Stream)
+        })
+    }
+}
+
+struct CuttableStream {
+    inner: Stream,
+    number: u64,
+    cut_below: Arc<AtomicU64>,
+}
+
+impl CuttableStream {
+    fn is_cut(&self) -> bool {
+        self.number < self.cut_below.load(Ordering::Relaxed)
+    }
+}
+
+impl AsyncRead for CuttableStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.is_cut() {
+            return Poll::Pending;
+        }
+        Pin::new(&mut self.inner).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for CuttableStream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.is_cut() {
+            return Poll::Ready(Ok(buf.len()));
+        }
         Pin::new(&mut self.inner).poll_write(cx, buf)
     }
 

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use crate::model::AskId;
+use crate::model::{AskId, Connection};
 
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     interval: Duration,
     session_timeout: Duration,
     next: Option<Instant>,
-    in_flight: Option<(AskId, Instant)>,
+    in_flight: Option<(AskId, Connection, Instant)>,
     /// Without an answer until then nobody is there.
     session_end: Option<Instant>,
 }
@@ -38,9 +38,10 @@ impl Heartbeat {
         self.interval
     }
 
-    /// A generation begins.
+    /// A generation begins. A member that sent heartbeats while it joined keeps their schedule.
     pub(super) fn begin(&mut self, now: Instant) {
-        self.next = Some(now + self.interval);
+        self.abandon();
+        self.next.get_or_insert(now + self.interval);
         self.session_end = Some(now + self.session_timeout);
     }
 
@@ -49,6 +50,11 @@ impl Heartbeat {
         self.next = None;
         self.in_flight = None;
         self.session_end = None;
+    }
+
+    /// Stops waiting for the heartbeat in flight, which is then due again.
+    pub(super) const fn abandon(&mut self) {
+        self.in_flight = None;
     }
 
     pub(super) fn next(&mut self, now: Instant) -> Beat {
@@ -63,17 +69,22 @@ impl Heartbeat {
         }
     }
 
-    pub(super) const fn sent(&mut self, id: AskId, now: Instant) {
-        self.in_flight = Some((id, now));
+    pub(super) const fn sent(&mut self, id: AskId, connection: Connection, now: Instant) {
+        self.in_flight = Some((id, connection, now));
+    }
+
+    /// The connection of the heartbeat in flight.
+    pub(super) fn connection(&self) -> Option<Connection> {
+        self.in_flight.map(|(_, connection, _)| connection)
     }
 
     pub(super) fn awaits(&self, id: AskId) -> bool {
-        self.in_flight.is_some_and(|(asked, _)| asked == id)
+        self.in_flight.is_some_and(|(asked, ..)| asked == id)
     }
 
     /// An answer came; `is_member` if it says that the coordinator knows this member.
     pub(super) fn answered(&mut self, now: Instant, is_member: bool) {
-        if let Some((_, sent)) = self.in_flight.take() {
+        if let Some((_, _, sent)) = self.in_flight.take() {
             // no burst after a slow answer
             self.next = Some((sent + self.interval).max(now));
             if is_member {

@@ -54,7 +54,11 @@ impl Classic {
                 context.log(Note::Rejoins(Arc::clone(reason)));
             }
             self.rejoin = None;
-            self.heartbeat.end();
+            if self.seat.owned().is_empty() {
+                self.heartbeat.end();
+            } else {
+                self.heartbeat.abandon();
+            }
             self.leader = Leader::default();
             self.state = State::Joining(id);
         }

@@ -1,0 +1,231 @@
+//! Records start while the coordinator confirms the membership, and only then.
+
+use test_broker::{ApiKey, Fault, GroupState};
+use tokio::time::Instant;
+
+use super::*;
+use crate::support::log::logged;
+use crate::support::pipes::{CuttablePipe, Pipe};
+use crate::support::run;
+
+const PARTITIONS: i32 = 6;
+const SESSION: Duration = Duration::from_secs(6);
+const CALL: Duration = Duration::from_millis(200);
+
+/// The request that waits for another member.
+#[derive(Debug, Clone, Copy)]
+enum Pending {
+    JoinGroup,
+    SyncGroup,
+}
+
+const PENDING: [Pending; 2] = [Pending::JoinGroup, Pending::SyncGroup];
+
+/// A processor that always has prefetched records, so that only the fence can stop it.
+struct Busy {
+    network: Arc<CuttablePipe>,
+    starts: Arc<Mutex<Vec<Instant>>>,
+    _service: Service,
+}
+
+impl Busy {
+    fn start(broker: &TestBroker, builder: ConsumerBuilder) -> Self {
+        for partition in 0..PARTITIONS {
+            append(broker, partition, [0; 3000], 1);
+        }
+        let network = CuttablePipe::new(Pipe::new(broker));
+        let starts = Arc::new(Mutex::new(Vec::new()));
+        let log = Arc::clone(&starts);
+        let builder = builder.connector(Arc::<CuttablePipe>::clone(&network));
+        let service = Service::start(builder.processor(["t"]), move |_| {
+            log.lock().unwrap().push(Instant::now());
+            async {
+                sleep(CALL).await;
+                Ok(())
+            }
+        });
+        Self {
+            network,
+            starts,
+            _service: service,
+        }
+    }
+
+    /// Waits for `time`, and returns the longest part of it in which no record started.
+    async fn longest_pause(&self, time: Duration) -> Duration {
+        *self.starts.lock().unwrap() = vec![Instant::now()];
+        sleep(time).await;
+        let mut starts = self.starts.lock().unwrap().clone();
+        starts.push(Instant::now());
+        let pauses = starts.windows(2).map(|pair| pair[1] - pair[0]);
+        pauses.max().unwrap()
+    }
+
+    /// Cuts the member off, and returns for how long records still started.
+    async fn cut_off(&self) -> Duration {
+        let cut = Instant::now();
+        self.network.cut_all();
+        sleep(SECOND * 100).await;
+        *self.starts.lock().unwrap().last().unwrap() - cut
+    }
+}
+
+fn classic(broker: &TestBroker, assignor: &str) -> ConsumerBuilder {
+    member(broker)
+        .set("partition.assignment.strategy", assignor)
+        .set("session.timeout.ms", &SESSION.as_millis().to_string())
+}
+
+fn cooperative(broker: &TestBroker) -> ConsumerBuilder {
+    classic(broker, "cooperative-sticky")
+}
+
+fn kip_848(broker: &TestBroker) -> ConsumerBuilder {
+    member(broker).set("group.protocol", "consumer")
+}
+
+/// A member that polls for `polling`, and then spends 200 s on its last records.
+fn join_slowly(builder: ConsumerBuilder, polling: Duration) {
+    spawn_local(async move {
+        let mut consumer = builder.set("max.poll.records", "1").spawn_local().unwrap();
+        consumer.subscribe(["t"]).await.unwrap();
+        let end = Instant::now() + polling;
+        while Instant::now() < end {
+            consumer.poll(SECOND).await.unwrap();
+            sleep(SECOND).await;
+        }
+        sleep(SECOND * 200).await;
+        consumer.close(SECOND).await.unwrap();
+    });
+}
+
+/// Starts a busy processor and a slow member, and then a rebalance that waits for the slow one.
+async fn behind_a_slow_member(
+    broker: &TestBroker,
+    builder: impl Fn(&TestBroker) -> ConsumerBuilder,
+) -> Busy {
+    let busy = Busy::start(broker, builder(broker));
+    join_slowly(builder(broker), SECOND * 30);
+    sleep(SECOND * 35).await;
+    join_slowly(builder(broker), SECOND * 1000);
+    busy
+}
+
+/// Returns when the processor's request has been pending for a few seconds. It stays pending for 20 s or more.
+async fn rebalancing(broker: &TestBroker, pending: Pending) -> Busy {
+    let (busy, state) = match pending {
+        Pending::JoinGroup => {
+            let busy = behind_a_slow_member(broker, cooperative).await;
+            sleep(SECOND * 10).await;
+            (busy, GroupState::PreparingRebalance)
+        }
+        Pending::SyncGroup => {
+            let busy = Busy::start(broker, cooperative(broker));
+            sleep(SECOND * 10).await;
+            let slow = broker.inject(Fault::delay(SECOND * 25).on(ApiKey::SyncGroup).times(2));
+            join_slowly(cooperative(broker), SECOND * 1000);
+            until(|| broker.fault_hits(slow) == 2).await;
+            sleep(SECOND * 4).await;
+            (busy, GroupState::CompletingRebalance)
+        }
+    };
+    assert_eq!(broker.group("g").unwrap().state, state);
+    busy
+}
+
+#[test]
+fn retained_partitions_continue_while_a_request_waits_for_other_members() {
+    for pending in PENDING {
+        run(async {
+            let broker = broker(PARTITIONS);
+            let busy = rebalancing(&broker, pending).await;
+            let pause = busy.longest_pause(SECOND * 220).await;
+            assert!(pause < SECOND, "{pending:?}: {pause:?}");
+            assert_eq!(broker.group("g").unwrap().state, GroupState::Stable);
+        });
+    }
+}
+
+#[test]
+fn a_member_cut_off_during_a_rebalance_stops_within_its_session_and_resumes_afterwards() {
+    for pending in PENDING {
+        for wait in 0..8 {
+            run(async {
+                let broker = broker(PARTITIONS);
+                let busy = rebalancing(&broker, pending).await;
+                sleep(SECOND * wait).await;
+                let lag = busy.cut_off().await;
+                assert!((SECOND..SESSION).contains(&lag), "{pending:?}: {lag:?}");
+                busy.network.cut_open();
+                sleep(SECOND * 200).await;
+                assert!(busy.longest_pause(SECOND * 10).await < SECOND);
+            });
+        }
+    }
+}
+
+#[test]
+fn a_join_whose_connection_died_silently_is_repeated() {
+    run(async {
+        let broker = broker(PARTITIONS);
+        let busy = rebalancing(&broker, Pending::JoinGroup).await;
+        busy.network.cut_open();
+        // The slow member leaves before then, but the request's own timeout of 305 s has not passed.
+        sleep(SECOND * 230).await;
+        assert!(busy.longest_pause(SECOND * 10).await < SECOND);
+        assert_eq!(broker.group("g").unwrap().members.len(), 2);
+    });
+}
+
+#[test]
+fn a_removal_is_noticed_although_the_response_to_the_join_is_lost() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        let processor = cooperative(&broker).processor(["t"]).local();
+        let mut stream = processor.stream().await.unwrap();
+        let held = futures_util::StreamExt::next(&mut stream).await;
+        let held = held.unwrap().unwrap();
+        let first = broker.group("g").unwrap().members.remove(0);
+        let lost = broker.inject(Fault::silence().on(ApiKey::JoinGroup).times(1));
+        let rebalance = test_broker::ResponseError::RebalanceInProgress;
+        broker.inject(Fault::error(rebalance).on(ApiKey::Heartbeat).times(1));
+        until(|| broker.fault_hits(lost) == 1).await;
+        assert!(broker.expel_member("g", &first.member_id));
+        sleep(SECOND * 4).await;
+        assert!(held.is_cancelled());
+    });
+}
+
+#[test]
+fn a_long_eager_rebalance_logs_no_warning() {
+    let (log, ()) = logged(|| {
+        run(async {
+            let broker = broker(PARTITIONS);
+            let _busy = behind_a_slow_member(&broker, |broker| classic(broker, "range")).await;
+            sleep(SECOND * 100).await;
+            let state = broker.group("g").unwrap().state;
+            assert_eq!(state, GroupState::PreparingRebalance);
+        });
+    });
+    assert!(!log.contains("no heartbeat has succeeded"), "{log}");
+}
+
+#[test]
+fn the_fence_follows_the_brokers_heartbeat_interval_under_kip_848() {
+    for (interval, session) in [(500, 6_000), (5_000, 45_000), (60_000, 180_000)] {
+        run(async {
+            let session = Duration::from_millis(session);
+            let broker = TestBroker::builder()
+                .group_consumer_heartbeat_interval(Duration::from_millis(interval))
+                .group_consumer_session_timeout(session)
+                .topic("t", PARTITIONS)
+                .start_in_memory()
+                .unwrap();
+            let busy = behind_a_slow_member(&broker, kip_848).await;
+            let pause = busy.longest_pause(SECOND * 150).await;
+            assert!(pause < SECOND, "{interval}: {pause:?}");
+            let lag = busy.cut_off().await;
+            assert!(lag < session.min(SECOND * 65), "{interval}: {lag:?}");
+        });
+    }
+}
