@@ -29,6 +29,7 @@ mod memory;
 mod mutant;
 mod partition;
 mod partitions;
+mod passed_over;
 mod replica;
 mod report;
 mod reserve;
@@ -60,6 +61,7 @@ use self::budget::Budget;
 use self::memory::MemoryQueue;
 use self::partition::{Custody, Partition, Position, Readiness, Validity};
 use self::partitions::Partitions;
+use self::passed_over::PassedOver;
 use self::reserve::Node;
 use self::room::Room;
 use self::take::Reader;
@@ -129,6 +131,8 @@ pub struct BufferMachine<D> {
     memory_queue: MemoryQueue,
     /// For discarded responses, oldest first.
     rooms: Vec<Room>,
+    /// At most one per node, oldest first.
+    passed_over: Vec<PassedOver>,
     reader: Reader,
     /// Partitions that have something for the reader, the one served longest ago first.
     ready: VecDeque<PartitionId>,
@@ -164,6 +168,7 @@ impl<D> BufferMachine<D> {
             tickets: BTreeMap::new(),
             memory_queue: MemoryQueue::default(),
             rooms: Vec::new(),
+            passed_over: Vec::new(),
             reader: Reader::default(),
             ready: VecDeque::new(),
             backoffs: BTreeSet::new(),

@@ -81,6 +81,8 @@ pub struct FetchSession {
     names: BTreeMap<Box<[u8]>, BTreeMap<i32, PartitionId>>,
     refusals: u32,
     ask_again_at: Option<Instant>,
+    /// A response was not read. The broker does not repeat its watermarks, and has counted its records as those partitions' turn.
+    has_missed_response: bool,
     /// Partitions whose watermarks the buffer may not have received under their current epoch.
     renewed: Vec<PartitionId>,
     /// Parked elsewhere than where an answer has told since that their records end.
@@ -130,6 +132,7 @@ impl FetchSession {
             names: BTreeMap::new(),
             refusals: 0,
             ask_again_at: None,
+            has_missed_response: false,
             renewed: Vec::new(),
             misparked: Derived(Vec::new()),
             base: Derived(None),
@@ -261,9 +264,13 @@ impl FetchSession {
     /// An answer told this.
     pub fn observe(&mut self, partition: PartitionId, told: Watermarks) {
         if let Some(entry) = self.entry_mut(partition) {
-            entry.told = told;
+            let is_new = std::mem::replace(&mut entry.told, told) != told;
+            let is_withheld = is_new && entry.parked;
             if entry.parked && entry.parking() != entry.sent.offset {
                 self.misparked.push(partition);
+            }
+            if is_withheld {
+                self.renewed.push(partition);
             }
         }
     }
@@ -382,8 +389,10 @@ impl FetchSession {
         }
     }
 
-    /// The answer to the last plan, a long one, was thrown away unread. A session goes on: its errors come in short answers.
+    /// The response to the last plan, a long one, was discarded unread. Touches continue the session, since its errors come in short
+    /// responses. The next request for records replaces it.
     pub fn skipped(&mut self) {
+        self.has_missed_response = true;
         match self.next {
             Next::Incremental { id, epoch } => {
                 self.next = Next::Incremental {

@@ -36,8 +36,12 @@ impl<D> BufferMachine<D> {
         self.budget.convert(live.reserved, received);
         self.memory_queue.forget(ticket);
         self.end_retry(ticket, &outcome, received);
+        if live.lane == Lane::Quick && matches!(outcome, Outcome::Reply(_) | Outcome::Failed) {
+            self.end_passed_over(&live);
+        }
         match outcome {
             Outcome::Reply(replies) => {
+                self.find_passed_over(&live, &replies);
                 let brings = |reply: &&PartitionReply<D>| reply.fetched.is_some();
                 live.origin.parts = replies.iter().filter(brings).count() as u32;
                 for reply in replies {

@@ -102,6 +102,11 @@ impl Node {
         book.standing.as_ref().map(|standing| standing.wait)
     }
 
+    /// The lane is idle, and the planner has offered it.
+    pub(super) fn is_offered(&self, lane: Lane) -> bool {
+        self.wait(lane).is_some() && self.ticket(lane).is_none()
+    }
+
     /// What it leads, by the planner's newest list.
     pub(super) fn candidates(&self) -> impl ExactSizeIterator<Item = PartitionId> {
         self.candidates.iter().map(|candidate| candidate.partition)
@@ -219,7 +224,9 @@ impl<D> BufferMachine<D> {
         self.serve_waiting_replies(effects);
         // A reply that waits for memory comes before any new request, and the first lane that waits for memory before the
         // others: else small requests would starve large ones.
-        let mut scarce = !self.memory_queue.is_empty() || self.serve_rooms(effects);
+        let mut scarce = !self.memory_queue.is_empty()
+            || self.serve_rooms(effects)
+            || self.serve_passed_over(effects);
         for lane in Lane::ALL {
             self.touch_nodes();
             self.settle_lane(lane, &mut scarce, effects);
@@ -345,6 +352,10 @@ impl<D> BufferMachine<D> {
         let Some(node) = self.nodes.get(&id) else {
             return Verdict::Wait(Wait::Partitions);
         };
+        if let Some(asks) = self.passed_over_request(id) {
+            let max_wait = MaxWait::Zero;
+            return Verdict::Ask { asks, max_wait };
+        }
         // while lane 1 does its part, what it does not ask for is what something happened to since, and what is on trial
         let stale = node.view.stale().filter(|_| !self.stands_in(node));
         let verdict = match stale {
@@ -416,7 +427,7 @@ impl<D> BufferMachine<D> {
     }
 
     /// How many bytes the request may ask for, if there is memory, or some can be made free.
-    fn size_request(&mut self, id: NodeId, lane: Lane, asks: &[Ask]) -> Option<u64> {
+    pub(super) fn size_request(&mut self, id: NodeId, lane: Lane, asks: &[Ask]) -> Option<u64> {
         let partitions = asks.len();
         let node = self.nodes.get(&id)?;
         let in_use = self.nodes.values().filter(|node| node.is_in_use()).count();

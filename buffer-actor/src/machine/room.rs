@@ -111,9 +111,14 @@ impl<D> BufferMachine<D> {
 
     /// Returns whether memory is all that the room waits for.
     fn serve_room(&mut self, room: &mut Room, effects: &mut Effects<D>) -> bool {
-        for lane in Lane::ALL {
+        let mut lanes = Lane::ALL;
+        if self.passed_over_request(room.node).is_some() {
+            // The session would pass the partition over again.
+            lanes.reverse();
+        }
+        for lane in lanes {
             let node = self.nodes.get(&room.node);
-            if !node.is_some_and(|node| node.wait(lane).is_some() && node.ticket(lane).is_none()) {
+            if !node.is_some_and(|node| node.is_offered(lane)) {
                 continue;
             }
             self.touch_nodes();

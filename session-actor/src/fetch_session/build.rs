@@ -36,6 +36,9 @@ impl FetchSession {
         ids_allowed: bool,
     ) -> Plan {
         self.requests += 1;
+        if std::mem::take(&mut self.has_missed_response) {
+            self.lost();
+        }
         let base = self.base.0.replace(Base {
             grant: grant.ticket,
             table: Arc::clone(table),

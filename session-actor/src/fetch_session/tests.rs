@@ -498,11 +498,13 @@ fn a_touch_parks_everything_and_the_next_request_names_everything_again() {
 }
 
 #[test]
-fn an_answer_thrown_away_unread_counts_as_received() {
+fn after_an_unread_response_touches_continue_and_the_next_fetch_is_full() {
     let mut world = World::live(1);
     world.build(&[ask(0, 0)]);
     world.session.skipped();
-    assert_eq!(session(&world.build(&[ask(0, 0)])), (123, 2));
+    assert_eq!(session(&world.session.touch().unwrap()), (123, 2));
+    world.answer(head(123), &[]);
+    assert_eq!(session(&world.build(&[ask(0, 0)])), (123, 0));
     let mut fresh = World::new(FetchSession::incremental());
     fresh.build(&[ask(0, 0)]);
     fresh.session.skipped();

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 
 use super::{MIB, broker_of_large_batches, metrics};
 use crate::support::delivered::Delivered;
-use crate::support::{builder, fill_each, partitions, poll, produce_batches, run, tp};
+use crate::support::{builder, fill_each, partitions, poll, produce_batches, reader_of, run, tp};
 
 const BUDGET: usize = 4 * MIB;
 const SMALL: usize = 50_000;
@@ -128,5 +128,46 @@ fn it_is_discarded_at_most_once_among_busy_partitions_of_its_broker() {
                 "{case}"
             );
         });
+    }
+}
+
+/// Returns the bytes of other records that are delivered between a 16 MiB batch's production and its delivery, with the default budget.
+async fn wait_behind(busy: i32, large: i32, read_first: usize, pace: Duration) -> usize {
+    let broker = broker_of_large_batches(1, busy + 1);
+    for partition in (0..=busy).filter(|partition| *partition != large) {
+        produce_batches(&broker, partition, 5000 / busy as usize, SMALL);
+    }
+    let mut consumer = reader_of(&broker, busy + 1, &[("max.poll.records", "1")]).await;
+    let mut read = 0;
+    while consumer.position(&tp(large)) < Some(1) {
+        if read == read_first {
+            produce_batches(&broker, large, 1, 16 * MIB);
+        }
+        sleep(pace).await;
+        assert_eq!(poll(&mut consumer).await.len(), 1);
+        read += 1;
+    }
+    (read - read_first - 1) * SMALL
+}
+
+#[test]
+fn it_waits_for_about_one_budget_behind_many_partitions() {
+    const DEFAULT_BUDGET: usize = 64 * MIB;
+    // The slow pace leaves the session idle for long enough to be touched.
+    let [slow, fast] = [500, 5].map(Duration::from_millis);
+    for (busy, large, read_first, pace) in [
+        (40, 40, 0, fast),
+        (40, 40, 20, fast),
+        (40, 40, 20, slow),
+        (40, 20, 900, slow),
+        (100, 100, 20, slow),
+    ] {
+        let waited = run(wait_behind(busy, large, read_first, pace));
+        let case = format!(
+            "partition {large} of {busy} after {read_first} records, {pace:?} each: {waited} bytes"
+        );
+        println!("{case}");
+        // Half a budget drains before the request that reveals the batch, and at most one more before the batch fits.
+        assert!(waited <= DEFAULT_BUDGET * 3 / 2, "{case}");
     }
 }
