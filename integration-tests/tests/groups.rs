@@ -11,6 +11,7 @@ mod groups {
     pub(crate) mod commit_loop;
     pub(crate) mod coordinator;
     pub(crate) mod dead_letters;
+    pub(crate) mod fence;
     pub(crate) mod group;
     pub(crate) mod leave;
     pub(crate) mod member;
@@ -19,9 +20,11 @@ mod groups {
     pub(crate) mod pace;
     pub(crate) mod pattern;
     pub(crate) mod processor;
+    pub(crate) mod restarts;
     pub(crate) mod resume;
     pub(crate) mod revoked;
     pub(crate) mod rough;
+    pub(crate) mod service;
     pub(crate) mod share;
     pub(crate) mod share_faults;
     pub(crate) mod share_throttled;

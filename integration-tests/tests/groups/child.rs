@@ -82,8 +82,18 @@ impl Child {
                 command
             }
         };
+        Self::spawn(&command, client, folder, name)
+    }
+
+    /// The same for another program of this client.
+    pub(crate) fn spawn(
+        command: &Command,
+        client: Client,
+        folder: &Path,
+        name: String,
+    ) -> Result<Self> {
         let (out, log) = (folder.join(&name), folder.join(format!("{name}.log")));
-        let process = Process::spawn(&command, &out, &log)?;
+        let process = Process::spawn(command, &out, &log)?;
         Ok(Self {
             name,
             client,
@@ -113,6 +123,15 @@ impl Child {
 
     /// Partition and offset of each record that it has printed since this was last asked.
     pub(crate) fn records(&mut self) -> Result<Vec<(i32, i64)>> {
+        let lines = self.lines()?;
+        let records = lines.iter().map(|line| record(line));
+        records
+            .collect::<Result<_>>()
+            .with_context(|| self.name.clone())
+    }
+
+    /// The lines printed since the last call, except faults.
+    pub(crate) fn lines(&mut self) -> Result<Vec<String>> {
         let mut records = Vec::new();
         while self.lines.read_until(b'\n', &mut self.rest)? > 0 {
             if self.rest.pop_if(|last| *last == b'\n').is_none() {
@@ -122,7 +141,7 @@ impl Child {
             let line = std::str::from_utf8(&line)?;
             match line.strip_prefix("fault ") {
                 Some(fault) => self.faults.push(fault.to_owned()),
-                None => records.push(record(line).with_context(|| self.name.clone())?),
+                None => records.push(line.to_owned()),
             }
         }
         Ok(records)

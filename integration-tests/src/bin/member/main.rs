@@ -9,9 +9,11 @@
 //!
 //! With `processor.events=FILE` it runs a processor instead, prints each finished record, and appends its handler calls to that file.
 //! With `share.events=FILE` it joins a share group; see [`share`].
+//! With `service.delay.ms=MILLISECONDS` it runs the processor of the README; see [`service`].
 
 mod events;
 mod processor;
+mod service;
 mod share;
 
 use std::io::{self, Write};
@@ -44,12 +46,13 @@ async fn main() -> Result<()> {
     let mut builder = Consumer::builder()
         .bootstrap_servers(servers)
         .group_id(group);
-    let (mut events, mut share_events) = (None, None);
+    let (mut events, mut share_events, mut delay) = (None, None, None);
     for property in properties {
         let (key, value) = property.split_once('=').context("KEY=VALUE")?;
         match key {
             "processor.events" => events = Some(value),
             "share.events" => share_events = Some(value),
+            "service.delay.ms" => delay = Some(Duration::from_millis(value.parse()?)),
             _ => builder = builder.set(key, value),
         }
     }
@@ -64,6 +67,9 @@ async fn main() -> Result<()> {
     }
     if setting("auto.offset.reset=").is_none() {
         builder = builder.auto_offset_reset(OffsetReset::Earliest);
+    }
+    if let Some(delay) = delay {
+        return service::run(builder, topic, delay, end.recv()).await;
     }
     if let Some(events) = events {
         return processor::run(builder, topic, events, end.recv()).await;
