@@ -166,11 +166,7 @@ fn a_crash_after_idling_beyond_the_offset_retention_loses_nothing() -> Result<()
             thread::sleep(Duration::from_secs(75));
             service.kill()?;
             service.produce("new", 3)?;
-            service.wait_for("an empty group", |service| {
-                // A group is deleted with its last offset.
-                let group = service.kafka.describe_group(&service.name);
-                Ok(!group.is_ok_and(|group| !group.members.is_empty()))
-            })?;
+            service.wait_for_empty_group()?;
             // Several retention checks.
             thread::sleep(Duration::from_secs(9));
             restart(service, "latest", "new", 3)

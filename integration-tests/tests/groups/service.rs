@@ -65,6 +65,7 @@ impl Service {
 
     /// Starts a run with this `auto.offset.reset` and time per record, and waits for its assignment.
     pub(crate) fn start(&mut self, reset: &str, delay: Duration) -> Result<()> {
+        self.wait_for_empty_group()?;
         let mut command;
         if self.client == Client::Java {
             command = Jars::fetch()?.java();
@@ -94,6 +95,15 @@ impl Service {
             // The group does not exist before its first member has joined.
             let group = service.kafka.describe_group(&service.name);
             Ok(group.is_ok_and(|group| group.members.iter().any(|member| member.partitions > 0)))
+        })
+    }
+
+    /// A member that did not leave keeps its partitions until its session expires.
+    pub(crate) fn wait_for_empty_group(&mut self) -> Result<()> {
+        self.wait_for("an empty group", |service| {
+            // A group without members and offsets does not exist.
+            let group = service.kafka.describe_group(&service.name);
+            Ok(!group.is_ok_and(|group| !group.members.is_empty()))
         })
     }
 
