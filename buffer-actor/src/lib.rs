@@ -43,9 +43,9 @@ pub use memory::{Claim, Memory};
 pub use model::*;
 pub use policy::{Policy, UnknownPolicy};
 pub use records::{FetchedRecords, LeasedError, LeasedItem};
-#[doc(hidden)]
-pub use shared::SharedLease;
 pub use shared::{EndWatch, Lags, Offsets, PartitionEof, PartitionState, ReadLimit, SharedState};
+#[doc(hidden)]
+pub use shared::{Jump, JumpCause, SharedLease};
 #[doc(hidden)]
 pub use take_slot::TakeSlot;
 pub use ticket::Ticket;

@@ -57,6 +57,8 @@ struct Shared {
     charged: AtomicU64,
     /// The buffer actor waits for bytes.
     wanted: AtomicBool,
+    /// The Fetch responses that were received.
+    responses: AtomicU64,
     wake: OnceLock<Recipient<MemoryReleased>>,
 }
 
@@ -74,6 +76,7 @@ impl Memory {
             released: AtomicU64::new(0),
             charged: AtomicU64::new(0),
             wanted: AtomicBool::new(false),
+            responses: AtomicU64::new(0),
             wake: OnceLock::new(),
         }))
     }
@@ -95,7 +98,16 @@ impl Memory {
 
     fn seal_reply(&self, filled: Vec<u8>) -> Bytes {
         let counted = filled.len() as u64;
+        self.0.responses.fetch_add(1, Ordering::Relaxed);
         self.seal(filled, counted, None)
+    }
+
+    /// Identifies the buffer's current wait for memory; `None` if it is not waiting. The value changes with each Fetch response, so
+    /// two equal results show that nothing was fetched in between.
+    #[doc(hidden)]
+    pub fn shortage(&self) -> Option<u64> {
+        let is_waiting = self.0.wanted.load(Ordering::Relaxed);
+        is_waiting.then(|| self.0.responses.load(Ordering::Relaxed))
     }
 
     /// Whether more is in use than `buffer.memory`, reservations included: decompressed batches may bring that about.

@@ -2,6 +2,7 @@
 //! For observation, and for the reader to judge what it holds; never for a decision about a fetch.
 
 mod end;
+mod jump;
 mod lease;
 mod progress;
 mod topic_id;
@@ -21,6 +22,7 @@ pub use self::end::{EndWatch, PartitionEof, ReadLimit};
 use actor_kit::{Commands, Sampled, Samples};
 use kafka_types::NodeId;
 
+pub use self::jump::{Jump, JumpCause};
 pub use self::lease::SharedLease;
 use self::progress::Progress;
 use crate::consumed::{Consumed, ConsumedByTopic, Portion};
@@ -285,6 +287,11 @@ impl SharedState {
     /// The id of the partition's topic has changed. If the position was reset, a later assignment must not undo that.
     pub(crate) fn topic_id_changed(&self, state: &PartitionState) {
         let mut progress = state.lock();
+        let cause = match progress.offsets.given {
+            Some(_) => JumpCause::TopicIdChange,
+            None => JumpCause::NewTopic,
+        };
+        progress.report_jump(cause);
         match (progress.offsets.given, progress.committed) {
             (Some(_), _) => progress.has_foreign_epochs = true,
             (None, Some(offset)) => drop(self.0.stale_commits.insert(state.name.clone(), offset)),

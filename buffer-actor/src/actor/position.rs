@@ -63,6 +63,9 @@ impl Handler<Seek> for BufferActor {
     fn handle(&mut self, message: Seek, ctx: &mut Context<Self>) -> Result<(), NotAssigned> {
         let name = message.partition;
         let state = self.shared.get(&name);
+        if let Some(state) = &state {
+            state.begin_seek();
+        }
         let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
             SeekTo::Offset(offset) => {
                 // After a change of the topic id, the buffered records may be the old topic's.

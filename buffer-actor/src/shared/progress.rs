@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::topic_id::TopicIds;
-use super::{Offsets, PartitionState};
+use super::{JumpCause, Offsets, PartitionState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
 
@@ -26,6 +26,8 @@ pub(super) struct Progress {
     /// The offset that the coordinator stored last.
     pub(super) committed: Option<i64>,
     pub(super) topic_ids: TopicIds,
+    /// See [`PartitionState::take_jump`].
+    pub(super) unreported_jump: Option<JumpCause>,
 }
 
 /// `enable.auto.offset.store`.
@@ -54,6 +56,7 @@ impl Progress {
             has_foreign_epochs: false,
             committed: None,
             topic_ids: TopicIds::UNKNOWN,
+            unreported_jump: None,
         }
     }
 
@@ -83,7 +86,12 @@ impl Progress {
         self.undecoded.clear();
         self.is_blocked = false;
         self.has_foreign_epochs = false;
+        self.report_jump(JumpCause::Lookup);
         self.rewind();
+    }
+
+    pub(super) fn report_jump(&mut self, cause: JumpCause) {
+        self.unreported_jump = self.unreported_jump.max(Some(cause));
     }
 
     /// Records from the position on will be delivered again, so no commit may pass it.
@@ -98,7 +106,7 @@ impl Progress {
         }
     }
 
-    fn position(&self) -> Option<CommittedOffset> {
+    pub(super) fn position(&self) -> Option<CommittedOffset> {
         Some(CommittedOffset {
             offset: self.offsets.given?,
             leader_epoch: self.offsets.leader_epoch,
