@@ -23,7 +23,7 @@ use crate::error::{Error, Result};
 use crate::facade::{Close, Ports, Started};
 use crate::metrics::application::clock;
 use crate::metrics::{Metrics, Sources};
-use crate::reader::{Batches, ErrorBackoff, Reader};
+use crate::reader::{Batches, ErrorBackoff, Reader, Sink};
 use crate::records::Records;
 use crate::status::Mode;
 
@@ -170,21 +170,14 @@ impl Consumer {
         .fuse()
     }
 
-    /// Like [`poll`](Self::poll), for at least one and at most `count` records.
-    pub(crate) async fn poll_at_most(
+    /// Like [`poll`](Self::poll), but passes each partition's records to `sink`, as far as it has room for them.
+    pub(crate) async fn poll_into(
         &mut self,
-        count: usize,
+        sink: &mut impl Sink,
         timeout: Duration,
-    ) -> Result<Records> {
-        let configured = usize::try_from(self.config.max_poll_records()).unwrap_or(1);
-        self.reader.limit_records(count.clamp(1, configured));
-        self.poll(timeout).await
-    }
-
-    /// A poll that delivers no records.
-    pub(crate) async fn poll_events(&mut self) -> Result<()> {
-        self.check_pollable(Duration::ZERO).await?;
-        self.reader.poll_events().await
+    ) -> Result<()> {
+        self.check_pollable(timeout).await?;
+        self.reader.poll_into(sink, timeout).await
     }
 
     pub(crate) async fn check_pollable(&mut self, timeout: Duration) -> Result<()> {

@@ -35,8 +35,10 @@ mod handlers;
 mod handover;
 mod intake;
 mod log;
+mod log_start;
 mod metadata;
 mod metrics;
+mod outage_log;
 mod queue;
 mod scheduler;
 mod settings;
@@ -48,6 +50,7 @@ mod stream;
 mod stuck;
 #[cfg(test)]
 mod tests;
+mod time_slice;
 mod tracker;
 
 use std::future::{Pending, pending};

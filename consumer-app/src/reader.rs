@@ -33,6 +33,7 @@ pub(crate) use self::held::HeldToken;
 use self::held::HeldWatch;
 use self::kept::KeptWatch;
 pub(crate) use self::lasting::ErrorBackoff;
+pub(crate) use self::limited::{Quota, Sink};
 use self::part::{Allowance, Part, Step};
 use crate::error::{Error, Result};
 use crate::group::Rebalances;
@@ -190,7 +191,7 @@ impl Reader {
     async fn poll_with<T: Polled>(
         &mut self,
         timeout: Duration,
-        gather: fn(&mut Self, Instant) -> Option<Result<T>>,
+        mut gather: impl FnMut(&mut Self, Instant) -> Option<Result<T>>,
     ) -> Result<Option<T>> {
         // what was called before holds for this poll, though nobody waited for it
         self.shared.commands().done().await;
@@ -466,6 +467,7 @@ impl Reader {
             overdraws: 0,
             copies: self.memory.is_much_kept(),
             fell_short: false,
+            room: None,
         };
         let served = self.serve(now, &mut allowance);
         if served.is_some() || !allowance.fell_short {

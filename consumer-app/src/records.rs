@@ -129,7 +129,7 @@ impl Chunk {
     }
 
     /// Of these records, decompressed.
-    fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         match &self.span {
             Span::Batch { from, to, .. } => to.bytes().saturating_sub(from.bytes()),
             Span::Run(run) => run.record_bytes,

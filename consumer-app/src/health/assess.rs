@@ -19,7 +19,7 @@ pub(super) fn assess(
         problems.extend(cluster(reports));
         problems.extend(group(reports));
         problems.extend(super::share::problems(reports));
-        problems.extend(stalls(partitions));
+        problems.extend(stalls(reports, partitions));
         problems.extend(held_memory(memory));
     }
     Health::new(problems)
@@ -108,9 +108,15 @@ fn group(reports: &Reports) -> Vec<Problem> {
 }
 
 /// One problem per status, however many partitions have it.
-fn stalls(partitions: &[PartitionSnapshot]) -> impl Iterator<Item = Problem> {
+fn stalls<'a>(
+    reports: &Reports,
+    partitions: &'a [PartitionSnapshot],
+) -> impl Iterator<Item = Problem> + use<'a> {
     let works = |status: PartitionStatus| !status.is_stalled() && status != PartitionStatus::Paused;
-    let any_works = partitions.iter().any(|partition| works(partition.status));
+    // A stuck record stops the commits of its partition, but not necessarily the other keys.
+    let mut unfinished = reports.handlers.unfinished.values();
+    let any_works = partitions.iter().any(|partition| works(partition.status))
+        || unfinished.any(|record| record.is_stuck && record.is_overtaken);
     let severity = if any_works { Degraded } else { NotReady };
     let stalled = PartitionStatus::ALL
         .iter()

@@ -41,6 +41,9 @@ pub struct PartitionSnapshot {
     pub high_watermark: Option<i64>,
     /// Offsets from the position to the end of the log for this isolation level.
     pub lag: Option<i64>,
+    /// Offsets from [`committed`](Self::committed) to that end: what the group's lag monitors show. It includes the records that are
+    /// being processed, and those after a stuck one.
+    pub committed_lag: Option<i64>,
     /// Bytes that are prefetched.
     pub buffered_bytes: u64,
 }
@@ -185,6 +188,8 @@ impl PartitionSnapshot {
             ReadLimit::LastStableOffset => last_stable_offset,
             _ => high_watermark,
         };
+        let lag_of =
+            |offset: Option<i64>| Some((end? - offset?.max(log_start_offset.unwrap_or(0))).max(0));
         let unfinished = reports.handlers.unfinished.get(name).copied();
         let (status, detail) = Evidence {
             reports,
@@ -207,9 +212,8 @@ impl PartitionSnapshot {
             log_start_offset,
             last_stable_offset,
             high_watermark,
-            lag: position
-                .zip(end)
-                .map(|(position, end)| (end - position.max(log_start_offset.unwrap_or(0))).max(0)),
+            lag: lag_of(position),
+            committed_lag: lag_of(committed),
             buffered_bytes: fetch.buffered_bytes,
         }
     }

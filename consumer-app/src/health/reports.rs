@@ -41,7 +41,9 @@ pub(crate) struct Unfinished {
     pub(crate) offset: i64,
     pub(crate) age: Duration,
     pub(crate) is_stuck: bool,
-    /// The processor, not the application, has paused the partition.
+    /// Later records of its partition finish.
+    pub(crate) is_overtaken: bool,
+    /// The processor takes no more of the partition's records, and may have paused it.
     pub(crate) is_partition_full: bool,
 }
 

@@ -123,6 +123,7 @@ pub(super) fn partitions(reports: &Reports) -> impl Iterator<Item = PartitionSna
                 last_stable_offset: None,
                 high_watermark: None,
                 lag: None,
+                committed_lag: None,
                 buffered_bytes: 0,
             }
         })

@@ -177,7 +177,7 @@ function partitionRow(partition, maxLag) {
     cell("", badge(tone, label(partition.status))),
     cell("wide muted", partition.detail ?? reason),
     cell("number", partition.lag != null && hasStaleLag(partition) ? "≥ " : "", number(partition.lag), bar),
-    ...["rate", "committed", "position", "fetch_position", "high_watermark"].map((key) => cell("number", number(partition[key]))),
+    ...["committed_lag", "rate", "committed", "position", "fetch_position", "high_watermark"].map((key) => cell("number", number(partition[key]))),
     cell("number", bytes(partition.buffered_bytes)),
     cell("number", partition.broker ?? "–"),
   ];

@@ -1,5 +1,6 @@
 //! One handler call, from its start to a success, a retry, a skip, a dead letter or a stop.
 
+use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,10 +14,12 @@ use tracing::{Instrument, Span, warn};
 use super::dead_letter::{AnySink, summary};
 use super::delivery::Received;
 use super::error::{Mark, Outage, Unavailable};
+use super::outage_log::Line;
 use super::queue::Job;
 use super::scheduler::{Outcome, Work};
 use super::settings::LastResort;
 use super::shared::{Finish, Shared};
+use super::time_slice::TimeSlice;
 use super::{BoxError, DeadLetter, Delivery, Failure, ProcessorError, span};
 use crate::metrics::application::clock;
 
@@ -38,8 +41,8 @@ fn delivery(job: &Job<Arc<Received>>) -> Delivery {
 
 impl Attempt {
     /// Cancel-safe.
-    pub(super) async fn next(shared: &Arc<Shared>) -> Self {
-        let work = shared.next_work().await;
+    pub(super) async fn next(shared: &Arc<Shared>, slice: &mut TimeSlice) -> Self {
+        let work = shared.next_work(slice).await;
         let mut attempt = Self {
             shared: Arc::clone(shared),
             first: delivery(&work.first),
@@ -60,13 +63,22 @@ impl Attempt {
     }
 
     /// Calls a handler and acts on its result, for as long as each success finds another record ready.
-    pub(super) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F)
+    pub(super) async fn run<F, E>(mut self, handler: impl Fn(&Self) -> F, slice: &mut TimeSlice)
     where
         F: Future<Output = Result<(), E>>,
         E: Into<BoxError>,
     {
         loop {
-            let call = async { handler(&self).await.map_err(Into::into) };
+            let mut has_waited = false;
+            let call = async {
+                let mut call = pin!(handler(&self));
+                let result = poll_fn(|task| {
+                    let poll = call.as_mut().poll(task);
+                    has_waited |= poll.is_pending();
+                    poll.map_err(Into::into)
+                });
+                result.await
+            };
             match self
                 .supervise(call, self.shared.settings.handler_timeout)
                 .await
@@ -78,12 +90,17 @@ impl Attempt {
                 Some(Err(failure)) => return self.fail(failure),
                 None => return,
             }
+            let now = clock();
+            if has_waited {
+                slice.restart(now);
+            }
             // A task that is about to yield takes no record, and `consume_budget` does not yield otherwise.
-            let may_continue = coop::has_budget_remaining();
+            let may_continue =
+                coop::has_budget_remaining() && !slice.is_over(now, &self.shared.signal);
             let finished = self.work.take();
             self.work = self.shared.with(|state| {
-                state.finish(finished?, Finish::Succeeded);
-                may_continue.then(|| state.scheduler.start())?
+                state.finish(finished?, Finish::Succeeded, now);
+                may_continue.then(|| state.scheduler.start(now))?
             });
             let Some(work) = &self.work else { return };
             self.first = delivery(&work.first);
@@ -138,7 +155,7 @@ impl Attempt {
 
     pub(super) fn finish(mut self, how: Finish) {
         if let Some(work) = self.work.take() {
-            self.shared.with(|state| state.finish(work, how));
+            self.shared.with(|state| state.finish(work, how, clock()));
         }
     }
 
@@ -153,20 +170,30 @@ impl Attempt {
             self.first.attempt,
         );
         let log = |action| warn!(%partition, offset, attempt, error = summary(&failure), "handler failed; {action}");
+        if failure.mark() == Some(Mark::Outage) {
+            match self.shared.with(|state| state.outage_log.failed(clock())) {
+                Some(Line::Call) => log("retrying with backoff until the outage ends"),
+                Some(Line::Summary { failed_calls }) => warn!(
+                    failed_calls,
+                    %partition,
+                    offset,
+                    error = summary(&failure),
+                    "handlers keep reporting an outage; probing with backoff until it ends"
+                ),
+                None => {}
+            }
+            return self.retry(Outcome::Outage);
+        }
         if self.len() > 1 {
             log("retrying the records of the batch one by one");
-            return self.retry();
-        }
-        if failure.mark() == Some(Mark::Outage) {
-            log("retrying with backoff until the outage ends");
-            return self.retry();
+            return self.retry(Outcome::Failed);
         }
         if let Some(work) = &mut self.work {
             work.first.failures = attempt;
         }
         if !failure.is_permanent() && attempt < self.shared.settings.max_attempts {
             log("retrying with backoff");
-            return self.retry();
+            return self.retry(Outcome::Failed);
         }
         match &self.shared.last_resort {
             // A delivery may be dropped before the application has seen it.
@@ -188,18 +215,11 @@ impl Attempt {
         }
     }
 
-    fn retry(mut self) {
+    fn retry(mut self, outcome: Outcome) {
         let Some(work) = self.work.take() else { return };
         self.shared.with(|state| {
-            let delay = self
-                .shared
-                .settings
-                .backoff
-                .delay(work.first.retries, state.jitter.next());
             state.totals.retries += 1;
-            state
-                .scheduler
-                .settle(work, Outcome::RetryAt(clock() + delay));
+            state.scheduler.settle(work, outcome, clock());
         });
     }
 
@@ -234,10 +254,10 @@ impl Drop for Attempt {
             let outcome = if settings.is_share_group && stopping.initialized() {
                 Outcome::Finished
             } else {
-                Outcome::RetryAt(clock() + settings.backoff.max)
+                Outcome::Abandoned
             };
             self.shared
-                .with(|state| state.scheduler.settle(work, outcome));
+                .with(|state| state.scheduler.settle(work, outcome, clock()));
         }
     }
 }

@@ -1,26 +1,46 @@
 //! Divides the memory for unfinished records among partitions.
 //!
-//! Half is split evenly, so that a blocked partition cannot take the room of the others. The other half is a pool for any partition.
+//! Each partition has a reserved share, and the rest is a pool for any of them. A record is admitted only if it fits, so no partition
+//! can take another's share.
+
+/// This fraction of the free memory stays out of the pool, for partitions that are assigned while the others are full.
+const HEADROOM: u64 = 16;
 
 #[derive(Debug)]
 pub(super) struct Budget {
     limit: u64,
     /// What each partition may hold without the pool.
     share: u64,
+    pool: u64,
     used: u64,
     pool_used: u64,
 }
 
 impl Budget {
-    /// `held` has the bytes of each partition.
+    /// `held` has the bytes of each partition. The shares make up half of `limit`, or less while the partitions hold too much for that.
     pub(super) fn new(limit: u64, held: &[u64]) -> Self {
-        let share = (limit / 2 / held.len().max(1) as u64).max(1);
+        let (count, used) = (held.len().max(1) as u64, held.iter().sum());
+        let ceiling = limit - limit.saturating_sub(used) / HEADROOM;
+        let beyond = |share| {
+            held.iter()
+                .map(|held| held.saturating_sub(share))
+                .sum::<u64>()
+        };
+        let mut share = limit / 2 / count;
+        while share > 0 && share * count + beyond(share) > ceiling {
+            share /= 2;
+        }
         Self {
             limit,
             share,
-            used: held.iter().sum(),
-            pool_used: held.iter().map(|held| held.saturating_sub(share)).sum(),
+            pool: ceiling - share * count,
+            used,
+            pool_used: beyond(share),
         }
+    }
+
+    pub(super) const fn share(&self) -> u64 {
+        self.share
     }
 
     pub(super) const fn used(&self) -> u64 {
@@ -42,28 +62,16 @@ impl Budget {
         *held = to;
     }
 
-    /// The bytes that a partition may add.
-    pub(super) fn room(&self, held: u64) -> u64 {
-        self.free()
-            .min(self.share.saturating_sub(held) + self.pool_free())
+    /// What is left of a partition's share.
+    pub(super) const fn reserved(&self, held: u64) -> u64 {
+        self.share.saturating_sub(held)
     }
 
-    /// Whether a partition should be paused. It resumes only with more room, so that it does not alternate with every record.
-    pub(super) fn is_full(&self, held: u64, is_paused: bool) -> bool {
-        let quarters = if is_paused { 3 } else { 2 };
-        self.room(held) <= self.share / 4 * quarters
-    }
-
-    /// A poll size in bytes that fits into every partition that is not full.
-    pub(super) fn poll_bytes(&self) -> u64 {
-        self.free().min(self.share / 4 + self.pool_free() / 2)
+    pub(super) const fn pool_free(&self) -> u64 {
+        self.pool.saturating_sub(self.pool_used)
     }
 
     pub(super) const fn free(&self) -> u64 {
         self.limit.saturating_sub(self.used)
-    }
-
-    const fn pool_free(&self) -> u64 {
-        (self.limit / 2).saturating_sub(self.pool_used)
     }
 }

@@ -10,6 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout_at};
 use tracing::warn;
 
+use super::intake::synchronise;
 use super::metadata::MAX_LENGTH;
 use super::shared::{Shared, State};
 use super::tracker::Checkpoint;
@@ -168,7 +169,17 @@ async fn commit(
         let timeout = deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
         let mut outcome = shared.consumer.send_commit(Some(offsets), timeout).await?;
         if let (true, Err(error)) = (outcome.failed.is_empty(), outcome.result()) {
-            // The commit was rejected as a whole, before it was sent.
+            // The commit was rejected as a whole, before it was sent. If one partition is the cause, the others follow without it.
+            if let GroupError::NotAssigned { partition, .. } = &error
+                && lengths.remove(partition).is_some()
+            {
+                let is_unsent =
+                    |name: &TopicPartition| name == partition || lengths.contains_key(name);
+                shared.with(|state| state.commits.sent.retain(|name, _| !is_unsent(name)));
+                failures.insert(partition.clone(), error);
+                partitions = lengths.into_keys().collect();
+                continue;
+            }
             outcome = outcome.abort(lengths.keys().cloned(), error);
         }
         // The coordinator also reports on earlier commits of partitions that are being revoked.
@@ -202,10 +213,8 @@ fn collect(shared: &Shared, partitions: &[TopicPartition], scope: Scope) -> Boun
     let offsets = partitions.iter().filter_map(|partition| {
         // The id is read before the position, so that a checkpoint of a deleted topic never gets the id of its successor.
         let topic_id = shared.consumer.ports.shared.owned(partition)?.topic_id();
-        // There is no position during a reset, after which the tracker's offsets may name other records.
-        let position = shared.consumer.position(partition)?;
+        synchronise(shared, partition).then_some(())?;
         shared.with(|state| {
-            state.scheduler.tracker(partition)?.observe(position);
             let (next, _) = encode(state, partition)?;
             let next = BoundOffset::new(topic_id, next);
             let previous = state.commits.sent.insert(partition.clone(), next.clone());

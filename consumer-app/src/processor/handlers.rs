@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use super::attempt::Attempt;
 use super::error::Unavailable;
+use super::time_slice::TimeSlice;
 use super::{BoxError, Delivery, Processor, ProcessorError, log};
 
 impl<S: Future> Processor<S> {
@@ -32,7 +33,8 @@ impl<S: Future> Processor<S> {
     /// Like [`run`](Self::run), with up to `max_records` records of one partition per call, in offset order. It does not wait to fill
     /// a batch. Under [`Order::Key`](super::Order::Key) a key can occur repeatedly in a batch, but not in two running batches.
     ///
-    /// The records of a failed batch are retried one by one, each with all its attempts, so that only the faulty ones fail for good.
+    /// The records of a failed batch are retried one by one, each with all its attempts, so that only the faulty ones fail for good. A
+    /// batch that returns [`Outage`](super::Outage) is retried whole.
     ///
     /// # Errors
     /// As [`run`](Self::run).
@@ -124,15 +126,18 @@ impl<S: Future> Processor<S> {
         for _ in 0..running.shared.settings.concurrency {
             let (shared, handler) = (Arc::clone(&running.shared), Arc::clone(&handler));
             workers.spawn(async move {
+                let mut slice = TimeSlice::new();
                 loop {
-                    Attempt::next(&shared).await.run(&*handler).await;
+                    let attempt = Attempt::next(&shared, &mut slice).await;
+                    attempt.run(&*handler, &mut slice).await;
                 }
             });
         }
+        let signal = Arc::clone(&running.shared.signal);
         tokio::select! {
             biased;
             result = running.result() => return result,
-            _ = shutdown => running.shared.stop(),
+            () = signal.watch(shutdown) => running.shared.stop(),
             // Only a panic outside the handler ends a worker, for example in an error's `Display`.
             Some(Err(error)) = workers.join_next() => running.shared.fail(ProcessorError::HandlerUnavailable(error.into())),
         }

@@ -13,7 +13,7 @@ use super::delivery::Assignment;
 use super::metadata::Finished;
 use super::shared::Shared;
 use super::tracker::{Checkpoint, Position, Tracker};
-use super::{ProcessorHandle, commits};
+use super::{ProcessorHandle, commits, log_start};
 use crate::group::Callbacks;
 use crate::{
     Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
@@ -51,6 +51,8 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     super::log::rebalance(shared, event);
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
+    // The poll has no round before this call returns.
+    shared.with(|state| state.scheduler.end_round());
     match event {
         RebalanceEvent::Checkpoint => {}
         RebalanceEvent::Assigned(partitions) => take_over(shared, partitions, interval / 2).await,
@@ -103,7 +105,12 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
                 .unwrap_or_default(),
         )
     });
-    let trackers: Vec<_> = trackers.collect();
+    let mut trackers: Vec<_> = trackers.collect();
+    tokio::select! {
+        biased;
+        _ = shared.stopping.wait() => return,
+        () = log_start::skip_deleted(shared, &mut trackers, limit / 2) => {}
+    }
     release(shared, partitions);
     shared.with(|state| {
         if shared.stopping.initialized() {

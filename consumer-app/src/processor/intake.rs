@@ -1,34 +1,39 @@
-//! Polls the consumer and copies records into the scheduler, as far as there is demand and room.
+//! Polls the consumer and copies records into the scheduler, as far as each partition has demand and room.
 
 use std::convert::Infallible;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use record_batch::PackedRecord;
-use tokio::time::{Instant, sleep, sleep_until};
+use buffer_actor::PartitionState;
+use record_batch::{PackedRecord, Record};
+use tokio::time::sleep;
 
 use super::Order;
-use super::delivery::Received;
+use super::delivery::{Assignment, Received};
 use super::queue::OrderKey;
-use super::scheduler::Arrival;
-use super::shared::Shared;
+use super::scheduler::{Arrival, Oversized};
+use super::shared::{Shared, State};
 use super::tracker::Position;
 use crate::metrics::application::clock;
-use crate::{Consumer, Error, ErrorCode, PartitionError, PartitionRecords, Records};
+use crate::reader::{Quota, Sink};
+use crate::{Consumer, Error, ErrorCode, PartitionError, Records, TopicPartition};
 
 /// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
 pub(super) const RECORD_OVERHEAD: u64 = 480;
 
-/// How often rebalances are checked while no records are wanted.
-const IDLE_INTERVAL: Duration = Duration::from_millis(50);
+/// The time between reviews of the partitions whose records wait in the consumer.
+const REVIEW_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_TIMEOUT: Duration = Duration::from_millis(500);
 
 pub(super) struct Intake<'a> {
     shared: &'a Shared,
     hasher: RandomState,
-    /// The expected memory per record, which converts the demand into a record count.
-    record_bytes: Option<u64>,
+    next_review: Instant,
+    /// Whether a partition had a backlog at the last review or since.
+    has_backlog: bool,
+    /// The buffer's current wait for memory, and when it was first seen.
+    shortage: Option<(u64, Instant)>,
 }
 
 impl<'a> Intake<'a> {
@@ -36,134 +41,181 @@ impl<'a> Intake<'a> {
         Self {
             shared,
             hasher: RandomState::new(),
-            record_bytes: None,
+            next_review: clock(),
+            has_backlog: false,
+            shortage: None,
         }
     }
 
     /// Keeps polling whatever the handlers do, so that the member stays in its group and takes part in rebalances.
     pub(super) async fn run(mut self, consumer: &mut Consumer) -> Infallible {
         let shared = self.shared;
-        let mut polled_at = Instant::now();
         loop {
-            let (pauses, demand) =
-                shared.with(|state| (state.scheduler.take_pauses(), state.scheduler.demand()));
+            self.review(consumer);
             // These calls apply before the next poll. They fail only for a partition that has just been revoked.
-            for (partition, is_full) in pauses {
-                if is_full {
+            for (partition, is_paused) in shared.with(|state| state.scheduler.take_pauses()) {
+                if is_paused {
                     drop(consumer.pause([&partition]));
                 } else {
                     drop(consumer.resume([&partition]));
                 }
             }
-            let poll = async {
-                if demand == 0 || shared.stopping.initialized() {
-                    sleep_until(polled_at + IDLE_INTERVAL).await;
-                    return consumer.poll_events().await.map(|()| Records::default());
-                }
-                let count = self.record_bytes.map_or(1, |bytes| demand / bytes);
-                consumer
-                    .poll_at_most(count.try_into().unwrap_or(usize::MAX), POLL_TIMEOUT)
-                    .await
+            let timeout = if self.has_backlog {
+                REVIEW_INTERVAL
+            } else {
+                POLL_TIMEOUT
             };
             let polled = tokio::select! {
                 biased;
-                polled = poll => polled,
-                () = shared.intake_changed.notified() => continue,
+                polled = consumer.poll_into(&mut self, timeout) => polled,
+                () = shared.intake_changed.notified() => Ok(()),
             };
-            polled_at = Instant::now();
             match polled {
-                Ok(records) => self.admit(records),
+                Ok(()) => {}
                 Err(error) if is_transient(&error) => shared.tolerate(error),
                 // The first error is the result; this one repeats until the close.
-                Err(_) if shared.with(|state| state.is_halted) => sleep(IDLE_INTERVAL).await,
+                Err(_) if shared.with(|state| state.is_halted) => sleep(REVIEW_INTERVAL).await,
                 Err(error) => shared.fail(error.into()),
             }
             tokio::task::yield_now().await;
         }
     }
 
-    /// Must not await: a commit in between would see the consumer's position ahead of records that no tracker knows.
-    fn admit(&mut self, records: Records) {
-        let mut next_offsets = records.next_offsets();
-        for records in records.by_partition() {
-            let Some(offset) = self.admit_partition(&records) else {
-                continue;
-            };
-            // The records were larger than expected. The rest is fetched again.
-            let (partition, consumer) = (records.topic_partition(), &self.shared.consumer);
-            next_offsets.remove(partition);
-            let position = self.shared.with(|state| {
-                let tracker = state.scheduler.tracker(partition)?;
-                tracker.observe(offset);
-                tracker.position()
-            });
-            let position = position.unwrap_or(Position {
-                offset,
-                leader_epoch: None,
-            });
-            match position.leader_epoch.filter(|_| position.offset == offset) {
-                Some(epoch) => drop(consumer.seek_with_epoch(partition, offset, epoch)),
-                None => drop(consumer.seek(partition, offset)),
-            }
+    fn review(&mut self, consumer: &Consumer) {
+        let now = clock();
+        if now < self.next_review {
+            return;
         }
+        self.next_review = now + REVIEW_INTERVAL;
+        let (ports, read_limit) = (&consumer.ports, consumer.config().read_limit());
+        let previous = self.shortage;
+        self.shortage = ports.memory.shortage().map(|wait| {
+            let same = previous.filter(|(previous, _)| *previous == wait);
+            same.unwrap_or((wait, now))
+        });
+        let shortage = self.shortage.map(|(_, since)| now - since);
+        let is_caught_up = |name: &TopicPartition| {
+            let partition = ports.shared.get(name);
+            partition
+                .is_none_or(|state| state.is_paused() || state.is_at_end(read_limit) == Some(true))
+        };
+        self.has_backlog = self.shared.with(|State { scheduler, .. }| {
+            scheduler.review(now, shortage, is_caught_up);
+            scheduler.has_backlog()
+        });
+    }
+
+    fn assignment(&self, partition: &PartitionState) -> Option<Arc<Assignment>> {
+        self.shared
+            .with(|state| state.assignments.get(partition.name()).cloned())
+    }
+
+    fn copy(&self, record: Record<'_>, assignment: &Arc<Assignment>) -> Arrival<Arc<Received>> {
+        let key = match self.shared.settings.order.unwrap_or_default() {
+            Order::Key => Some(OrderKey(self.hasher.hash_one(record.key()))),
+            Order::Partition => Some(OrderKey(0)),
+            Order::Unordered => None,
+        };
+        let packed = PackedRecord::from(record);
+        Arrival {
+            offset: record.offset(),
+            leader_epoch: record.leader_epoch(),
+            key,
+            bytes: packed.size() as u64 + RECORD_OVERHEAD,
+            record: Arc::new(Received {
+                assignment: Arc::clone(assignment),
+                record: packed,
+                lookups: 0.into(),
+                delivery_count: None,
+            }),
+        }
+    }
+}
+
+impl Sink for Intake<'_> {
+    const RECORD_OVERHEAD: u64 = RECORD_OVERHEAD;
+
+    fn quota(&mut self, partition: &PartitionState) -> Option<Quota> {
+        if self.shared.stopping.initialized() {
+            return None;
+        }
+        self.has_backlog = true;
         self.shared.with(|state| {
-            for (partition, next) in &next_offsets {
-                if let Some(tracker) = state.scheduler.tracker(partition) {
-                    tracker.advance(Position {
-                        offset: next.offset,
-                        leader_epoch: next.leader_epoch,
-                    });
-                }
+            follow_jump(state, partition);
+            state.scheduler.quota(partition.name())
+        })
+    }
+
+    fn accept(&mut self, partition: &PartitionState, records: &Records) {
+        let Some(assignment) = self.assignment(partition) else {
+            return;
+        };
+        let mut arrivals = Vec::with_capacity(records.len());
+        arrivals.extend(
+            records
+                .iter()
+                .map(|record| self.copy(record.inner, &assignment)),
+        );
+        let (next_offsets, now) = (records.next_offsets(), clock());
+        self.shared.with(|State { scheduler, .. }| {
+            scheduler.admit(partition.name(), arrivals, now);
+            for (name, next) in &next_offsets {
+                let position = Position {
+                    offset: next.offset,
+                    leader_epoch: next.leader_epoch,
+                };
+                scheduler.advance(name, position);
             }
         });
     }
 
-    /// Returns the offset of the first record that found no room.
-    fn admit_partition(&mut self, records: &PartitionRecords) -> Option<i64> {
-        let partition = records.topic_partition();
-        let (assignment, room) = self.shared.with(|state| {
-            (
-                state.assignments.get(partition).cloned(),
-                state.scheduler.room(partition),
-            )
+    fn accepts_oversized(
+        &mut self,
+        partition: &PartitionState,
+        record: Record<'_>,
+        bytes: u64,
+    ) -> bool {
+        let (name, now) = (partition.name(), clock());
+        let verdict = self.shared.with(|State { scheduler, .. }| {
+            scheduler.oversized(name, record.offset(), record.leader_epoch(), bytes, now)
         });
-        let mut arrivals = Vec::with_capacity(records.len());
-        let mut records = records.iter();
-        let mut total = 0;
-        while total < room
-            && let Some(assignment) = &assignment
-            && let Some(record) = records.next()
+        if verdict == Oversized::Overdraw
+            && let Some(assignment) = self.assignment(partition)
         {
-            let key = match self.shared.settings.order.unwrap_or_default() {
-                Order::Key => Some(OrderKey(self.hasher.hash_one(record.key()))),
-                Order::Partition => Some(OrderKey(0)),
-                Order::Unordered => None,
-            };
-            let packed = PackedRecord::from(record.inner);
-            let bytes = packed.size() as u64 + RECORD_OVERHEAD;
-            total += bytes;
-            arrivals.push(Arrival {
-                offset: record.offset(),
-                leader_epoch: record.leader_epoch(),
-                record: Arc::new(Received {
-                    assignment: Arc::clone(assignment),
-                    record: packed,
-                    lookups: 0.into(),
-                    delivery_count: None,
-                }),
-                key,
-                bytes,
-            });
+            let arrival = self.copy(record, &assignment);
+            self.shared
+                .with(|state| state.scheduler.admit_overdraft(name, arrival, now));
         }
-        // The estimate rises at once and falls slowly, because partitions with small and large records alternate.
-        let mean = total.checked_div(arrivals.len() as u64);
-        self.record_bytes = mean.map_or(self.record_bytes, |_| {
-            mean.max(self.record_bytes.map(|bytes| bytes - bytes / 16))
-        });
-        self.shared
-            .with(|state| state.scheduler.admit(partition, arrivals, clock()));
-        records.next().map(|record| record.offset())
+        verdict == Oversized::Deliver
     }
+
+    fn exhausted(&mut self, partition: &PartitionState) {
+        self.shared
+            .with(|state| state.scheduler.exhausted(partition.name()));
+    }
+
+    fn end_round(&mut self) {
+        self.shared.with(|state| state.scheduler.end_round());
+    }
+}
+
+/// Passes a jump of the consumer's position to the tracker. Returns false while the new position is being looked up.
+fn follow_jump(state: &mut State, partition: &PartitionState) -> bool {
+    let Some(jump) = partition.take_jump() else {
+        return true;
+    };
+    let Some(to) = jump.to else { return false };
+    state
+        .scheduler
+        .follow(partition.name(), to.into(), jump.cause);
+    true
+}
+
+/// Brings a partition's tracker up to date for a commit. Returns false if it has nothing to commit: during a lookup of the position,
+/// the tracker's offsets may name other records.
+pub(super) fn synchronise(shared: &Shared, name: &TopicPartition) -> bool {
+    let partition = shared.consumer.ports.shared.owned(name);
+    partition.is_some_and(|partition| shared.with(|state| follow_jump(state, &partition)))
 }
 
 /// Whether the consumer can recover without an operator. Nobody would notice an endless retry with a wrong password or ACL.

@@ -49,7 +49,7 @@ pub struct UnfinishedRecord {
     pub offset: i64,
     /// The time since the processor received it.
     pub age: Duration,
-    /// Whether the partition is paused because its unfinished records fill its memory.
+    /// Whether the partition takes no more records, because its unfinished ones fill its memory or the processor has paused it.
     pub is_partition_full: bool,
 }
 

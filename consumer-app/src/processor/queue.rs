@@ -2,7 +2,7 @@
 //!
 //! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
 use super::sorted::SortedMap;
@@ -37,53 +37,84 @@ pub(super) struct Job<T> {
     pub(super) sequence: u64,
     /// Failures that count towards `max_attempts`.
     pub(super) failures: u32,
-    /// All failures. A job that has failed is not batched again.
+    /// All failures, which set the backoff.
     pub(super) retries: u32,
     /// It is the first unfinished record of its key.
     pub(super) holds_key: bool,
+    /// It was in a call that may have failed because of it, so it is not batched again.
+    pub(super) is_isolated: bool,
+    /// It counts as a failing key of its topic.
+    pub(super) is_in_outage: bool,
 }
 
-impl<T> Job<T> {
-    const fn is_retry(&self) -> bool {
-        self.retries > 0
+/// The records of one handler call, in offset order.
+#[derive(Debug)]
+pub(super) struct Batch<T> {
+    pub(super) first: Job<T>,
+    pub(super) rest: Vec<Job<T>>,
+}
+
+impl<T> Batch<T> {
+    pub(super) const fn single(first: Job<T>) -> Self {
+        Self {
+            first,
+            rest: Vec::new(),
+        }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        1 + self.rest.len()
+    }
+
+    pub(super) fn jobs_mut(&mut self) -> impl Iterator<Item = &mut Job<T>> {
+        std::iter::once(&mut self.first).chain(&mut self.rest)
+    }
+
+    pub(super) fn into_jobs(self) -> impl Iterator<Item = Job<T>> {
+        std::iter::once(self.first).chain(self.rest)
     }
 }
 
 #[derive(Debug)]
 pub(super) struct Queue<T> {
-    ready: SortedMap<u64, Job<T>>,
+    /// Jobs that may have their first attempt.
+    fresh: SortedMap<u64, Job<T>>,
+    /// Failed calls whose backoff has ended.
+    retries: VecDeque<Batch<T>>,
+    retried_records: usize,
     blocked: BTreeMap<(OrderKey, u64), Job<T>>,
     /// Keys with a job that is ready, running or in backoff.
     held_keys: HashSet<OrderKey, BuildHasherDefault<Identity>>,
-    ready_retries: usize,
 }
 
 impl<T> Queue<T> {
     pub(super) fn new() -> Self {
         Self {
-            ready: SortedMap::default(),
+            fresh: SortedMap::default(),
+            retries: VecDeque::new(),
+            retried_records: 0,
             blocked: BTreeMap::new(),
             held_keys: HashSet::default(),
-            ready_retries: 0,
         }
     }
 
-    pub(super) fn has_ready(&self) -> bool {
-        self.ready.len() > 0
+    pub(super) const fn has_retry(&self) -> bool {
+        self.retried_records > 0
     }
 
     /// The jobs that are ready for their first attempt.
     pub(super) fn fresh(&self) -> usize {
-        self.ready.len() - self.ready_retries
+        self.fresh.len()
     }
 
     pub(super) fn len(&self) -> usize {
-        self.ready.len() + self.blocked.len()
+        self.fresh.len() + self.retried_records + self.blocked.len()
     }
 
+    /// Adds a job that does not hold its key.
     pub(super) fn push(&mut self, job: Job<T>) {
         match job.key {
-            Some(key) if !job.holds_key && !self.held_keys.insert(key) => {
+            Some(key) if !self.held_keys.insert(key) => {
                 self.blocked.insert((key, job.sequence), job);
             }
             _ => self.make_ready(job),
@@ -92,27 +123,44 @@ impl<T> Queue<T> {
 
     fn make_ready(&mut self, mut job: Job<T>) {
         job.holds_key = true;
-        self.ready_retries += usize::from(job.is_retry());
-        self.ready.insert(job.sequence, job);
+        self.fresh.insert(job.sequence, job);
     }
 
-    /// Takes the oldest ready job, and others that may follow it in a batch of `size`, oldest first.
-    pub(super) fn pop(&mut self, size: usize) -> Option<(Job<T>, Vec<Job<T>>)> {
-        let first = self.ready.pop_first()?;
-        self.ready_retries -= usize::from(first.is_retry());
+    pub(super) fn push_retry(&mut self, batch: Batch<T>) {
+        self.retried_records += batch.len();
+        self.retries.push_back(batch);
+    }
+
+    pub(super) fn pop_retry(&mut self) -> Option<Batch<T>> {
+        let batch = self.retries.pop_front()?;
+        self.retried_records -= batch.len();
+        if self.retries.capacity() > 16 + 4 * self.retries.len() {
+            self.retries.shrink_to_fit();
+        }
+        Some(batch)
+    }
+
+    /// Takes the fresh job that has `index` older ones.
+    pub(super) fn pop_nth(&mut self, index: usize) -> Option<Batch<T>> {
+        self.fresh.remove_nth(index).map(Batch::single)
+    }
+
+    /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first.
+    pub(super) fn pop_fresh(&mut self, size: usize) -> Option<Batch<T>> {
+        let first = self.fresh.pop_first()?;
         let mut rest: Vec<Job<T>> = Vec::new();
         // The next job of each key in the batch.
         let mut successors = BTreeMap::new();
-        while !first.is_retry() && rest.len() + 1 < size {
+        while !first.is_isolated && rest.len() + 1 < size {
             if let Some(key) = rest.last().unwrap_or(&first).key
-                && let Some(next) = self.successor(key).filter(|next| !next.is_retry())
+                && let Some(next) = self.successor(key).filter(|next| !next.is_isolated)
             {
                 successors.insert(next.sequence, key);
             }
             let oldest = successors.keys().next().copied().unwrap_or(u64::MAX);
-            let next = match self.ready.first() {
-                Some((sequence, ready)) if *sequence < oldest && !ready.is_retry() => {
-                    self.ready.pop_first()
+            let next = match self.fresh.first() {
+                Some((sequence, fresh)) if *sequence < oldest && !fresh.is_isolated => {
+                    self.fresh.pop_first()
                 }
                 _ => successors
                     .pop_first()
@@ -121,7 +169,7 @@ impl<T> Queue<T> {
             let Some(next) = next else { break };
             rest.push(next);
         }
-        Some((first, rest))
+        Some(Batch { first, rest })
     }
 
     fn successor(&self, key: OrderKey) -> Option<&Job<T>> {
@@ -147,9 +195,11 @@ impl<T> Queue<T> {
 
     /// Removes all waiting jobs. Their keys stay held until they are released.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
-        self.ready_retries = 0;
-        let mut ready = std::mem::take(&mut self.ready);
-        std::iter::from_fn(move || ready.pop_first())
+        self.retried_records = 0;
+        let mut fresh = std::mem::take(&mut self.fresh);
+        let retries = std::mem::take(&mut self.retries);
+        std::iter::from_fn(move || fresh.pop_first())
+            .chain(retries.into_iter().flat_map(Batch::into_jobs))
             .chain(std::mem::take(&mut self.blocked).into_values())
     }
 }

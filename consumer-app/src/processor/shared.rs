@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Instant;
 
 use actor_kit::Jitter;
 use tokio::runtime::Handle;
@@ -12,8 +13,10 @@ use tracing::error;
 use super::commits::CommitState;
 use super::delivery::{Assignment, Received};
 use super::log::ErrorLog;
+use super::outage_log::OutageLog;
 use super::scheduler::{Limits, Outcome, Scheduler, Work};
 use super::settings::{LastResort, Settings};
+use super::time_slice::{Signal, TimeSlice};
 use super::{ProcessorError, ProcessorMetrics};
 use crate::metrics::application::clock;
 use crate::share::AcknowledgeType;
@@ -25,6 +28,7 @@ pub(super) struct Shared {
     pub(super) consumer: ConsumerHandle,
     /// The application's runtime.
     pub(super) runtime: Handle,
+    pub(super) signal: Arc<Signal>,
     pub(super) stopping: SetOnce<()>,
     /// More records are wanted, a partition can be resumed, or there are acknowledgements.
     pub(super) intake_changed: Notify,
@@ -46,7 +50,7 @@ pub(super) struct State {
     /// In a share group, the finished records that the consumer has yet to acknowledge.
     pub(super) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
     pub(super) totals: ProcessorMetrics,
-    pub(super) jitter: Jitter,
+    pub(super) outage_log: OutageLog,
     /// No record may start any more, not even to complete a drain.
     pub(super) is_halted: bool,
     pub(super) error: Option<ProcessorError>,
@@ -60,7 +64,7 @@ pub(super) enum Finish {
 }
 
 impl State {
-    pub(super) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish) {
+    pub(super) fn finish(&mut self, work: Work<Arc<Received>>, how: Finish, now: Instant) {
         let (total, kind) = match how {
             Finish::Succeeded => (&mut self.totals.succeeded, AcknowledgeType::Accept),
             Finish::Skipped => (&mut self.totals.skipped, AcknowledgeType::Reject),
@@ -73,7 +77,7 @@ impl State {
             self.acknowledgements
                 .extend(jobs.map(|job| (Arc::clone(&job.record), kind)));
         }
-        self.scheduler.settle(work, Outcome::Finished);
+        self.scheduler.settle(work, Outcome::Finished, now);
     }
 }
 
@@ -87,6 +91,9 @@ impl Shared {
         let limits = Limits {
             concurrency: settings.concurrency,
             batch_size: settings.batch_size,
+            poll_records: usize::try_from(consumer.config().max_poll_records()).unwrap_or(1),
+            backoff: settings.backoff,
+            is_share_group: settings.is_share_group,
             // The consumer was started with one half of the configured budget; this is the other.
             bytes: consumer.config().buffer_memory(),
         };
@@ -95,6 +102,7 @@ impl Shared {
             last_resort,
             consumer,
             runtime,
+            signal: Arc::default(),
             stopping: SetOnce::new(),
             intake_changed: Notify::new(),
             retry_changed: Notify::new(),
@@ -102,13 +110,13 @@ impl Shared {
             work_ready: Notify::new(),
             error_log: ErrorLog::default(),
             state: Mutex::new(State {
-                scheduler: Scheduler::new(limits),
+                scheduler: Scheduler::new(limits, Jitter::new(fastrand::u64(..))),
                 assignments: BTreeMap::new(),
                 takeovers: 0,
                 commits: CommitState::default(),
                 acknowledgements: Vec::new(),
                 totals: ProcessorMetrics::default(),
-                jitter: Jitter::new(fastrand::u64(..)),
+                outage_log: OutageLog::default(),
                 is_halted: false,
                 error: None,
             }),
@@ -127,21 +135,20 @@ impl Shared {
                            ..
                        }: &State| {
             (
-                scheduler.demand() > 0,
-                scheduler.can_resume() || !acknowledgements.is_empty(),
+                scheduler.is_intake_due() || !acknowledgements.is_empty(),
                 scheduler.next_retry(),
             )
         };
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let (had_demand, could_resume, old_retry) = signals(&state);
+        let (was_due, old_retry) = signals(&state);
         let result = access(&mut state);
-        let (has_demand, can_resume, retry) = signals(&state);
+        let (is_due, retry) = signals(&state);
         let can_start = state.scheduler.can_start();
         drop(state);
         if can_start {
             self.work_ready.notify_one();
         }
-        if (has_demand && !had_demand) || (can_resume && !could_resume) {
+        if is_due && !was_due {
             self.intake_changed.notify_one();
         }
         if retry != old_retry {
@@ -151,14 +158,14 @@ impl Shared {
     }
 
     /// Waits for a free slot and a ready record. Cancel-safe.
-    pub(super) async fn next_work(&self) -> Work<Arc<Received>> {
-        // Handlers that never wait must not monopolise their thread.
-        tokio::task::coop::consume_budget().await;
+    pub(super) async fn next_work(&self, slice: &mut TimeSlice) -> Work<Arc<Received>> {
         loop {
-            if let Some(work) = self.with(|state| state.scheduler.start()) {
+            let now = slice.yield_if_over(&self.signal).await;
+            if let Some(work) = self.with(|state| state.scheduler.start(now)) {
                 return work;
             }
             self.work_ready.notified().await;
+            slice.restart(clock());
         }
     }
 
@@ -166,6 +173,7 @@ impl Shared {
     pub(super) fn stop(&self) {
         let _ = self.stopping.set(());
         self.with(|state| {
+            state.scheduler.end_round();
             // A share group's waiting records have spent a delivery attempt, so they still start.
             if self.settings.is_share_group && !state.is_halted {
                 return;

@@ -60,14 +60,26 @@ impl<K: Ord + Copy, V> SortedMap<K, V> {
             .map(|(_, value)| value)
     }
 
+    /// Removes the entry with `index` lower keys. This takes linear time.
+    pub(super) fn remove_nth(&mut self, index: usize) -> Option<V> {
+        match index.checked_sub(self.head.len()) {
+            Some(index) => self.tail.remove(index).map(|(_, value)| value),
+            None => {
+                let key = *self.head.keys().nth(index)?;
+                self.head.remove(&key)
+            }
+        }
+    }
+
     pub(super) fn first(&self) -> Option<(&K, &V)> {
         self.head
             .first_key_value()
             .or_else(|| self.tail.front().map(|(key, value)| (key, value)))
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
-        self.head.keys().chain(self.tail.iter().map(|(key, _)| key))
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> + Clone {
+        let tail = self.tail.iter().map(|(key, value)| (key, value));
+        self.head.iter().chain(tail)
     }
 
     fn overtake(&mut self, is_overtaken: impl Fn(K) -> bool) {
@@ -102,12 +114,20 @@ mod tests {
                 }
                 1..4 => assert_eq!(ours.pop_first(), model.pop_first().map(|(_, value)| value)),
                 4..9 => assert_eq!(ours.remove(key), model.remove(&key)),
+                9 => {
+                    let index = random.usize(..=model.len());
+                    let key = model.keys().nth(index).copied();
+                    assert_eq!(
+                        ours.remove_nth(index),
+                        key.and_then(|key| model.remove(&key))
+                    );
+                }
                 _ => {
                     ours.insert(key, step);
                     model.insert(key, step);
                 }
             }
-            assert!(ours.keys().eq(model.keys()));
+            assert!(ours.iter().eq(&model));
             assert_eq!(
                 (ours.len(), ours.first()),
                 (model.len(), model.first_key_value())

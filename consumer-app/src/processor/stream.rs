@@ -9,6 +9,7 @@ use tracing::Span;
 
 use super::attempt::Attempt;
 use super::shared::Finish;
+use super::time_slice::TimeSlice;
 use super::{BoxError, Delivery, Failure, Processor, ProcessorError};
 
 impl<S: Future + Send + 'static> Processor<S> {
@@ -36,11 +37,11 @@ impl<S: Future + Send + 'static> Processor<S> {
             tokio::select! {
                 biased;
                 _ = shared.stopping.wait() => {}
-                _ = shutdown => shared.stop(),
+                () = Arc::clone(&shared.signal).watch(shutdown) => shared.stop(),
             }
         });
-        let deliveries = stream::unfold(Some(running), |running| async {
-            let mut running = running?;
+        let deliveries = stream::unfold(Some((running, TimeSlice::new())), |state| async {
+            let (mut running, mut slice) = state?;
             let shared = Arc::clone(&running.shared);
             shared.is_stream_waiting.store(true, Ordering::Relaxed);
             if shared.settings.is_share_group {
@@ -48,10 +49,10 @@ impl<S: Future + Send + 'static> Processor<S> {
             }
             tokio::select! {
                 biased;
-                attempt = Attempt::next(&shared) => {
+                attempt = Attempt::next(&shared, &mut slice) => {
                     shared.is_stream_waiting.store(false, Ordering::Relaxed);
                     let pending = PendingDelivery { record: attempt.first.clone(), span: attempt.span.clone(), attempt: Some(attempt) };
-                    Some((Ok(pending), Some(running)))
+                    Some((Ok(pending), Some((running, slice))))
                 }
                 result = running.result() => Some((Err(result.err()?), None)),
             }

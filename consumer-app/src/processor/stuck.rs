@@ -9,15 +9,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::sleep;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::shared::Shared;
 use crate::TopicPartition;
 use crate::health::{HandlerReport, Handlers, Unfinished};
+use crate::metrics::application::clock;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A record is stuck after this many intervals, and is logged again after as many more.
+/// A record is stuck after this many intervals. One line per as many intervals reports all stuck records.
 const STUCK_INTERVALS: u32 = 6;
 
 pub(super) struct StuckWatch {
@@ -40,24 +41,43 @@ impl StuckWatch {
     }
 
     pub(super) async fn run(&self) -> Infallible {
+        let mut quiet_intervals = STUCK_INTERVALS;
         loop {
             sleep(SAMPLE_INTERVAL).await;
-            let mut next = Intervals::new();
+            quiet_intervals = quiet_intervals.saturating_add(1);
+            let (mut next, mut stuck) = (Intervals::new(), Vec::new());
             for record in self.shared.metrics().oldest_unfinished {
                 let id = (record.partition.clone(), record.offset);
                 let intervals = self.intervals().get(&id).map_or(0, |count| count + 1);
-                if intervals > 0 && intervals.is_multiple_of(STUCK_INTERVALS) {
-                    warn!(
-                        partition = %record.partition,
-                        offset = record.offset,
-                        age = ?record.age,
-                        paused = record.is_partition_full,
-                        "an unfinished record holds back its partition; check the handler, handler_timeout and max_attempts"
-                    );
-                }
                 next.insert(id, intervals);
+                if intervals >= STUCK_INTERVALS {
+                    stuck.push(record);
+                }
             }
             *self.intervals() = next;
+            if quiet_intervals >= STUCK_INTERVALS
+                && let Some(oldest) = stuck.iter().max_by_key(|record| record.age)
+            {
+                quiet_intervals = 0;
+                warn!(
+                    partition = %oldest.partition,
+                    offset = oldest.offset,
+                    age = ?oldest.age,
+                    paused = oldest.is_partition_full,
+                    stuck_partitions = stuck.len(),
+                    "an unfinished record holds back its partition; check the handler, handler_timeout and max_attempts"
+                );
+            }
+            self.log_recovery();
+        }
+    }
+
+    fn log_recovery(&self) {
+        let ended = self.shared.with(|state| {
+            (state.scheduler.failing_keys() == 0).then(|| state.outage_log.end(clock()))?
+        });
+        if let Some(failed_calls) = ended {
+            info!(failed_calls, "handlers no longer report an outage");
         }
     }
 
@@ -71,6 +91,10 @@ impl StuckWatch {
 impl Handlers for StuckWatch {
     fn report(&self) -> HandlerReport {
         let records = self.shared.metrics().oldest_unfinished.into_iter();
+        let now = clock();
+        let recently = now
+            .checked_sub(SAMPLE_INTERVAL * STUCK_INTERVALS)
+            .unwrap_or(now);
         let unfinished = records.map(|record| {
             let id = (record.partition.clone(), record.offset);
             let unfinished = Unfinished {
@@ -80,6 +104,9 @@ impl Handlers for StuckWatch {
                     .intervals()
                     .get(&id)
                     .is_some_and(|count| *count >= STUCK_INTERVALS),
+                is_overtaken: self
+                    .shared
+                    .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),
                 is_partition_full: record.is_partition_full,
             };
             (record.partition, unfinished)
@@ -90,7 +117,7 @@ impl Handlers for StuckWatch {
                 if self.shared.settings.is_share_group {
                     state.scheduler.vacancies() == 0
                 } else {
-                    state.scheduler.demand() == 0
+                    state.scheduler.is_saturated()
                 }
             }),
             is_stopping: self.shared.stopping.initialized(),

@@ -2,10 +2,15 @@
 //!
 //! Only unfinished records are stored. Every other offset below the position counts as finished, which covers transaction markers
 //! and compacted records.
+//!
+//! The consumer owns the position. The tracker follows it through the records that were delivered and the jumps that the consumer
+//! reports between them, and never infers a jump from an offset.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Instant;
+
+use buffer_actor::{CommittedOffset, JumpCause};
 
 use super::metadata::Finished;
 use super::sorted::SortedMap;
@@ -15,6 +20,15 @@ use super::sorted::SortedMap;
 pub(super) struct Position {
     pub(super) offset: i64,
     pub(super) leader_epoch: Option<i32>,
+}
+
+impl From<CommittedOffset> for Position {
+    fn from(next: CommittedOffset) -> Self {
+        Self {
+            offset: next.offset,
+            leader_epoch: next.leader_epoch,
+        }
+    }
 }
 
 /// The content of a commit.
@@ -27,7 +41,7 @@ pub(super) struct Checkpoint {
 /// Identifies one reception of a record. The same offset gets another receipt after a rewind.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Receipt {
-    offset: i64,
+    pub(super) offset: i64,
     rewinds: u64,
 }
 
@@ -46,7 +60,9 @@ pub(super) struct Tracker {
     restored: VecDeque<Range<i64>>,
     restored_epoch: Option<i32>,
     rewinds: u64,
-    /// Offsets arrive in any order, so a lower one is no rewind.
+    /// The position at a change of the topic id that kept it. What finished below it may belong to the previous topic.
+    foreign_end: i64,
+    /// Offsets arrive in any order, so a lower one may be new.
     is_unordered: bool,
 }
 
@@ -68,48 +84,66 @@ impl Tracker {
         }
     }
 
-    pub(super) const fn position(&self) -> Option<Position> {
-        self.position
-    }
-
-    /// Takes the consumer's position if there is none yet, or if a seek, reset or truncation has moved it back. Offsets from there
-    /// on may name other records now, and are forgotten. Earlier records are not delivered again, so they stay unfinished.
-    pub(super) fn observe(&mut self, offset: i64) {
-        if !self.is_unordered && self.position.is_none_or(|known| offset < known.offset) {
-            self.unfinished.truncate(offset);
-            *self = Self {
-                unfinished: std::mem::take(&mut self.unfinished),
-                position: Some(Position {
-                    offset,
-                    leader_epoch: None,
-                }),
-                rewinds: self.rewinds + 1,
-                ..Self::default()
-            };
+    /// Moves to where a reset, seek, truncation or change of the topic id has put the consumer.
+    ///
+    /// Offsets that will be delivered again, or that belong to a deleted topic, are forgotten. Other unfinished records stay so.
+    pub(super) fn follow(&mut self, to: Position, cause: JumpCause) {
+        let known = self.position.map(|known| known.offset);
+        if cause == JumpCause::Lookup && known == Some(to.offset) {
+            return;
         }
+        let is_new_topic = cause == JumpCause::NewTopic;
+        let is_rewind = is_new_topic || known > Some(to.offset);
+        if is_rewind {
+            let from = if is_new_topic { i64::MIN } else { to.offset };
+            self.unfinished.truncate(from);
+            self.rewinds += 1;
+            self.foreign_end = self.foreign_end.min(from.max(0));
+            self.restored_epoch = None;
+        } else {
+            let epoch = self.position.and_then(|known| known.leader_epoch);
+            self.restored_epoch = self.restored_epoch.max(epoch);
+        }
+        if cause == JumpCause::TopicIdChange {
+            self.foreign_end = to.offset;
+        }
+        // An application that seeks expects every record from there on, and another topic's commit proves nothing.
+        if is_rewind || cause != JumpCause::Lookup {
+            self.restored.clear();
+        }
+        self.position = None;
+        self.advance(to);
     }
 
-    /// Registers a record. Returns `None` if an earlier owner has finished it.
+    /// From a restored commit to the end of what its owner had finished, if that is beyond it.
+    pub(super) fn read_ahead(&self) -> Option<Range<i64>> {
+        Some(self.position?.offset..self.restored.back()?.end)
+    }
+
+    /// Whether the record needs no handler call, because it was received before or an earlier owner has finished it.
+    pub(super) fn is_known(&self, offset: i64, leader_epoch: Option<i32>) -> bool {
+        let is_received = self.position.is_some_and(|known| offset < known.offset);
+        let is_restored = || {
+            let mut ahead = self.restored.iter().skip_while(|range| range.end <= offset);
+            ahead.next().is_some_and(|range| range.contains(&offset))
+        };
+        (is_received && !self.is_unordered)
+            || (leader_epoch <= self.restored_epoch && is_restored())
+    }
+
+    /// Registers a record. Returns `None` if it [is known](Self::is_known).
     pub(super) fn receive(
         &mut self,
         offset: i64,
         leader_epoch: Option<i32>,
         now: Instant,
     ) -> Option<Receipt> {
-        let previous = self.position.filter(|known| known.offset <= offset);
-        self.advance(Position {
-            offset,
-            leader_epoch,
-        });
-        let is_finished = self
-            .restored
-            .front()
-            .is_some_and(|range| range.contains(&offset));
+        let (previous, is_known) = (self.position, self.is_known(offset, leader_epoch));
         self.advance(Position {
             offset: offset.saturating_add(1),
             leader_epoch,
         });
-        if is_finished {
+        if is_known {
             return None;
         }
         // After a gap, the previous record's epoch may have ended before this offset, which would look like a truncation.
@@ -133,7 +167,9 @@ impl Tracker {
 
     /// All records before `to` have been received.
     pub(super) fn advance(&mut self, to: Position) {
-        self.observe(to.offset);
+        if self.position.is_some_and(|known| to.offset < known.offset) {
+            return;
+        }
         self.position = Some(to);
         if to.leader_epoch > self.restored_epoch {
             // The log was truncated and rewritten since the commit.
@@ -162,20 +198,20 @@ impl Tracker {
 
     pub(super) fn checkpoint(&self) -> Option<Checkpoint> {
         let next = self.position?;
-        let mut position = self
-            .unfinished
-            .first()
+        let unfinished = self.unfinished.iter();
+        let mut position = unfinished
+            .clone()
+            .next()
             .map_or(next, |(offset, record)| Position {
                 offset: *offset,
                 leader_epoch: record.previous_epoch,
             });
         let leader_epoch = next.leader_epoch.max(self.restored_epoch);
-        let ends = self.unfinished.keys().skip(1).chain([&next.offset]);
-        let between = self
-            .unfinished
-            .keys()
+        let offsets = unfinished.map(|(offset, _)| *offset);
+        let ends = offsets.clone().skip(1).chain([next.offset]);
+        let between = offsets
             .zip(ends)
-            .map(|(open, end)| open.saturating_add(1)..*end);
+            .map(|(open, end)| open.saturating_add(1).max(self.foreign_end)..end);
         let ahead = self
             .restored
             .iter()

@@ -120,6 +120,7 @@ impl PartitionBatches {
             // the application has all of the reply as it is
             copies: false,
             fell_short: false,
+            room: None,
         };
         let (mark, at) = (records.mark(), self.part.bytes_read());
         DECODER.with_borrow_mut(|kept| {

@@ -1,33 +1,203 @@
-//! Polls for a caller that has room for only some records, or for none.
+//! Polls for a caller that takes records by partition and by bytes.
+//!
+//! What the caller has no room for stays leased. Unlike a pause, that keeps the partition in its fetch session, and unlike a seek, it
+//! discards nothing.
 
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use super::{Held, Reader};
+use buffer_actor::{PartitionEof, PartitionState};
+use record_batch::Record;
+
+use super::part::{Allowance, Part, Room, Step};
+use super::{Held, Polled, Reader};
 use crate::error::{Error, Result};
 use crate::records::Records;
 
-impl Reader {
-    /// Replaces `max.poll.records` for later polls.
-    pub(crate) const fn limit_records(&mut self, count: usize) {
-        self.options.max_poll_records = count;
-    }
+/// What a partition may deliver in one turn.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Quota {
+    /// Exceeded only to finish a decompressed batch.
+    pub(crate) records: usize,
+    pub(crate) bytes: u64,
+}
 
-    /// Applies rebalances and reports errors, but delivers nothing. Unlike a pause, this keeps partitions in their fetch sessions.
-    pub(crate) async fn poll_events(&mut self) -> Result<()> {
-        let polled = self.poll_with::<Records>(Duration::ZERO, |reader, _| {
-            let index = reader
-                .parts
-                .iter()
-                .position(|held| matches!(held, Held::Error(_)))?;
-            match reader.parts.remove(index)? {
-                Held::Error(leased) => Some(Err(leased.error.into())),
-                Held::Part(_) => None,
+/// Receives the records of [`Reader::poll_into`]. In each round, every partition with leased records has one turn.
+pub(crate) trait Sink {
+    /// The memory that a record takes besides its encoded size.
+    const RECORD_OVERHEAD: u64;
+
+    /// Begins a partition's turn. `None` leaves its records leased.
+    fn quota(&mut self, partition: &PartitionState) -> Option<Quota>;
+
+    /// Takes records of one partition, or none if only its position has moved.
+    fn accept(&mut self, partition: &PartitionState, records: &Records);
+
+    /// Decides whether to deliver the next record although its `bytes` exceed the quota.
+    fn accepts_oversized(
+        &mut self,
+        partition: &PartitionState,
+        record: Record<'_>,
+        bytes: u64,
+    ) -> bool;
+
+    /// Reports that the partition has no more leased records.
+    fn exhausted(&mut self, partition: &PartitionState);
+
+    fn end_round(&mut self);
+}
+
+/// The result of a round in which a position moved.
+#[derive(Default)]
+struct Delivered;
+
+impl Polled for Delivered {
+    fn set_partition_eofs(&mut self, _: Vec<PartitionEof>) {}
+}
+
+impl Reader {
+    /// Returns after a round that delivered something, or after `timeout`. Cancel-safe.
+    pub(crate) async fn poll_into(
+        &mut self,
+        sink: &mut impl Sink,
+        timeout: Duration,
+    ) -> Result<()> {
+        let round = |reader: &mut Self, now| {
+            if let Some(error) = reader.take_error(now) {
+                return Some(Err(error));
             }
-        });
-        match polled.await {
-            // The caller is not starved of records: it wants none.
+            reader.round(sink, now).then_some(Ok(Delivered))
+        };
+        match self.poll_with(timeout, round).await {
+            // The sink copies its records, so it is not the application that holds the memory.
             Ok(_) | Err(Error::MemoryHeld { .. }) => Ok(()),
             Err(error) => Err(error),
+        }
+    }
+
+    /// Errors do not wait for room.
+    fn take_error(&mut self, now: Instant) -> Option<Error> {
+        for index in 0..self.parts.len() {
+            match &mut self.parts[index] {
+                Held::Part(part) if part.is_unreadable() => {
+                    if let Some(error) = part.tell(now, &self.options.retry) {
+                        return Some(error);
+                    }
+                }
+                Held::Part(_) => {}
+                Held::Error(_) => {
+                    if let Some(Held::Error(leased)) = self.parts.remove(index) {
+                        return Some(leased.error.into());
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns whether the sink should poll again at once.
+    fn round(&mut self, sink: &mut impl Sink, now: Instant) -> bool {
+        let leased = self.parts.len();
+        // The parts that delivered are at the back, behind those that found no room.
+        let mut served = 0;
+        let mut has_news = false;
+        for _ in 0..leased {
+            let Some(mut held) = self.parts.pop_front() else {
+                break;
+            };
+            let mut has_given = false;
+            if let Held::Part(part) = &mut held
+                && !part.is_unreadable()
+                && let Some(quota) = sink.quota(part.state())
+            {
+                let step;
+                (step, has_given) = self.turn(part, sink, quota, now);
+                has_news |= has_given || !matches!(step, Step::More);
+                match step {
+                    Step::More => {}
+                    Step::Unreadable { .. } => self.buffer.block.do_send(part.block()),
+                    Step::Finished => {
+                        sink.exhausted(part.state());
+                        continue;
+                    }
+                }
+            }
+            if has_given {
+                served += 1;
+                self.parts.push_back(held);
+            } else {
+                self.parts.insert(self.parts.len() - served, held);
+            }
+        }
+        sink.end_round();
+        // The buffer leases a partition's next fetch only once it knows that this one is finished. The remaining parts, or a take
+        // that is already waiting, could delay that.
+        if self.parts.len() < leased && !(self.parts.is_empty() && self.awaited.is_empty()) {
+            self.ask(Vec::new(), None);
+        }
+        has_news
+    }
+
+    /// Returns how far the part came, and whether its position moved.
+    fn turn<S: Sink>(
+        &mut self,
+        part: &mut Part,
+        sink: &mut S,
+        quota: Quota,
+        now: Instant,
+    ) -> (Step, bool) {
+        let mut allowance = Allowance {
+            records: quota.records,
+            overdraws: 0,
+            copies: false,
+            fell_short: false,
+            room: Some(Room {
+                bytes: quota.bytes,
+                overhead: S::RECORD_OVERHEAD,
+            }),
+        };
+        let (mut has_given, mut has_overdrawn) = (false, false);
+        loop {
+            let mut records = Records::default();
+            let step = part.give(
+                &mut records,
+                &mut allowance,
+                now,
+                &mut self.decoder,
+                &self.memory,
+            );
+            if part.has_given() {
+                has_given = true;
+                self.given.push(Arc::clone(part.state()));
+                sink.accept(part.state(), &records);
+            }
+            if !matches!(step, Step::More) || allowance.records == 0 {
+                return (step, has_given);
+            }
+            if std::mem::take(&mut allowance.fell_short) {
+                if std::mem::replace(&mut has_overdrawn, true) {
+                    return (step, has_given);
+                }
+                // Only one batch may exceed the budget, so the other partitions must release theirs.
+                self.close_batches();
+                allowance.overdraws = 1;
+            } else if let Some((record, bytes)) =
+                allowance.room.and_then(|room| part.oversized(room))
+                && part.is_valid()
+                && sink.accepts_oversized(part.state(), record, bytes)
+            {
+                (allowance.records, allowance.room) = (1, None);
+            } else {
+                return (step, has_given);
+            }
+        }
+    }
+
+    fn close_batches(&mut self) {
+        for held in &mut self.parts {
+            if let Held::Part(part) = held {
+                part.close_batch();
+            }
         }
     }
 }

@@ -1,5 +1,7 @@
 //! One leased completed fetch: walked batch by batch, decoded no further than the poll needs.
 
+mod room;
+
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -16,6 +18,7 @@ use record_batch::{
     TransactionFilter, Verdict, entries, scan,
 };
 
+pub(super) use self::room::Room;
 use crate::error::Error;
 use crate::records::{Chunk, Mark, Records, Span};
 
@@ -57,6 +60,8 @@ pub(super) struct Part {
 struct Opened {
     batch: DecodedBatch,
     cursor: RecordCursor,
+    /// Its bytes in the records field.
+    length: usize,
     /// On its buffer, if it has one of its own.
     claim: Option<Claim>,
 }
@@ -93,9 +98,19 @@ pub(super) struct Allowance {
     pub(super) copies: bool,
     /// A batch was left as it is, for want of memory.
     pub(super) fell_short: bool,
+    /// The caller's memory for copies of the records, if it has a limit.
+    pub(super) room: Option<Room>,
 }
 
 impl Allowance {
+    #[inline]
+    fn spend(&mut self, chunk: &Chunk) {
+        self.records = self.records.saturating_sub(chunk.len());
+        if let Some(room) = &mut self.room {
+            room.spend(chunk);
+        }
+    }
+
     /// Takes note that a batch is to be decompressed, with the budget used up. Returns whether it may be.
     const fn overdraw(&mut self) -> bool {
         let may = self.overdraws > 0;
@@ -281,21 +296,29 @@ impl Part {
             }
             match self.next_batch(allowance, decoder, memory) {
                 Ok(Found::Batch) => {
-                    if let Some(chunk) = self.take(allowance.records) {
-                        allowance.records -= chunk.len();
+                    let count = match allowance.room {
+                        Some(room) => self.fitting(room, allowance.records),
+                        None => allowance.records,
+                    };
+                    if count == 0 {
+                        return Step::More;
+                    }
+                    if let Some(chunk) = self.take(count) {
+                        allowance.spend(&chunk);
                         records.push(chunk);
                         self.records_end = Some(self.position);
                     }
                 }
                 Ok(Found::Run(run)) => {
-                    allowance.records -= run.records;
                     self.at += run.fetched_bytes;
                     self.advance(run.next_offset, run.leader_epoch);
                     self.records_end = Some(run.records_end);
-                    records.push(Chunk {
+                    let chunk = Chunk {
                         state: Arc::clone(&self.state),
                         span: Span::Run(run),
-                    });
+                    };
+                    allowance.spend(&chunk);
+                    records.push(chunk);
                 }
                 Ok(Found::NoMemory) => {
                     self.needs_memory = true;
@@ -483,9 +506,12 @@ impl Part {
                         if allowance.copies {
                             limits.buffer_bytes = HELD_RUN_BYTES;
                         }
-                        let filter = &mut self.filter;
+                        let fitting = allowance
+                            .room
+                            .map(|room| room.limit_run(&mut limits, &rest));
+                        let (bytes, filter) = (fitting.as_ref().unwrap_or(&rest), &mut self.filter);
                         if let Some(run) =
-                            decoder.decode_run(&rest, 0, limits, filter, &mut buffers)
+                            decoder.decode_run(bytes, 0, limits, filter, &mut buffers)
                         {
                             return Ok(Found::Run(run));
                         }
@@ -498,6 +524,7 @@ impl Part {
                         self.batch = Some(Opened {
                             batch,
                             cursor,
+                            length,
                             claim: buffers.claim(),
                         });
                         return Ok(Found::Batch);
@@ -522,6 +549,7 @@ impl Part {
         let Opened {
             batch,
             cursor,
+            length,
             claim,
         } = self.batch.take()?;
         let mut to = batch.end();
@@ -538,6 +566,7 @@ impl Part {
             self.batch = Some(Opened {
                 batch: batch.clone(),
                 cursor: to,
+                length,
                 claim,
             });
         }

@@ -1,14 +1,19 @@
 //! The processor against the test broker. `docs/decisions/processor.md` defines the hazards P01 to P12.
 
+mod blocking;
 mod commit_failures;
 mod commits;
 mod dead_letters;
 mod entry_points;
 mod failures;
+mod fairness;
 mod fence;
+mod field_reports;
 mod logs;
 mod memory;
 mod observability;
+mod outages;
+mod positions;
 mod rebalances;
 mod share_attempts;
 mod share_group;
@@ -44,10 +49,21 @@ fn keyed(partitions: i32, count: i64, keys: i64) -> TestBroker {
 }
 
 fn append(broker: &TestBroker, partition: i32, keys: impl IntoIterator<Item = i64>, size: usize) {
+    append_to(broker, "t", partition, keys, size);
+}
+
+/// Appends one batch, with a value of `size` bytes for each key.
+fn append_to(
+    broker: &TestBroker,
+    topic: &str,
+    partition: i32,
+    keys: impl IntoIterator<Item = i64>,
+    size: usize,
+) {
     let records = keys
         .into_iter()
         .map(|key| ProducerRecord::new(vec![0_u8; size]).key(key.to_string()));
-    broker.produce("t", partition, records).unwrap();
+    broker.produce(topic, partition, records).unwrap();
 }
 
 fn member(broker: &TestBroker) -> ConsumerBuilder {
@@ -89,6 +105,31 @@ async fn hang_if(condition: bool) -> Handled {
         std::future::pending().await
     } else {
         Ok(())
+    }
+}
+
+async fn down_if(condition: bool) -> Handled {
+    if condition {
+        Err(consumer_app::processor::Outage::new("down").into())
+    } else {
+        Ok(())
+    }
+}
+
+/// Counts handler calls.
+#[derive(Clone, Default)]
+struct Counter(Arc<std::sync::atomic::AtomicUsize>);
+
+impl Counter {
+    /// Counts the call if `condition` holds, and returns the condition.
+    fn count_if(&self, condition: bool) -> bool {
+        self.0
+            .fetch_add(condition.into(), std::sync::atomic::Ordering::SeqCst);
+        condition
+    }
+
+    fn get(&self) -> usize {
+        self.0.load(std::sync::atomic::Ordering::SeqCst)
     }
 }
 

@@ -1,14 +1,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use actor_kit::{Backoff, Jitter};
 use fastrand::Rng;
 
 use crate::TopicPartition;
 use crate::metrics::application::clock;
 use crate::processor::ProcessorMetrics;
 use crate::processor::queue::OrderKey;
-use crate::processor::scheduler::{Arrival, Limits, Outcome, Scheduler, Work};
-use crate::processor::tracker::Tracker;
+use crate::processor::scheduler::{Arrival, Limits, Outcome, Oversized, Scheduler, Work};
+use crate::processor::tracker::{Position, Tracker};
 
 const RECORDS: i64 = 60;
 const LARGEST: u64 = 100;
@@ -24,6 +25,8 @@ struct Item {
 struct Log {
     next: i64,
     assignment: u32,
+    is_paused: bool,
+    sizes: Vec<u64>,
     unfinished: BTreeSet<i64>,
     keys: BTreeMap<i64, OrderKey>,
 }
@@ -36,6 +39,8 @@ struct Model {
     logs: Vec<Log>,
     running: Vec<Work<Item>>,
     now: Instant,
+    /// Of 10 calls, how many fail.
+    failures: u8,
 }
 
 fn name(partition: usize) -> TopicPartition {
@@ -56,19 +61,26 @@ impl Model {
         let limits = Limits {
             concurrency: rng.usize(1..8),
             batch_size: rng.usize(1..5),
+            poll_records: rng.usize(1..20),
             bytes: rng.u64(50..5000),
+            backoff: Backoff {
+                base: Duration::from_millis(1),
+                max: Duration::from_millis(50),
+            },
+            is_share_group: false,
         };
-        let keys = rng.u64(..8);
+        let keys = [0, 1, 3, 7, 50][rng.usize(..5)];
         let logs = (0..3).map(|_| Log {
             unfinished: (0..RECORDS).collect(),
             keys: (0..RECORDS)
                 .filter(|_| keys > 0)
                 .map(|offset| (offset, OrderKey(rng.u64(..keys))))
                 .collect(),
+            sizes: (0..RECORDS).map(|_| rng.u64(1..=LARGEST)).collect(),
             ..Log::default()
         });
         let logs = logs.collect();
-        let mut scheduler = Scheduler::new(limits);
+        let mut scheduler = Scheduler::new(limits, Jitter::new(seed));
         scheduler.assign((0..3).map(|partition| (name(partition), Tracker::default())));
         Self {
             seed,
@@ -78,16 +90,25 @@ impl Model {
             logs,
             running: Vec::new(),
             now: clock(),
+            failures: 2,
         }
     }
 
-    fn admit(&mut self, partition: usize) {
-        let log = &mut self.logs[partition];
-        if log.next < RECORDS
-            && self.scheduler.demand() > 0
-            && self.scheduler.room(&name(partition)) > 0
-        {
-            let offset = log.next;
+    /// One round of the intake, with at most one record per partition.
+    fn admit(&mut self) {
+        for (name, is_paused) in self.scheduler.take_pauses() {
+            self.logs[name.partition() as usize].is_paused = is_paused;
+        }
+        let first = self.rng.usize(..3);
+        for partition in (first..first + 3).map(|index| index % 3) {
+            let (log, name) = (&mut self.logs[partition], name(partition));
+            if log.next == RECORDS || log.is_paused {
+                continue;
+            }
+            let Some(quota) = self.scheduler.quota(&name) else {
+                continue;
+            };
+            let (offset, bytes) = (log.next, log.sizes[log.next as usize]);
             let arrival = Arrival {
                 record: Item {
                     partition,
@@ -97,15 +118,33 @@ impl Model {
                 offset,
                 leader_epoch: None,
                 key: log.keys.get(&offset).copied(),
-                bytes: self.rng.u64(1..=LARGEST),
+                bytes,
             };
-            self.scheduler.admit(&name(partition), [arrival], self.now);
-            log.next += 1;
+            let verdict = if bytes <= quota.bytes {
+                Oversized::Deliver
+            } else {
+                self.scheduler
+                    .oversized(&name, offset, None, bytes, self.now)
+            };
+            match verdict {
+                Oversized::Deliver => {
+                    log.next += 1;
+                    self.scheduler.admit(&name, [arrival], self.now);
+                    let next = Position {
+                        offset: log.next,
+                        leader_epoch: None,
+                    };
+                    self.scheduler.advance(&name, next);
+                }
+                Oversized::Overdraw => self.scheduler.admit_overdraft(&name, arrival, self.now),
+                Oversized::Wait => {}
+            }
         }
+        self.scheduler.end_round();
     }
 
     fn start(&mut self) {
-        let Some(work) = self.scheduler.start() else {
+        let Some(work) = self.scheduler.start(self.now) else {
             return;
         };
         let (seed, batch) = (self.seed, items(&work));
@@ -140,9 +179,20 @@ impl Model {
         let work = self
             .running
             .swap_remove(self.rng.usize(..self.running.len()));
-        if self.rng.u8(..4) == 0 {
-            let due = self.now + Duration::from_millis(self.rng.u64(..50));
-            return self.scheduler.settle(work, Outcome::RetryAt(due));
+        if self.rng.u8(..10) < self.failures {
+            let outcomes = [
+                Outcome::Failed,
+                Outcome::Abandoned,
+                Outcome::Outage,
+                Outcome::Outage,
+            ];
+            let outcome = outcomes[self.rng.usize(..4)];
+            let outcome = if self.failures == 10 {
+                Outcome::Outage
+            } else {
+                outcome
+            };
+            return self.scheduler.settle(work, outcome, self.now);
         }
         for item in items(&work) {
             let log = &mut self.logs[item.partition];
@@ -150,7 +200,7 @@ impl Model {
                 log.unfinished.remove(&item.offset);
             }
         }
-        self.scheduler.settle(work, Outcome::Finished);
+        self.scheduler.settle(work, Outcome::Finished, self.now);
     }
 
     fn reassign(&mut self, partition: usize) {
@@ -165,6 +215,7 @@ impl Model {
         let log = &mut self.logs[partition];
         log.next = checkpoint.position.offset;
         log.assignment += 1;
+        log.is_paused = false;
         assert_eq!(
             log.next,
             *log.unfinished.first().unwrap_or(&RECORDS),
@@ -188,15 +239,23 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments() {
             let partition = model.rng.usize(..3);
             match model.rng.u8(..100) {
                 0 => model.reassign(partition),
-                1..20 if !model.running.is_empty() => model.settle(),
-                20..45 => model.start(),
-                _ => model.admit(partition),
+                1 => model.failures = [0, 2, 2, 10][model.rng.usize(..4)],
+                2..6 => {
+                    let shortage = model
+                        .rng
+                        .bool()
+                        .then(|| Duration::from_secs(model.rng.u64(..100)));
+                    model.scheduler.review(model.now, shortage, |_| false);
+                }
+                6..24 if !model.running.is_empty() => model.settle(),
+                24..50 => model.start(),
+                _ => model.admit(),
             }
             model.now += Duration::from_millis(1);
             model.scheduler.end_backoffs(model.now);
             model.scheduler.measure(&mut metrics, model.now);
             assert!(
-                metrics.held_bytes < model.limits.bytes + LARGEST,
+                metrics.held_bytes <= model.limits.bytes + LARGEST,
                 "seed {seed}"
             );
         }

@@ -1,9 +1,17 @@
 use std::collections::BTreeSet;
 
+use buffer_actor::JumpCause;
 use fastrand::Rng;
 
 use crate::metrics::application::clock;
 use crate::processor::tracker::{Checkpoint, Position, Tracker};
+
+fn at(offset: i64) -> Position {
+    Position {
+        offset,
+        leader_epoch: None,
+    }
+}
 
 fn covers(checkpoint: &Checkpoint, offset: i64) -> bool {
     offset < checkpoint.position.offset
@@ -22,7 +30,7 @@ fn p01_a_checkpoint_covers_exactly_the_finished_records() {
         let mut log: BTreeSet<i64> = (0..80).filter(|_| rng.u8(..4) > 0).collect();
         let (mut tracker, mut next) = (Tracker::default(), 0);
         let (mut running, mut finished) = (Vec::new(), BTreeSet::new());
-        tracker.observe(0);
+        tracker.follow(at(0), JumpCause::Lookup);
         while next < 80 || !running.is_empty() {
             match rng.u8(..40) {
                 0 => {
@@ -79,6 +87,7 @@ fn p01_a_checkpoint_covers_exactly_the_finished_records() {
 fn a_record_from_before_a_rewind_does_not_finish_its_replacement() {
     let mut tracker = Tracker::default();
     let old = tracker.receive(5, Some(0), clock()).unwrap();
+    tracker.follow(at(5), JumpCause::Lookup);
     let new = tracker.receive(5, Some(1), clock()).unwrap();
     tracker.finish(old);
     assert_eq!(tracker.checkpoint().unwrap().position.offset, 5);
@@ -97,7 +106,7 @@ fn p01_a_truncation_keeps_the_unfinished_records_before_it() {
     let mut tracker = Tracker::default();
     let [kept, _truncated] =
         [10, 70].map(|offset| tracker.receive(offset, Some(0), clock()).unwrap());
-    tracker.observe(50);
+    tracker.follow(at(50), JumpCause::Lookup);
     let checkpoint = tracker.checkpoint().unwrap();
     assert_eq!(checkpoint.position.offset, 10);
     assert!((50..100).all(|offset| !covers(&checkpoint, offset)));

@@ -1,0 +1,190 @@
+//! The scheduler's state of one partition.
+
+use std::time::{Duration, Instant};
+
+use actor_kit::Jitter;
+use kafka_types::TopicPartition;
+
+use super::Purpose;
+use super::admission::{Backlog, Deferred};
+use super::outage::Brake;
+use crate::processor::queue::{Batch, Job, Queue};
+use crate::processor::tracker::{Receipt, Tracker};
+
+/// The least slot time of a call, so that partitions take turns even if the clock does not advance.
+const SHORTEST_CALL: Duration = Duration::from_nanos(100);
+
+/// A claim to a slot. The lowest is served first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Turn {
+    pub(super) running: usize,
+    pub(super) slot_time: Duration,
+    pub(super) partition: usize,
+}
+
+/// Outlives its assignment while handlers are running, so that they keep their keys if the partition is assigned again.
+#[derive(Debug)]
+pub(super) struct Partition<T> {
+    pub(super) name: TopicPartition,
+    pub(super) topic: usize,
+    /// `None` while it is not assigned.
+    pub(super) tracker: Option<Tracker>,
+    pub(super) revocations: u64,
+    pub(super) queue: Queue<T>,
+    /// Set while its topic is in an outage.
+    pub(super) brake: Option<Brake<T>>,
+    /// The records that are waiting, running or in backoff.
+    pub(super) jobs: usize,
+    pub(super) bytes: u64,
+    pub(super) running: usize,
+    /// Its records may start.
+    pub(super) is_open: bool,
+    pub(super) is_paused: bool,
+    pub(super) backlog: Backlog,
+    /// The memory for its next record, if that did not fit.
+    pub(super) needed: Option<u64>,
+    /// Its place in the queue for the overdraft.
+    pub(super) claim: Option<u64>,
+    pub(super) deferred: Option<Deferred>,
+    /// For how long it has used slots. Simultaneous calls count once.
+    pub(super) slot_time: Duration,
+    /// The moving average of its calls' durations.
+    pub(super) call_time: Option<Duration>,
+    /// When a record last finished or had its first attempt.
+    pub(super) advanced_at: Option<Instant>,
+    /// The highest finished offset, and the time of the latest finish.
+    pub(super) last_finish: Option<(i64, Instant)>,
+    /// Retries and first attempts alternate, so that neither starves the other.
+    prefers_retry: bool,
+    // The rest is derived by `Scheduler::refresh`.
+    pub(super) turn: Option<Turn>,
+    pub(super) is_ready: bool,
+    /// It has a turn or a running call.
+    pub(super) is_active: bool,
+    /// Its part of `Scheduler::fresh`.
+    pub(super) counted_fresh: usize,
+}
+
+impl<T> Partition<T> {
+    pub(super) fn new(name: TopicPartition, topic: usize) -> Self {
+        Self {
+            name,
+            topic,
+            tracker: None,
+            revocations: 0,
+            queue: Queue::new(),
+            brake: None,
+            jobs: 0,
+            bytes: 0,
+            running: 0,
+            is_open: false,
+            is_paused: false,
+            backlog: Backlog::None,
+            needed: None,
+            claim: None,
+            deferred: None,
+            slot_time: Duration::ZERO,
+            call_time: None,
+            advanced_at: None,
+            last_finish: None,
+            prefers_retry: false,
+            turn: None,
+            is_ready: false,
+            is_active: false,
+            counted_fresh: 0,
+        }
+    }
+
+    /// Ends the assignment, and returns the jobs that it keeps itself.
+    pub(super) fn revoke(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
+        self.tracker = None;
+        self.revocations += 1;
+        self.is_open = false;
+        self.is_paused = false;
+        self.backlog = Backlog::None;
+        self.needed = None;
+        self.claim = None;
+        self.deferred = None;
+        self.last_finish = None;
+        self.release_brake();
+        self.queue.take_all()
+    }
+
+    pub(super) fn release_brake(&mut self) {
+        for batch in self.brake.take().into_iter().flat_map(Brake::into_retries) {
+            self.queue.push_retry(batch);
+        }
+    }
+
+    /// Whether an outage has stopped its first attempts.
+    pub(super) fn is_braked(&self) -> bool {
+        self.brake.as_ref().is_some_and(Brake::is_engaged)
+    }
+
+    /// The first attempts that may start. With `is_exempt`, the brake does not apply.
+    pub(super) fn startable_fresh(&self, is_exempt: bool) -> usize {
+        match &self.brake {
+            Some(brake) if brake.is_engaged() && !is_exempt => {
+                brake.probes().min(self.queue.fresh())
+            }
+            _ => self.queue.fresh(),
+        }
+    }
+
+    /// Takes the records of the next call.
+    pub(super) fn pop(
+        &mut self,
+        batch_size: usize,
+        is_exempt: bool,
+        jitter: &mut Jitter,
+    ) -> Option<(Batch<T>, Purpose)> {
+        self.prefers_retry = !self.prefers_retry;
+        if self.queue.has_retry() && (self.prefers_retry || self.startable_fresh(is_exempt) == 0) {
+            return Some((self.queue.pop_retry()?, Purpose::Retry));
+        }
+        let Some(brake) = self
+            .brake
+            .as_mut()
+            .filter(|brake| brake.is_engaged() && !is_exempt)
+        else {
+            return Some((self.queue.pop_fresh(batch_size)?, Purpose::FirstAttempt));
+        };
+        let index = brake.take_probe(self.queue.fresh(), jitter);
+        let batch = match batch_size {
+            1 => self.queue.pop_nth(index),
+            _ => self.queue.pop_fresh(batch_size),
+        };
+        Some((batch?, Purpose::Probe))
+    }
+
+    pub(super) fn end_call(&mut self, duration: Duration) {
+        let calls = u32::try_from(self.running).unwrap_or(u32::MAX);
+        self.slot_time += (duration / calls).max(SHORTEST_CALL);
+        self.call_time = Some(
+            self.call_time
+                .map_or(duration, |mean| (mean * 7 + duration) / 8),
+        );
+        self.running -= 1;
+    }
+
+    pub(super) fn finish(&mut self, receipt: Receipt, now: Instant) {
+        if let Some(tracker) = &mut self.tracker {
+            tracker.finish(receipt);
+        }
+        let highest = self
+            .last_finish
+            .map_or(receipt.offset, |(offset, _)| offset);
+        self.last_finish = Some((highest.max(receipt.offset), now));
+        self.advanced_at = Some(now);
+    }
+
+    /// For how long it has not advanced, unless it only waits for a slot.
+    pub(super) fn silence(&self, now: Instant) -> Duration {
+        match self.advanced_at {
+            Some(at) if self.running > 0 || self.counted_fresh == 0 => {
+                now.saturating_duration_since(at)
+            }
+            _ => Duration::ZERO,
+        }
+    }
+}

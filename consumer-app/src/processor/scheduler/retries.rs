@@ -1,0 +1,102 @@
+//! The backoff of failed calls.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use super::{Outcome, Scheduler};
+use crate::processor::queue::Batch;
+
+/// Calls and their partitions, by the end of the backoff and the sequence number of the first job.
+#[derive(Debug)]
+pub(super) struct Backoffs<T>(BTreeMap<(Instant, u64), (usize, Batch<T>)>);
+
+impl<T> Default for Backoffs<T> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<T> Backoffs<T> {
+    pub(super) fn calls(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn remove(&mut self, due: Instant, sequence: u64) -> Option<Batch<T>> {
+        Some(self.0.remove(&(due, sequence))?.1)
+    }
+
+    /// Removes the calls of the partitions that `is_removed` selects.
+    pub(super) fn extract(&mut self, is_removed: impl Fn(usize) -> bool) -> Vec<(usize, Batch<T>)> {
+        let removed = self.0.extract_if(.., |_, (id, _)| is_removed(*id));
+        removed.map(|(_, entry)| entry).collect()
+    }
+
+    fn pop_due(&mut self, now: Instant) -> Option<(usize, Batch<T>)> {
+        let first = self.0.first_entry()?;
+        (first.key().0 <= now).then(|| first.remove())
+    }
+}
+
+impl<T> Scheduler<T> {
+    pub(super) fn back_off(
+        &mut self,
+        id: usize,
+        mut batch: Batch<T>,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        let backoff = self.limits.backoff;
+        let due = now
+            + match outcome {
+                Outcome::Abandoned => backoff.max,
+                _ => backoff.delay(batch.first.retries, self.jitter.next()),
+            };
+        for job in batch.jobs_mut() {
+            job.retries = job.retries.saturating_add(1);
+            self.set_in_outage(id, job, outcome == Outcome::Outage && job.holds_key);
+        }
+        if let Some(overdraft) = self
+            .overdraft
+            .as_mut()
+            .filter(|record| record.partition == id)
+        {
+            overdraft.retry_at = Some(due);
+        }
+        let backoffs = &mut self.backoffs.0;
+        if outcome == Outcome::Outage {
+            backoffs.insert((due, batch.first.sequence), (id, batch));
+            return;
+        }
+        for mut job in batch.into_jobs() {
+            job.is_isolated = true;
+            if job.holds_key {
+                backoffs.insert((due, job.sequence), (id, Batch::single(job)));
+            } else {
+                self.partitions[id].queue.push(job);
+            }
+        }
+    }
+
+    /// When to call [`end_backoffs`](Self::end_backoffs).
+    pub(in crate::processor) fn next_retry(&self) -> Option<Instant> {
+        let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
+        let round = self.rounds.first().map(|(due, _)| *due);
+        retry.into_iter().chain(round).min()
+    }
+
+    /// Ends the backoffs that are due, and probes the topics that are in an outage.
+    pub(in crate::processor) fn end_backoffs(&mut self, now: Instant) {
+        while let Some((id, batch)) = self.backoffs.pop_due(now) {
+            let partition = &mut self.partitions[id];
+            match &mut partition.brake {
+                Some(brake) if batch.first.is_in_outage => {
+                    brake.hold(batch);
+                    self.release_retries(id);
+                }
+                _ => partition.queue.push_retry(batch),
+            }
+            self.refresh(id);
+        }
+        self.begin_rounds(now);
+    }
+}

@@ -1,0 +1,71 @@
+//! Reading for a caller that copies records into limited memory.
+
+use bytes::Bytes;
+use record_batch::{Record, RunLimits};
+
+use super::Part;
+use crate::records::Chunk;
+
+/// The memory that the copies may still take.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::reader) struct Room {
+    pub(in crate::reader) bytes: u64,
+    /// What each record takes besides its encoded size.
+    pub(in crate::reader) overhead: u64,
+}
+
+impl Room {
+    const fn cost(self, records: usize, bytes: usize) -> u64 {
+        records as u64 * self.overhead + bytes as u64
+    }
+
+    pub(super) fn spend(&mut self, chunk: &Chunk) {
+        let cost = self.cost(chunk.len(), chunk.bytes());
+        self.bytes = self.bytes.saturating_sub(cost);
+    }
+
+    /// A run cannot be split, so it must be certain to fit: its data and its overhead each get half of the room. Returns the part of
+    /// `batches` that it may cover.
+    pub(super) fn limit_run(self, limits: &mut RunLimits, batches: &Bytes) -> Bytes {
+        let half = usize::try_from(self.bytes / 2).unwrap_or(usize::MAX);
+        limits.records = limits.records.min(half / self.overhead.max(1) as usize);
+        limits.buffer_bytes = limits.buffer_bytes.min(half);
+        batches.slice(..half.min(batches.len()))
+    }
+}
+
+impl Part {
+    /// How many records of the open batch to take. A decompressed batch that fits is taken whole, which frees its buffer.
+    pub(super) fn fitting(&self, room: Room, most: usize) -> usize {
+        let Some(opened) = &self.batch else { return 0 };
+        let (from, end) = (opened.cursor, opened.batch.end());
+        let left = end.index() - from.index();
+        if room.cost(left, end.bytes() - from.bytes()) <= room.bytes {
+            return if opened.claim.is_some() { left } else { most };
+        }
+        let mut records = opened.batch.records_from(from);
+        (1..=most)
+            .take_while(|count| {
+                records.next().is_some()
+                    && room.cost(*count, records.cursor().bytes() - from.bytes()) <= room.bytes
+            })
+            .count()
+    }
+
+    /// The next record of the open batch and its cost, if that exceeds `room`. The position stays before it.
+    pub(in crate::reader) fn oversized(&self, room: Room) -> Option<(Record<'_>, u64)> {
+        let opened = self.batch.as_ref()?;
+        let mut records = opened.batch.records_from(opened.cursor);
+        let record = records.next()?;
+        let cost = room.cost(1, records.cursor().bytes() - opened.cursor.bytes());
+        (cost > room.bytes).then_some((record, cost))
+    }
+
+    /// Frees the buffer of a partly delivered batch, which is decompressed again for its next record.
+    pub(in crate::reader) fn close_batch(&mut self) {
+        if let Some(opened) = self.batch.take_if(|opened| opened.claim.is_some()) {
+            self.counted = self.counted.max(self.at);
+            self.at -= opened.length;
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Commits follow the consumer's position through resets and seeks.
+
+use consumer_app::{OffsetReset, RebalanceContext, RebalanceListener, TopicPartition};
+
+use super::*;
+use crate::support::run;
+
+#[derive(Clone, Copy)]
+enum SeekTo {
+    Beginning,
+    End,
+    Offset(i64),
+}
+
+impl RebalanceListener for SeekTo {
+    async fn assigned(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
+        for partition in partitions {
+            match *self {
+                Self::Beginning => context.seek_to_beginning(partition).await.map(drop),
+                Self::End => context.seek_to_end(partition).await.map(drop),
+                Self::Offset(offset) => context.seek(partition, offset).await,
+            }
+            .unwrap();
+        }
+    }
+}
+
+fn from_latest(broker: &TestBroker) -> Processor {
+    member(broker)
+        .auto_offset_reset(OffsetReset::Latest)
+        .processor(["t"])
+}
+
+/// Runs the processor for 30 s, and returns the offsets that it handled, sorted.
+async fn handled_by(processor: Processor) -> Vec<i64> {
+    let service = Service::start(processor, succeed);
+    sleep(SECOND * 30).await;
+    let mut offsets = service.stop().await.offsets(0);
+    offsets.sort_unstable();
+    offsets
+}
+
+#[test]
+fn p09_a_reset_is_committed_so_that_a_restart_skips_nothing() {
+    for out_of_range in [5, 500] {
+        run(async {
+            let broker = keyed(1, 20, 20);
+            broker.set_committed("g", "t", 0, out_of_range).unwrap();
+            broker.delete_records("t", 0, 10).unwrap();
+            assert_eq!(handled_by(from_latest(&broker)).await.len(), 0);
+            assert_eq!(committed(&broker, 0), 20);
+            append(&broker, 0, 0..3, 1);
+            assert_eq!(handled_by(from_latest(&broker)).await, [20, 21, 22]);
+        });
+    }
+}
+
+#[test]
+fn p09_a_forward_seek_in_the_listener_is_committed_without_a_record() {
+    for seek in [SeekTo::End, SeekTo::Offset(20)] {
+        run(async {
+            let broker = keyed(1, 20, 20);
+            broker.set_committed("g", "t", 0, 5).unwrap();
+            let processor = member(&broker).rebalance_listener(seek).processor(["t"]);
+            assert_eq!(handled_by(processor).await.len(), 0);
+            assert_eq!(committed(&broker, 0), 20);
+        });
+    }
+}
+
+#[test]
+fn a_seek_in_the_listener_replays_offsets_that_the_commit_metadata_lists() {
+    for (stuck, seek, first) in [
+        (0, SeekTo::Beginning, 0),
+        (1, SeekTo::Beginning, 0),
+        (3, SeekTo::Offset(3), 3),
+        (3, SeekTo::Offset(6), 6),
+    ] {
+        run(async {
+            let broker = keyed(1, 10, 10);
+            let service = Service::start(processor(&broker), move |record| {
+                down_if(record.offset() == stuck)
+            });
+            until(|| service.journal.len() == 9).await;
+            service.stop().await;
+            let processor = member(&broker).rebalance_listener(seek).processor(["t"]);
+            assert_eq!(handled_by(processor).await, Vec::from_iter(first..10));
+        });
+    }
+}
+
+#[test]
+fn a_reset_to_the_log_start_keeps_the_finished_offsets() {
+    run(async {
+        let broker = keyed(1, 20, 20);
+        let service = Service::start(processor(&broker), |record| {
+            down_if([2, 15].contains(&record.offset()))
+        });
+        until(|| service.journal.len() == 18).await;
+        service.stop().await;
+        broker.delete_records("t", 0, 10).unwrap();
+        assert_eq!(finish(&broker, 20).await, [15]);
+    });
+}
+
+#[test]
+fn p09_a_deleted_unfinished_record_does_not_make_a_restart_skip_others() {
+    run(async {
+        let broker = keyed(1, 20, 20);
+        broker.set_committed("g", "t", 0, 0).unwrap();
+        let service = Service::start(from_latest(&broker), |record| {
+            down_if([2, 15].contains(&record.offset()))
+        });
+        until(|| service.journal.len() == 18).await;
+        service.stop().await;
+        broker.delete_records("t", 0, 10).unwrap();
+        append(&broker, 0, 20..22, 1);
+        assert_eq!(handled_by(from_latest(&broker)).await, [15, 20, 21]);
+    });
+}
+
+#[test]
+fn p09_an_unfinished_record_of_a_deleted_topic_does_not_hold_back_its_successor() {
+    run(async {
+        let broker = keyed(1, 10, 10);
+        let service = Service::start(processor(&broker), |record| {
+            down_if(record.offset() == 0 && record.value().unwrap().len() == 1)
+        });
+        until(|| service.journal.len() == 9).await;
+        broker.recreate_topic("t").unwrap();
+        append(&broker, 0, 100..130, 2);
+        until(|| committed(&broker, 0) == 30).await;
+        assert_eq!(service.stop().await.len(), 39);
+    });
+}
+
+#[test]
+fn p09_finished_offsets_of_a_deleted_topic_do_not_hide_records_of_its_successor() {
+    run(async {
+        let broker = keyed(1, 100, 100);
+        broker.set_committed("g", "t", 0, 0).unwrap();
+        (0..100).for_each(|_| append(&broker, 0, [5; 10], 2000));
+        let processor = member(&broker)
+            .auto_offset_reset(OffsetReset::Latest)
+            .set("buffer.memory", "1048576")
+            .processor(["t"]);
+        let service = Service::start(processor, |record| down_if(record.offset() == 5));
+        sleep(SECOND * 30).await;
+        broker.recreate_topic("t").unwrap();
+        append(&broker, 0, 0..20, 1);
+        sleep(SECOND * 30).await;
+        service.stop().await;
+        let service = Service::start(from_latest(&broker), succeed);
+        sleep(SECOND * 30).await;
+        append(&broker, 0, 20..22, 1);
+        until(|| service.journal.offsets(0).ends_with(&[20, 21])).await;
+    });
+}
