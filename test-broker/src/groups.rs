@@ -342,6 +342,14 @@ impl Groups {
         expelled.unwrap_or(false)
     }
 
+    /// Deletes a group with its offsets.
+    pub(crate) fn delete(&mut self, id: &str) {
+        self.by_id.remove(id);
+        self.due.retain(|(_, group)| &**group != id);
+        self.tell_next();
+        self.changes.send_modify(|count| *count += 1);
+    }
+
     fn reload(&mut self, partitions: &[usize], now: Duration) {
         let ids = self.by_id.keys();
         let moved = ids.filter(|id| partitions.contains(&coordinators::partition_of(id)));

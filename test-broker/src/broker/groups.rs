@@ -89,6 +89,48 @@ impl TestBroker {
         Ok(())
     }
 
+    /// Deletes a committed offset, as its expiry or OffsetDelete does. Returns whether there was one.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), test_broker::Error> {
+    /// # let broker = test_broker::TestBroker::builder().topic("orders", 1).start_in_memory()?;
+    /// broker.set_committed("billing", "orders", 0, 42)?;
+    /// assert!(broker.delete_committed("billing", "orders", 0));
+    /// assert_eq!(broker.committed("billing", "orders", 0), None);
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn delete_committed(&self, group: &str, topic: &str, partition: i32) -> bool {
+        let mut cluster = self.cluster_by_now();
+        let groups = &mut cluster.groups;
+        let deleted = groups.change(group, |group| group.offsets.delete(topic, partition));
+        deleted.unwrap_or(false)
+    }
+
+    /// Deletes a group and its offsets, as DeleteGroups does. Returns `false` if the group has members or does not exist.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), test_broker::Error> {
+    /// # let broker = test_broker::TestBroker::builder().topic("orders", 1).start_in_memory()?;
+    /// broker.set_committed("billing", "orders", 0, 42)?;
+    /// assert!(broker.delete_group("billing"));
+    /// assert!(broker.groups().is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn delete_group(&self, group: &str) -> bool {
+        let mut cluster = self.cluster_by_now();
+        let found = cluster.groups.get(group);
+        let is_empty =
+            found.is_some_and(|found| found.describe(&cluster.topics).members.is_empty());
+        if is_empty {
+            cluster.groups.delete(group);
+        }
+        is_empty
+    }
+
     /// The node that coordinates a group; `None` if no node is up.
     ///
     /// By default, as in Kafka, the group id hashes to one of 50 `__consumer_offsets` partitions spread over the nodes. If that

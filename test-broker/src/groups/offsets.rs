@@ -29,6 +29,14 @@ impl Offsets {
         partitions.insert(partition, committed);
     }
 
+    /// Returns whether the partition had an offset.
+    pub(crate) fn delete(&mut self, topic: &str, partition: i32) -> bool {
+        let partitions = self.by_topic.get_mut(topic);
+        let deleted = partitions.and_then(|partitions| partitions.remove(&partition));
+        self.by_topic.retain(|_, partitions| !partitions.is_empty());
+        deleted.is_some()
+    }
+
     /// All topics, each with its partitions.
     pub(crate) fn topics(
         &self,
