@@ -1,5 +1,18 @@
-//! What must hold of what consumers were given, and the record of all that happened.
+//! What must hold of the delivered records, and the journal of all events.
 
 pub(crate) mod group;
 pub(crate) mod journal;
+pub(crate) mod log;
 pub(crate) mod order;
+mod owners;
+pub(crate) mod processor;
+
+use self::journal::Journal;
+
+/// The part of a group's checker that does not depend on how its members consume.
+pub(crate) trait Checker {
+    fn journal(&mut self) -> &mut Journal;
+
+    /// A member has ended. If it closed `in_order`, its listener must have released all its partitions.
+    fn ended(&mut self, member: &str, in_order: bool);
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::checker::order::OrderChecker;
 use crate::seeds::{self, Outcome};
-use crate::world::World;
+use crate::world::{TICK, World};
 
 const NODES: i32 = 3;
 const PARTITIONS: i32 = 6;
@@ -30,7 +30,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 type Checker = Rc<RefCell<OrderChecker>>;
 
 fn simulate(seed: u64) -> Outcome {
-    let mut world = World::new(seed, NODES);
+    let mut world = World::new(seed, NODES, TICK);
     let net = world.net();
     let checker = Checker::new(RefCell::new(OrderChecker::new(PARTITIONS as usize)));
     let (cuts, of_consumer) = (net.cuts.clone(), Rc::clone(&checker));

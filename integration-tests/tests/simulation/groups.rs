@@ -1,5 +1,5 @@
 //! Members of one group that come and go, crash and are cut off, while records are produced: no record is lost, and none comes
-//! twice that was committed. See [`GroupChecker`].
+//! twice that was committed. See [`GroupChecker`] for poll loops, and [`processor`] for processors.
 
 mod churn;
 mod member;
@@ -10,11 +10,12 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use self::member::Members;
+use self::member::{Members, State};
+use crate::checker::Checker;
 use crate::checker::group::GroupChecker;
 use crate::network::Cuts;
 use crate::seeds::{self, Outcome};
-use crate::world::World;
+use crate::world::{Net, TICK, World};
 
 const NODES: i32 = 2;
 const PARTITIONS: i32 = 8;
@@ -42,25 +43,18 @@ enum Protocol {
     Consumer,
 }
 
-/// How members consume.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Application {
-    PollLoop,
-    Processor,
-}
-
 /// What is simulated; the seed says it.
 #[derive(Clone, Copy, Debug)]
 struct Setup {
     seed: u64,
-    application: Application,
     protocol: Protocol,
     /// Members close, and commit what they give back; nobody crashes and nobody is cut off.
     in_order: bool,
+    tick: Duration,
 }
 
 impl Setup {
-    fn of(seed: u64, application: Application) -> Self {
+    fn of(seed: u64, in_order: bool, tick: Duration) -> Self {
         let protocols = [
             Protocol::Range,
             Protocol::CooperativeSticky,
@@ -69,34 +63,51 @@ impl Setup {
         let protocol = usize::try_from(seed % 3).map_or(Protocol::Range, |index| protocols[index]);
         Self {
             seed,
-            application,
             protocol,
-            // every third of each protocol
-            in_order: seed % 9 >= 6,
+            in_order,
+            tick,
         }
     }
 }
 
 /// What members and director share.
-#[derive(Clone)]
-struct Group {
+struct Group<C = GroupChecker> {
     setup: Setup,
     cuts: Cuts,
     members: Rc<RefCell<Members>>,
-    checker: Arc<Mutex<GroupChecker>>,
+    checker: Arc<Mutex<C>>,
 }
 
-impl Group {
-    fn checker(&self) -> MutexGuard<'_, GroupChecker> {
-        self.checker.lock().unwrap_or_else(PoisonError::into_inner)
+impl<C> Clone for Group<C> {
+    fn clone(&self) -> Self {
+        Self {
+            setup: self.setup,
+            cuts: self.cuts.clone(),
+            members: Rc::clone(&self.members),
+            checker: Arc::clone(&self.checker),
+        }
     }
 }
 
-fn simulate(seed: u64, application: Application) -> Outcome {
-    let setup = Setup::of(seed, application);
-    let mut world = World::new(seed, NODES);
+impl<C> Group<C> {
+    fn checker(&self) -> MutexGuard<'_, C> {
+        lock(&self.checker)
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Runs `director`, and `member` with its slot and name whenever the director starts one.
+fn simulate<C: Checker + 'static>(
+    setup: Setup,
+    checker: C,
+    member: impl AsyncFn(&Group<C>, usize, &str) -> turmoil::Result + Clone + 'static,
+    director: impl AsyncFnOnce(Group<C>, Net) -> turmoil::Result + 'static,
+) -> Outcome {
+    let mut world = World::new(setup.seed, NODES, setup.tick);
     let net = world.net();
-    let checker = GroupChecker::new(PARTITIONS as usize, setup.in_order);
     let group = Group {
         setup,
         cuts: net.cuts.clone(),
@@ -104,33 +115,39 @@ fn simulate(seed: u64, application: Application) -> Outcome {
         checker: Arc::new(Mutex::new(checker)),
     };
     for slot in 0..MEMBERS {
-        let group = group.clone();
+        let (group, member) = (group.clone(), member.clone());
         world.host(&member::host_of(slot), move || {
-            member::run(group.clone(), slot)
+            let (group, member) = (group.clone(), member.clone());
+            async move {
+                let name = group.members.borrow_mut().start(slot);
+                if let Some(name) = name {
+                    member(&group, slot, &name).await?;
+                    group.members.borrow_mut().states[slot] = State::Free;
+                }
+                Ok(())
+            }
         });
     }
-    let ran = world.run(churn::direct(group.clone(), net));
-    let mut checker = group.checker();
+    let directed = group.clone();
+    let ran = world.run(async move { director(directed, net).await });
+    let mut journal = std::mem::take(group.checker().journal());
     if let Err(error) = ran {
-        checker
-            .journal
-            .violation(format_args!("{setup:?}: {error}"));
+        journal.violation(format_args!("{setup:?}: {error}"));
     }
-    let mut checker = std::mem::replace(&mut *checker, GroupChecker::new(0, false));
-    checker.conclude();
-    checker.journal.into_outcome()
+    journal.into_outcome()
 }
 
 #[test]
 fn b144_groups_lose_nothing_whoever_comes_goes_crashes_or_is_cut_off() {
     seeds::each("b144_groups", 120, |seed| {
-        simulate(seed, Application::PollLoop)
+        // Every third seed of each protocol is in order.
+        let setup = Setup::of(seed, seed % 9 >= 6, TICK);
+        let checker = GroupChecker::new(PARTITIONS as usize, setup.in_order);
+        simulate(setup, checker, member::run, churn::direct)
     });
 }
 
 #[test]
-fn processors_lose_and_reorder_nothing() {
-    seeds::each("processors", 9, |seed| {
-        simulate(seed, Application::Processor)
-    });
+fn processors_lose_reorder_and_starve_nothing() {
+    seeds::each("processors", 12, processor::simulate);
 }

@@ -9,7 +9,7 @@ use turmoil::Sim;
 
 use crate::network::{Cuts, Doors, host_of};
 
-/// Messages on the network arrive at multiples of this; within a host time is finer.
+/// The usual tick. Messages on the network arrive at multiples of it; within a host time is finer.
 pub(crate) const TICK: Duration = Duration::from_millis(5);
 
 /// What only the loop can do, asked for by what runs within.
@@ -53,12 +53,12 @@ pub(crate) struct World {
 
 impl World {
     /// The hosts of so many nodes, all down.
-    pub(crate) fn new(seed: u64, nodes: i32) -> Self {
+    pub(crate) fn new(seed: u64, nodes: i32, tick: Duration) -> Self {
         let mut builder = turmoil::Builder::new();
         let sim = builder
             .rng_seed(seed)
             .epoch(SystemTime::UNIX_EPOCH)
-            .tick_duration(TICK)
+            .tick_duration(tick)
             // whoever directs ends earlier
             .simulation_duration(Duration::from_secs(86_400))
             .min_message_latency(Duration::ZERO)

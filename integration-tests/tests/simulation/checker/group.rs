@@ -1,12 +1,11 @@
 use std::collections::BTreeMap;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 
-use consumer_app::processor::Delivery;
 use consumer_app::{Records, TopicPartition};
-use integration_tests::{Call, KeyOrder};
 
+use super::Checker;
 use super::journal::{Journal, now};
+use super::owners::Owners;
 
 /// How much later than it happened a commit may have been noticed.
 const NOTICED_WITHIN: Duration = Duration::from_millis(30);
@@ -18,11 +17,9 @@ const NOTICED_WITHIN: Duration = Duration::from_millis(30);
 ///   gap: so a record comes twice only if nobody had committed it;
 /// - a member gives nothing of a partition that it does not have;
 /// - what is committed never goes back, and never passes an unprocessed record;
-/// - the handlers of a processor run only while it has their partition, and in [`KeyOrder`];
 /// - where members only come and leave in order, every record is processed once, and nobody is assigned what another one has.
 pub(crate) struct GroupChecker {
     pub(crate) journal: Journal,
-    pub(crate) key_order: KeyOrder,
     exactly_once: bool,
     /// By partition: how often each offset was processed.
     processed: Vec<Vec<u32>>,
@@ -33,8 +30,7 @@ pub(crate) struct GroupChecker {
     committed: Vec<Vec<(Duration, i64)>>,
     /// When each member last asked for records. What it is told of then may have happened since.
     asked: BTreeMap<String, Duration>,
-    /// Who has which partition.
-    held: BTreeMap<(i32, String), Run>,
+    owners: Owners<Run>,
     /// Runs that have begun.
     starts: Vec<Start>,
 }
@@ -58,14 +54,13 @@ impl GroupChecker {
     pub(crate) fn new(partitions: usize, exactly_once: bool) -> Self {
         Self {
             journal: Journal::default(),
-            key_order: KeyOrder::default(),
             exactly_once,
             processed: vec![Vec::new(); partitions],
             different: 0,
             produced: 0,
             committed: vec![vec![(Duration::ZERO, 0)]; partitions],
             asked: BTreeMap::new(),
-            held: BTreeMap::new(),
+            owners: Owners::new(exactly_once),
             starts: Vec::new(),
         }
     }
@@ -77,41 +72,18 @@ impl GroupChecker {
     }
 
     pub(crate) fn assigned(&mut self, member: &str, partitions: &[TopicPartition]) {
-        let assigned = numbers(partitions);
-        self.journal
-            .note(format_args!("{member} is assigned {assigned:?}"));
-        for partition in assigned {
-            self.key_order.assigned(id(member), partition);
-            let others = self.held.keys().filter(|(held, _)| *held == partition);
-            let others: Vec<_> = others.map(|(_, member)| member.clone()).collect();
-            if self.exactly_once && !others.is_empty() {
-                self.journal.violation(format_args!(
-                    "{member} is assigned {partition}, which {others:?} has"
-                ));
-            }
-            let run = Run {
-                assigned: self.asked.get(member).copied().unwrap_or_default(),
-                next: None,
-            };
-            self.held.insert((partition, member.to_owned()), run);
-        }
+        let assigned = self.asked.get(member).copied().unwrap_or_default();
+        let run = || Run {
+            assigned,
+            next: None,
+        };
+        self.owners
+            .assigned(&mut self.journal, member, partitions, run);
     }
 
     /// A listener was told that these go, in whatever way.
     pub(crate) fn gone(&mut self, member: &str, how: &str, partitions: &[TopicPartition]) {
-        let gone = numbers(partitions);
-        self.journal.note(format_args!("{member}: {how} {gone:?}"));
-        if self.exactly_once && how == "lost" {
-            self.journal
-                .violation(format_args!("{member} lost {gone:?}"));
-        }
-        for partition in gone {
-            if self.held.remove(&(partition, member.to_owned())).is_none() {
-                self.journal.violation(format_args!(
-                    "{member} {how} {partition}, which it does not have"
-                ));
-            }
-        }
+        self.owners.gone(&mut self.journal, member, how, partitions);
     }
 
     /// A poll has ended.
@@ -125,7 +97,7 @@ impl GroupChecker {
             let (partition, offset) = (record.partition(), record.offset());
             let (_, last) = came.entry(partition).or_insert((offset, offset));
             *last = offset;
-            let Some(run) = self.held.get_mut(&(partition, member.to_owned())) else {
+            let Some(run) = self.owners.get_mut(member, record.topic_partition()) else {
                 self.journal.violation(format_args!(
                     "{member} gives offset {offset} of {partition}, which it does not have"
                 ));
@@ -170,40 +142,6 @@ impl GroupChecker {
         }
     }
 
-    pub(crate) fn call_started(&mut self, member: &str, record: &Delivery, key: i64) -> Call {
-        let call = Call {
-            member: id(member),
-            partition: record.partition(),
-            offset: record.offset(),
-            key,
-        };
-        let ordered = self.key_order.started(call);
-        self.check_call(member, "starts", call, ordered);
-        call
-    }
-
-    pub(crate) fn call_finished(&mut self, member: &str, call: Call) {
-        let ordered = self.key_order.finished(call);
-        self.check_call(member, "finishes", call, ordered);
-        self.processed_one(call.partition, call.offset);
-    }
-
-    fn check_call(&mut self, member: &str, event: &str, call: Call, ordered: anyhow::Result<()>) {
-        let line = format!(
-            "{member} {event} offset {} of {}",
-            call.offset, call.partition
-        );
-        match ordered {
-            Err(error) => self.journal.violation(format_args!("{line}: {error}")),
-            Ok(()) if self.held.contains_key(&(call.partition, member.to_owned())) => {
-                self.journal.note(line)
-            }
-            Ok(()) => self
-                .journal
-                .violation(format_args!("{line}, which it does not have")),
-        }
-    }
-
     /// The group has committed this; told again and again.
     pub(crate) fn committed(&mut self, partition: i32, offset: i64) {
         let Some(history) = self.committed.get_mut(index(partition)) else {
@@ -226,21 +164,6 @@ impl GroupChecker {
         if offset < before {
             self.journal.violation(format_args!(
                 "committed of {partition} went back from {before} to {offset}"
-            ));
-        }
-    }
-
-    /// A member has ended: `in_order`, after which it must have been told of everything that goes, or not.
-    pub(crate) fn ended(&mut self, member: &str, in_order: bool) {
-        self.journal.note(format_args!(
-            "{member} {}",
-            if in_order { "has closed" } else { "is gone" }
-        ));
-        let left = self.held.extract_if(.., |(_, holder), _| holder == member);
-        let left: Vec<_> = left.map(|((partition, _), _)| partition).collect();
-        if in_order && !left.is_empty() {
-            self.journal.violation(format_args!(
-                "{member} has closed and was not told that {left:?} go"
             ));
         }
     }
@@ -297,14 +220,14 @@ impl GroupChecker {
     }
 }
 
-fn id(member: &str) -> u64 {
-    BuildHasherDefault::<DefaultHasher>::new().hash_one(member)
-}
+impl Checker for GroupChecker {
+    fn journal(&mut self) -> &mut Journal {
+        &mut self.journal
+    }
 
-fn numbers(partitions: &[TopicPartition]) -> Vec<i32> {
-    let mut numbers: Vec<_> = partitions.iter().map(TopicPartition::partition).collect();
-    numbers.sort_unstable();
-    numbers
+    fn ended(&mut self, member: &str, in_order: bool) {
+        self.owners.ended(&mut self.journal, member, in_order);
+    }
 }
 
 fn index(partition: i32) -> usize {

@@ -8,9 +8,8 @@ use consumer_app::{
 };
 use tokio::time::sleep;
 
-use super::{
-    Application, GROUP, Group, MEMBERS, NODES, Protocol, SESSION_TIMEOUT, TOPIC, processor,
-};
+use super::{GROUP, Group, MEMBERS, NODES, Protocol, SESSION_TIMEOUT, TOPIC};
+use crate::checker::Checker;
 use crate::network::{Dial, PORT, host_of as node_of};
 
 /// The host of a slot's members.
@@ -45,6 +44,15 @@ pub(super) struct Members {
 }
 
 impl Members {
+    /// The name of the slot's next member, if one is wanted.
+    pub(super) fn start(&mut self, slot: usize) -> Option<String> {
+        (self.states[slot] == State::Wanted).then(|| {
+            self.states[slot] = State::Running;
+            self.counts[slot] += 1;
+            format!("{slot}.{}", self.counts[slot])
+        })
+    }
+
     pub(super) fn cut(&mut self, slot: usize) {
         self.cut[slot] = true;
         self.was_cut[slot] = true;
@@ -100,44 +108,30 @@ impl Habits {
     }
 }
 
-/// What a slot's host runs.
-pub(super) async fn run(group: Group, slot: usize) -> turmoil::Result {
-    let number = {
-        let mut members = group.members.borrow_mut();
-        if members.states[slot] != State::Wanted {
-            return Ok(());
-        }
-        members.states[slot] = State::Running;
-        members.counts[slot] += 1;
-        members.counts[slot]
-    };
-    let name = format!("{slot}.{number}");
-    if group.setup.application == Application::Processor {
-        processor::run(&group, slot, &name).await;
-        group.members.borrow_mut().states[slot] = State::Free;
-        return Ok(());
-    }
+/// Runs a poll loop until the member must leave.
+pub(super) async fn run(group: &Group, slot: usize, name: &str) -> turmoil::Result {
+    let number = group.members.borrow().counts[slot];
     let seed = group.setup.seed << 16 | (slot as u64) << 8 | number;
     let habits = Habits::drawn(&mut fastrand::Rng::with_seed(seed), group.setup.in_order);
     group
         .checker()
         .journal
         .note(format_args!("{name} starts, {habits:?}"));
-    let mut consumer = builder(&group, slot, &name, habits).spawn_local()?;
+    let mut consumer = builder(group, slot, name, habits).spawn_local()?;
     consumer.subscribe([TOPIC]).await?;
     let mut polls = 0;
     while group.members.borrow().states[slot] == State::Running {
         let polled = consumer.poll(habits.patience).await;
-        group.checker().polled(&name);
+        group.checker().polled(name);
         match polled {
             Ok(records) => {
-                group.checker().given(&name, &records);
+                group.checker().given(name, &records);
                 if !group.members.borrow().hurry {
                     sleep(habits.work).await;
                 }
                 group.checker().processed(&records);
             }
-            Err(error) => failed(&group, &name, "poll", &error),
+            Err(error) => failed(group, name, "poll", &error),
         }
         polls += 1;
         let commits = match habits.commits {
@@ -146,7 +140,7 @@ pub(super) async fn run(group: Group, slot: usize) -> turmoil::Result {
             Commits::Seldom(every) => polls % every == 0,
         };
         if commits && let Err(error) = consumer.commit().await {
-            failed(&group, &name, "commit", &error);
+            failed(group, name, "commit", &error);
         }
     }
     {
@@ -156,8 +150,7 @@ pub(super) async fn run(group: Group, slot: usize) -> turmoil::Result {
     consumer.close(Duration::from_secs(5)).await?;
     // who cannot commit in time is not waited for
     let in_order = !group.members.borrow().was_cut[slot];
-    group.checker().ended(&name, in_order);
-    group.members.borrow_mut().states[slot] = State::Free;
+    group.checker().ended(name, in_order);
     Ok(())
 }
 
@@ -174,7 +167,13 @@ fn failed(group: &Group, name: &str, what: &str, error: &Error) {
 }
 
 fn builder(group: &Group, slot: usize, name: &str, habits: Habits) -> ConsumerBuilder {
-    let builder = connected(group, slot, name, habits.on_revoke)
+    let builder = connected(group, slot, name)
+        .set("auto.offset.reset", "earliest")
+        .rebalance_listener(Listener {
+            checker: Arc::clone(&group.checker),
+            name: name.to_owned(),
+            commits: habits.on_revoke,
+        })
         .set("max.poll.records", &habits.max_poll_records.to_string());
     match habits.commits {
         Commits::Automatically(every) => {
@@ -185,12 +184,7 @@ fn builder(group: &Group, slot: usize, name: &str, habits: Habits) -> ConsumerBu
 }
 
 /// The settings that poll loops and processors share.
-pub(super) fn connected(
-    group: &Group,
-    slot: usize,
-    name: &str,
-    commit_on_revoke: bool,
-) -> ConsumerBuilder {
+pub(super) fn connected<C>(group: &Group<C>, slot: usize, name: &str) -> ConsumerBuilder {
     let servers: Vec<_> = (1..=NODES)
         .map(|node| format!("{}:{PORT}", node_of(node)))
         .collect();
@@ -198,7 +192,6 @@ pub(super) fn connected(
         .bootstrap_servers(&servers.join(","))
         .group_id(GROUP)
         .client_id(name)
-        .set("auto.offset.reset", "earliest")
         .set("request.timeout.ms", "4000")
         .set("default.api.timeout.ms", "8000")
         .set("socket.connection.setup.timeout.ms", "2000")
@@ -206,12 +199,7 @@ pub(super) fn connected(
         .connector(Arc::new(Dial {
             client: host_of(slot),
             cuts: group.cuts.clone(),
-        }))
-        .rebalance_listener(Listener {
-            checker: Arc::clone(&group.checker),
-            name: name.to_owned(),
-            commits: commit_on_revoke,
-        });
+        }));
     let classic = |strategy: &str| {
         [
             ("group.protocol", "classic".to_owned()),

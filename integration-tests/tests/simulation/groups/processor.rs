@@ -1,21 +1,143 @@
-//! A member that runs a processor. Its handlers take uneven time, fail, time out and produce dead letters.
+//! A group of processors, while operators and brokers change the cluster under it. See [`ProcessorChecker`] for what must hold at
+//! all times, and [`director`] for the phases of a run.
 
-pub(super) mod broker;
+mod broker;
+mod director;
+mod listener;
+mod member;
+mod operator;
+mod workload;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use consumer_app::processor::{BoxError, Delivery, Order, Permanent, ProcessorError};
-use consumer_app::{Error, GroupError};
-use integration_tests::Call;
-use tokio::time::sleep;
+use consumer_app::TopicPartition;
+use consumer_app::processor::Order;
 
-use super::member::{self, State};
-use super::{Group, TOPIC};
-use crate::checker::group::GroupChecker;
+use self::workload::Sizes;
+use super::Setup;
+use crate::checker::log::Reset;
+use crate::checker::processor::ProcessorChecker;
+use crate::seeds::Outcome;
 
+type Group = super::Group<ProcessorChecker>;
+
+/// The processed topics and their partition counts.
+const TOPICS: [(&str, i32); 2] = [("t", 6), ("u", 2)];
 const DEAD_LETTERS: &str = "dead";
-const HANDLER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Most of a run's CPU time is spent per tick.
+const TICK: Duration = Duration::from_millis(10);
+
+/// What can go wrong in a run. Each level includes the previous ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Trouble {
+    /// Handlers are slow or fail, and nothing else.
+    None,
+    /// Members join and close, leaders move, quotas apply, and whatever the [`Plan`] adds.
+    Graceful,
+    /// Members crash and are cut off, and requests fail.
+    Faults,
+}
+
+/// What a seed simulates.
+#[derive(Clone, Copy, Debug)]
+struct Plan {
+    trouble: Trouble,
+    reset: Reset,
+    order: Order,
+    sizes: Sizes,
+    /// An operator deletes records, and resets or removes the offsets of the empty group.
+    changes_offsets: bool,
+    deletes_topics: bool,
+    /// The brokers support OffsetCommit v10, which names topics by id.
+    commits_by_id: bool,
+    listeners_seek: bool,
+    has_stuck_partitions: bool,
+}
+
+impl Plan {
+    fn of(seed: u64) -> Self {
+        // Twelve consecutive seeds combine each level with each protocol.
+        let trouble = match seed / 3 % 4 {
+            0 | 1 => Trouble::Faults,
+            2 => Trouble::Graceful,
+            _ => Trouble::None,
+        };
+        let sometimes = |percent| trouble > Trouble::None && fastrand::u8(..100) < percent;
+        Self {
+            trouble,
+            reset: if fastrand::u8(..3) == 0 {
+                Reset::Latest
+            } else {
+                Reset::Earliest
+            },
+            order: match seed % 7 {
+                0 => Order::Partition,
+                1 => Order::Unordered,
+                _ => Order::Key,
+            },
+            sizes: Sizes::random(),
+            changes_offsets: sometimes(50),
+            deletes_topics: sometimes(40),
+            commits_by_id: fastrand::bool(),
+            listeners_seek: sometimes(40),
+            has_stuck_partitions: sometimes(50),
+        }
+    }
+}
+
+/// The service that the handlers call.
+#[derive(Debug, Default)]
+struct Dependency {
+    outages: BTreeMap<TopicPartition, Keys>,
+    /// No call is slow, or fails except by an outage.
+    is_fast: bool,
+}
+
+/// The keys of a partition that an outage affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Keys {
+    All,
+    One(i64),
+}
+
+impl Dependency {
+    fn is_down(&self, partition: &TopicPartition, key: i64) -> bool {
+        let keys = self.outages.get(partition);
+        keys.is_some_and(|keys| [Keys::All, Keys::One(key)].contains(keys))
+    }
+}
+
+pub(super) fn simulate(seed: u64) -> Outcome {
+    let plan = Plan::of(seed);
+    let setup = Setup::of(seed, plan.trouble < Trouble::Faults, TICK);
+    let checker = ProcessorChecker::new(&partitions(), plan.reset, setup.in_order);
+    let dependency = Arc::<Mutex<Dependency>>::default();
+    let called = Arc::clone(&dependency);
+    super::simulate(
+        setup,
+        checker,
+        async move |group: &Group, slot: usize, name: &str| {
+            member::run(group, plan, &called, slot, name).await
+        },
+        async move |group, net| director::direct(group, net, plan, dependency).await,
+    )
+}
+
+fn partitions() -> Vec<TopicPartition> {
+    let of_topic = |(topic, count)| (0..count).map(move |index| TopicPartition::new(topic, index));
+    TOPICS.into_iter().flat_map(of_topic).collect()
+}
+
+/// Between one and all partitions.
+fn some_partitions() -> Vec<TopicPartition> {
+    let mut partitions = partitions();
+    fastrand::shuffle(&mut partitions);
+    partitions.truncate(fastrand::usize(1..=partitions.len()));
+    partitions
+}
 
 fn is_poison(offset: i64) -> bool {
     offset % 23 == 7
@@ -23,115 +145,4 @@ fn is_poison(offset: i64) -> bool {
 
 fn millis(range: std::ops::Range<u64>) -> Duration {
     Duration::from_millis(fastrand::u64(range))
-}
-
-/// Runs until the member must leave. Like a supervisor, it restarts a processor that an outage has stopped.
-pub(super) async fn run(group: &Group, slot: usize, name: &str) {
-    let is_running = || group.members.borrow().states[slot] == State::Running;
-    let graceful = group.setup.in_order;
-    let order = match group.setup.seed % 7 {
-        0 => Order::Partition,
-        1 => Order::Unordered,
-        _ => Order::Key,
-    };
-    while is_running() {
-        // The small budget holds one large record per partition, so partitions are paused and resumed.
-        let memory = if fastrand::bool() {
-            "1048576"
-        } else {
-            "8388608"
-        };
-        let processor = member::connected(group, slot, name, false)
-            .set("buffer.memory", memory)
-            .processor([TOPIC])
-            .local()
-            .order(order)
-            .concurrency(fastrand::usize(4..32))
-            .handler_timeout(HANDLER_TIMEOUT)
-            .retry_backoff(millis(1..400), Duration::from_secs(1))
-            .commit_interval(millis(50..2_000))
-            .drain_timeout(if graceful {
-                3 * HANDLER_TIMEOUT
-            } else {
-                millis(0..1_500)
-            })
-            .dead_letter_topic(DEAD_LETTERS)
-            .shutdown_on(async {
-                while is_running() {
-                    sleep(Duration::from_millis(50)).await;
-                }
-            });
-        group.checker().journal.note(format_args!(
-            "{name} starts with {memory} bytes, {processor:?}"
-        ));
-        let (checker, member) = (Arc::clone(&group.checker), name.to_owned());
-        let result = processor
-            .run(move |record| handle(Arc::clone(&checker), member.clone(), order, record))
-            .await;
-        let mut checker = group.checker();
-        if let Err(error) = result {
-            let line = format_args!("{name} stopped: {error}");
-            if !graceful && is_caused_by_outage(&error, !is_running()) {
-                checker.journal.note(line);
-            } else {
-                checker.journal.violation(line);
-                break;
-            }
-        }
-        checker.ended(name, graceful);
-    }
-}
-
-/// Only a dead letter that times out, or the final commit of a leaving member, may fail.
-fn is_caused_by_outage(error: &ProcessorError, is_leaving: bool) -> bool {
-    match error {
-        ProcessorError::DeadLetterFailed { cause, .. } => {
-            cause.to_string().contains("default.api.timeout.ms")
-        }
-        ProcessorError::Consumer(Error::Group(error))
-            if matches!(**error, GroupError::CommitFailed { .. }) =>
-        {
-            is_leaving
-        }
-        ProcessorError::Consumer(error) => is_leaving && error.is_retriable(),
-        _ => false,
-    }
-}
-
-async fn handle(
-    checker: Arc<Mutex<GroupChecker>>,
-    member: String,
-    order: Order,
-    record: Delivery,
-) -> Result<(), BoxError> {
-    let key = match order {
-        Order::Partition => 0,
-        Order::Unordered => record.offset(),
-        _ => record.key_str()?.ok_or("no key")?.parse()?,
-    };
-    let call = checker.lock().unwrap().call_started(&member, &record, key);
-    let _running = Running(&checker, call);
-    sleep(millis(0..40)).await;
-    match fastrand::u8(..100) {
-        0 if record.attempt() < 3 => std::future::pending().await,
-        1..5 if record.attempt() < 3 => return Err("a transient failure".into()),
-        5..8 => sleep(millis(100..900)).await,
-        _ => {}
-    }
-    checker.lock().unwrap().call_finished(&member, call);
-    if is_poison(record.offset()) {
-        return Err(Permanent::new("poison").into());
-    }
-    Ok(())
-}
-
-/// Releases the key however the call ends.
-struct Running<'a>(&'a Mutex<GroupChecker>, Call);
-
-impl Drop for Running<'_> {
-    fn drop(&mut self) {
-        if let Ok(mut checker) = self.0.lock() {
-            checker.key_order.aborted(self.1);
-        }
-    }
 }

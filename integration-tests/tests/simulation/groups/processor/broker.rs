@@ -6,34 +6,44 @@ use std::time::Duration;
 
 use consumer_app::{Consumer, OffsetReset, TopicPartition};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
-use super::{DEAD_LETTERS, is_poison, millis};
-use crate::groups::{CHURN, GROUP, Group, LIMIT, NODES, PARTITIONS, TOPIC};
+use super::{DEAD_LETTERS, Group, is_poison, millis, partitions, workload};
+use crate::groups::{GROUP, NODES};
 use crate::network::Dial;
 
-const LETTER_PARTITIONS: i32 = 3;
+pub(super) const LETTER_PARTITIONS: i32 = 3;
 
-/// Creates the dead-letter topic, then moves leaders. Unless the run is graceful, it also fails requests.
-pub(in crate::groups) async fn disturb(group: Group, broker: TestBroker) -> turmoil::Result {
-    broker.create_topic(DEAD_LETTERS, LETTER_PARTITIONS)?;
-    let end = Instant::now() + CHURN;
+/// Moves leaders and enforces quotas until `end`. Unless the run is graceful, it also fails requests.
+pub(super) async fn disturb(group: Group, broker: TestBroker, end: Instant) -> turmoil::Result {
     while Instant::now() < end {
         let node = fastrand::i32(1..=NODES);
-        match fastrand::u8(..if group.setup.in_order { 2 } else { 10 }) {
-            0 => broker.move_leader(TOPIC, fastrand::i32(0..PARTITIONS), node)?,
-            1 => broker.move_leader(DEAD_LETTERS, fastrand::i32(0..LETTER_PARTITIONS), node)?,
-            2 => broker.move_coordinator(GROUP, node)?,
-            _ => {
-                let fault = fault();
-                group.checker().journal.note(format_args!("{fault:?}"));
-                broker.inject(fault);
+        let inject = |fault: Fault| {
+            group.checker().journal.note(format_args!("{fault:?}"));
+            broker.inject(fault);
+        };
+        match fastrand::u8(..if group.setup.in_order { 3 } else { 12 }) {
+            0 => {
+                let partition = fastrand::choice(partitions()).ok_or("no partitions")?;
+                if group.checker().log(&partition).is_some() {
+                    broker.move_leader(partition.topic(), partition.partition(), node)?;
+                }
             }
+            1 => broker.move_leader(DEAD_LETTERS, fastrand::i32(0..LETTER_PARTITIONS), node)?,
+            // A byte quota throttles fetches, and a request quota any request.
+            2 => inject(quota().on(ApiKey::Fetch)),
+            3 => inject(quota().node(node)),
+            4 => broker.move_coordinator(GROUP, node)?,
+            _ => inject(fault()),
         }
-        sleep(millis(200..2_000)).await;
+        sleep_until(end.min(Instant::now() + millis(200..2_000))).await;
     }
     broker.clear_faults();
     Ok(())
+}
+
+fn quota() -> Fault {
+    Fault::throttle(millis(50..3_000)).times(fastrand::u32(1..6))
 }
 
 fn fault() -> Fault {
@@ -57,31 +67,17 @@ fn fault() -> Fault {
     fault.on(api).times(fastrand::u32(1..4))
 }
 
-/// Every partition is committed to its end, and exactly the poison records are dead letters: once each in a graceful run.
-pub(in crate::groups) async fn verify(group: &Group, broker: &TestBroker) -> turmoil::Result {
-    let (mut expected, deadline) = (Vec::new(), Instant::now() + LIMIT);
-    for partition in 0..PARTITIONS {
-        let end = broker.offsets(TOPIC, partition)?.high_watermark;
-        while broker
-            .committed(GROUP, TOPIC, partition)
-            .is_none_or(|committed| committed.offset != end)
-        {
-            if Instant::now() > deadline {
-                return Err(format!("partition {partition} was not committed up to {end}").into());
-            }
-            sleep(Duration::from_millis(50)).await;
-        }
-        expected.extend(
-            (0..end)
-                .filter(|offset| is_poison(*offset))
-                .map(|offset| (i64::from(partition), offset)),
-        );
-    }
+/// Exactly the poison records are dead letters: once each where no record may be repeated.
+pub(super) async fn verify_dead_letters(group: &Group, broker: &TestBroker) -> turmoil::Result {
     let mut letters = dead_letters(group, broker).await?;
-    for record in expected {
-        let count = letters.remove(&record).unwrap_or(0);
-        if count == 0 || (count > 1 && group.setup.in_order) {
-            return Err(format!("{record:?} has {count} dead letters").into());
+    let checker = group.checker();
+    for (id, log) in checker.logs().iter().enumerate() {
+        for offset in (0..log.end()).filter(|offset| is_poison(*offset)) {
+            let count = letters.remove(&(id, offset)).unwrap_or(0);
+            let is_missing = count == 0 && !log.was_excused(offset);
+            if is_missing || (count > 1 && group.setup.in_order && !log.is_disturbed()) {
+                return Err(format!("offset {offset} of {log} has {count} dead letters").into());
+            }
         }
     }
     if !letters.is_empty() {
@@ -90,11 +86,11 @@ pub(in crate::groups) async fn verify(group: &Group, broker: &TestBroker) -> tur
     Ok(())
 }
 
-/// The number of letters by original partition and offset.
+/// The number of letters by original log and offset.
 async fn dead_letters(
     group: &Group,
     broker: &TestBroker,
-) -> turmoil::Result<BTreeMap<(i64, i64), u32>> {
+) -> turmoil::Result<BTreeMap<(usize, i64), u32>> {
     let mut remaining = BTreeMap::new();
     for partition in 0..LETTER_PARTITIONS {
         let end = broker.offsets(DEAD_LETTERS, partition)?.high_watermark;
@@ -113,13 +109,8 @@ async fn dead_letters(
     let mut letters = BTreeMap::new();
     while !remaining.is_empty() {
         for record in &consumer.poll(Duration::from_secs(1)).await? {
-            let number = |name| {
-                str::from_utf8(record.headers().last(name)?.value()?)
-                    .ok()?
-                    .parse()
-                    .ok()
-            };
-            let origin = number("__dlq.errors.partition").zip(number("__dlq.errors.offset"));
+            let offset = workload::number(record.headers(), "__dlq.errors.offset");
+            let origin = workload::number(record.headers(), workload::LOG_HEADER).zip(offset);
             *letters
                 .entry(origin.ok_or("a dead letter lacks its origin")?)
                 .or_default() += 1;

@@ -1,0 +1,102 @@
+//! Which member owns which partition, according to the rebalance listeners.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use consumer_app::TopicPartition;
+
+use super::journal::Journal;
+
+/// Keeps a `T` for each ownership.
+pub(super) struct Owners<T> {
+    /// No partition is lost or has two owners.
+    is_exclusive: bool,
+    /// These are exempt, because a deleted topic and its successor are assigned separately under one name.
+    deleted_topics: BTreeSet<String>,
+    owners: BTreeMap<TopicPartition, BTreeMap<String, T>>,
+}
+
+impl<T> Owners<T> {
+    pub(super) const fn new(is_exclusive: bool) -> Self {
+        Self {
+            is_exclusive,
+            deleted_topics: BTreeSet::new(),
+            owners: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn topic_deleted(&mut self, topic: &str) {
+        self.deleted_topics.insert(topic.to_owned());
+    }
+
+    pub(super) fn assigned(
+        &mut self,
+        journal: &mut Journal,
+        member: &str,
+        partitions: &[TopicPartition],
+        state: impl Fn() -> T,
+    ) {
+        journal.note(format_args!("{member} is assigned {}", names(partitions)));
+        for partition in partitions {
+            let is_exclusive =
+                self.is_exclusive && !self.deleted_topics.contains(partition.topic());
+            let owners = self.owners.entry(partition.clone()).or_default();
+            if let Some(other) = owners.keys().next().filter(|_| is_exclusive) {
+                journal.violation(format_args!(
+                    "{member} is assigned {partition}, which {other} owns"
+                ));
+            }
+            owners.insert(member.to_owned(), state());
+        }
+    }
+
+    /// The partitions were revoked or lost, as `how` says.
+    pub(super) fn gone(
+        &mut self,
+        journal: &mut Journal,
+        member: &str,
+        how: &str,
+        partitions: &[TopicPartition],
+    ) {
+        journal.note(format_args!("{member}: {how} {}", names(partitions)));
+        if self.is_exclusive && how == "lost" {
+            journal.violation(format_args!("{member} lost {}", names(partitions)));
+        }
+        for partition in partitions {
+            let owners = self.owners.get_mut(partition);
+            if owners.and_then(|owners| owners.remove(member)).is_none() {
+                journal.violation(format_args!(
+                    "{member} {how} {partition}, which it does not own"
+                ));
+            }
+        }
+    }
+
+    pub(super) fn ended(&mut self, journal: &mut Journal, member: &str, in_order: bool) {
+        let how = if in_order { "has closed" } else { "is gone" };
+        journal.note(format_args!("{member} {how}"));
+        for (partition, owners) in &mut self.owners {
+            if owners.remove(member).is_some() && in_order {
+                journal.violation(format_args!(
+                    "{member} has closed without a revocation of {partition}"
+                ));
+            }
+        }
+    }
+
+    pub(super) fn get_mut(&mut self, member: &str, partition: &TopicPartition) -> Option<&mut T> {
+        self.owners.get_mut(partition)?.get_mut(member)
+    }
+
+    pub(super) fn of(&self, partition: &TopicPartition) -> impl Iterator<Item = &T> {
+        self.owners
+            .get(partition)
+            .into_iter()
+            .flat_map(BTreeMap::values)
+    }
+}
+
+fn names(partitions: &[TopicPartition]) -> String {
+    let mut names: Vec<_> = partitions.iter().map(ToString::to_string).collect();
+    names.sort_unstable();
+    format!("[{}]", names.join(", "))
+}
