@@ -1,4 +1,5 @@
-//! The shell of metadata: control connections, one future a question, answers into the machine.
+//! The shell around [`MetadataMachine`]. It owns the control connections, runs one future per request and passes each result to
+//! the machine.
 
 mod report;
 
@@ -27,12 +28,12 @@ use tokio::sync::oneshot;
 use tracing::{debug, info, warn};
 
 use super::codec;
-use super::listing::{Answer, TopicList};
-use super::lookups::Asked;
+use super::listing::{ListingResult, TopicList};
+use super::lookups::PartitionLookup;
 use super::machine::{Effect, MetadataConfig, MetadataMachine};
 use super::partition_counts::PartitionsUnknown;
 use super::queries::{Listed, OffsetsUnknown, QueryId};
-use super::turns::Topics;
+use super::request_queue::Topics;
 use super::view::View;
 use crate::messages::{
     FetchStalled, LeaderUnknown, LeadersTold, NodeReached, RefreshMetadata, SnapshotChanged,
@@ -46,12 +47,12 @@ const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 /// The tracing target, which log filters on `consumer_app` must match.
 const LOG: &str = "consumer_app::metadata::actor";
 
-/// What metadata asks with.
+/// The settings for the metadata actor's connections and requests.
 #[derive(Clone)]
 pub struct Options {
     /// `client.id`.
     pub client_id: Arc<str>,
-    /// `isolation.level`: the end of a partition depends on it.
+    /// `isolation.level`, which determines the end offset of a partition.
     pub isolation_level: IsolationLevel,
     /// `allow.auto.create.topics`.
     pub auto_create: bool,
@@ -61,24 +62,25 @@ pub struct Options {
     pub request_timeout: Duration,
     /// `connections.max.idle.ms`.
     pub max_idle: Option<Duration>,
-    /// Makes connections.
+    /// Opens connections.
     pub connector: Arc<dyn Connect>,
 }
 
-/// Whom metadata tells.
+/// The recipients of the metadata actor's messages.
+#[doc(alias = "recipients")]
 #[derive(Debug, Clone)]
 pub struct Neighbours {
-    /// Whoever looks at the cluster.
+    /// The actors that receive each new cluster snapshot.
     pub snapshot: Vec<Recipient<SnapshotChanged>>,
-    /// Buffer.
+    /// The buffer, for the results of position lookups.
     pub found: Recipient<PositionsFound>,
-    /// Buffer.
+    /// The buffer, for the end offsets of leader epochs (KIP-320).
     pub epochs_end: Recipient<EpochsEnd>,
-    /// Buffer.
+    /// The buffer, for changed topic ids.
     pub recreated: Recipient<TopicIdChanged>,
-    /// Buffer.
+    /// The buffer, for partition errors that `poll` returns.
     pub report: Recipient<ReportError>,
-    /// Buffer.
+    /// The buffer, which wakes a waiting `poll` after a failure was passed to [`Status`].
     pub wake_reader: Recipient<WakeReader>,
 }
 
@@ -96,7 +98,7 @@ pub trait Status {
     fn topic_failed(&self, topic: Arc<str>, error: ErrorCode);
 }
 
-/// The actor; see the [module](super).
+/// The actor that maintains cluster metadata and looks up offsets. See the [crate documentation](crate).
 pub struct MetadataActor {
     machine: MetadataMachine,
     options: Options,
@@ -104,22 +106,22 @@ pub struct MetadataActor {
     status: Box<dyn Status>,
     connections: Pool,
     link_options: LinkOptions,
-    /// Who wants to know the partitions of a topic.
-    askers: HashMap<QueryId, oneshot::Sender<Result<usize, PartitionsUnknown>>>,
-    /// Who wants to know offsets.
+    /// The reply channels of pending [`AskPartitions`] calls.
+    partition_counts: HashMap<QueryId, oneshot::Sender<Result<usize, PartitionsUnknown>>>,
+    /// The reply channels of pending [`ListOffsets`] calls.
     queries: HashMap<QueryId, oneshot::Sender<Result<Listed, OffsetsUnknown>>>,
-    /// Who wants to know all topics.
-    listings: HashMap<QueryId, oneshot::Sender<Answer>>,
+    /// The reply channels of pending [`ListTopics`] calls.
+    listings: HashMap<QueryId, oneshot::Sender<ListingResult>>,
     next_query: QueryId,
     effects: Vec<Effect>,
     alarm: Alarm,
     vital: Vital,
     /// The failures that were logged, with the broker's id if it is known. Each is logged once, until its address responds.
-    said: HashMap<(Option<Address>, Discriminant<WireError>), Option<i32>>,
+    logged: HashMap<(Option<Address>, Discriminant<WireError>), Option<i32>>,
 }
 
 impl MetadataActor {
-    /// Creates the actor, which connects when it first needs to.
+    /// Creates the actor. It connects only when it has a request to send.
     pub fn new(
         config: MetadataConfig,
         options: Options,
@@ -137,18 +139,18 @@ impl MetadataActor {
             neighbours,
             status,
             connections: Pool::default(),
-            askers: HashMap::new(),
+            partition_counts: HashMap::new(),
             queries: HashMap::new(),
             listings: HashMap::new(),
             next_query: QueryId(0),
             effects: Vec::new(),
             alarm: Alarm::default(),
             vital: Vital::default(),
-            said: HashMap::new(),
+            logged: HashMap::new(),
         }
     }
 
-    /// The same, and whom `vital` tells hears if it ends unasked.
+    /// Makes the actor report a panic through `vital`.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -169,24 +171,24 @@ impl MetadataActor {
         self.effects = effects;
         let next_idle = self.connections.close_idle(now, self.options.max_idle);
         let next = self.machine.poll_timeout().into_iter().chain(next_idle);
-        self.alarm.set(next.min(), ctx, Self::ring);
+        self.alarm.set(next.min(), ctx, Self::on_alarm);
     }
 
-    fn ring(&mut self, ctx: &mut Context<Self>) {
+    fn on_alarm(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
     }
 
     fn perform(&mut self, effect: Effect, ctx: &mut Context<Self>) {
         match effect {
-            Effect::AskMetadata {
+            Effect::RequestMetadata {
                 peer,
                 topics,
                 may_create,
                 limit,
-            } => self.ask_metadata(peer, topics, may_create, limit, ctx),
-            Effect::AskOffsets { peer, asked } => self.ask_offsets(peer, asked, ctx),
-            Effect::AskEpochs { peer, asked } => self.ask_epochs(peer, asked, ctx),
+            } => self.send_metadata(peer, topics, may_create, limit, ctx),
+            Effect::RequestOffsets { peer, requested } => self.send_offsets(peer, requested, ctx),
+            Effect::RequestEpochs { peer, requested } => self.send_epochs(peer, requested, ctx),
             Effect::Publish(snapshot) => {
                 debug!(
                     target: LOG, brokers = snapshot.brokers.len(),
@@ -196,7 +198,7 @@ impl MetadataActor {
                 let is_broker =
                     |address: &Address| snapshot.brokers.values().any(|known| known == address);
                 self.connections.retain(is_broker);
-                self.said
+                self.logged
                     .retain(|(address, _), _| address.as_ref().is_none_or(is_broker));
                 for neighbour in &self.neighbours.snapshot {
                     neighbour.do_send(SnapshotChanged(Arc::clone(&snapshot)));
@@ -215,30 +217,30 @@ impl MetadataActor {
                     .report
                     .do_send(ReportError { partition, error });
             }
-            Effect::Unreachable(source) => self.tell(|status| status.unreachable(source)),
+            Effect::Unreachable(source) => self.report_to_poll(|status| status.unreachable(source)),
             Effect::Recovered(peer) => self.status.usable(&peer),
             Effect::Reachable => self.status.reachable(),
-            Effect::Unusable(source) => self.tell(|status| status.unusable(source)),
+            Effect::Unusable(source) => self.report_to_poll(|status| status.unusable(source)),
             Effect::Listed(query, result) => {
-                if let Some(asker) = self.queries.remove(&query) {
-                    // whoever stopped waiting does not mind
-                    let _ = asker.send(result);
+                if let Some(sender) = self.queries.remove(&query) {
+                    // The caller may have stopped waiting.
+                    let _ = sender.send(result);
                 }
             }
-            Effect::Topics(askers, list) => {
-                for asker in askers {
-                    if let Some(asker) = self.listings.remove(&asker) {
-                        let _ = asker.send(list.clone());
+            Effect::Topics(calls, list) => {
+                for call in calls {
+                    if let Some(sender) = self.listings.remove(&call) {
+                        let _ = sender.send(list.clone());
                     }
                 }
             }
             Effect::SubscriptionStalled(topic, error) => {
-                self.tell(|status| status.topic_failed(topic, error))
+                self.report_to_poll(|status| status.topic_failed(topic, error))
             }
             Effect::Partitions(query, count) => {
-                if let Some(asker) = self.askers.remove(&query) {
-                    // whoever stopped waiting does not mind
-                    let _ = asker.send(count);
+                if let Some(sender) = self.partition_counts.remove(&query) {
+                    // The caller may have stopped waiting.
+                    let _ = sender.send(count);
                 }
             }
             Effect::Missing(topic, error) => {
@@ -247,7 +249,7 @@ impl MetadataActor {
         }
     }
 
-    fn ask_metadata(
+    fn send_metadata(
         &mut self,
         peer: Peer,
         topics: Topics,
@@ -258,7 +260,7 @@ impl MetadataActor {
         let link = self.connections.link(peer.clone(), &self.link_options);
         let options = self.options.clone();
         let creates = options.auto_create && may_create;
-        let asking = async move {
+        let exchange = async move {
             let request = request_metadata(link, &options, peer.clone(), &topics, creates);
             if limit >= options.request_timeout {
                 tokio::pin!(request);
@@ -268,7 +270,7 @@ impl MetadataActor {
                 warn!(target: LOG, %peer, "no Metadata response yet; waiting for request.timeout.ms");
                 return request.await;
             }
-            // not a deadline of the connection, which would abort the lookups on it
+            // The failover timeout is not passed to the connection, because that would abort the lookups that share it.
             let response = tokio::time::timeout(limit, request).await;
             response.map_err(|_| WireError::NoResponse {
                 peer,
@@ -277,16 +279,16 @@ impl MetadataActor {
                 limit: "the failover timeout, which doubles with each attempt",
             })?
         };
-        ctx.spawn(wrap_future::<_, Self>(asking).map(|answer, actor, ctx| {
-            let result = answer.map(|(link, view)| {
-                actor.adopt(link);
+        ctx.spawn(wrap_future::<_, Self>(exchange).map(|outcome, actor, ctx| {
+            let result = outcome.map(|(link, view)| {
+                actor.keep_connection(link);
                 view
             });
             if let Err(WireError::NoResponse { peer, .. }) = &result {
                 actor.connections.retain(|address| *address != peer.address);
             }
             if let Err(error) = &result {
-                actor.complain(error);
+                actor.log_failure(error);
             }
             actor.run(ctx, |machine, now, effects| {
                 machine.refreshed(now, result, effects);
@@ -294,12 +296,17 @@ impl MetadataActor {
         }));
     }
 
-    fn ask_offsets(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
-        let asked: Arc<[Asked]> = asked.into();
+    fn send_offsets(
+        &mut self,
+        peer: Peer,
+        requested: Vec<PartitionLookup>,
+        ctx: &mut Context<Self>,
+    ) {
+        let requested: Arc<[PartitionLookup]> = requested.into();
         let link = self.connections.link(peer, &self.link_options);
         let options = self.options.clone();
-        let wanted = Arc::clone(&asked);
-        let asking = async move {
+        let wanted = Arc::clone(&requested);
+        let exchange = async move {
             let limit = options.request_timeout;
             let client = link.client().await?;
             let version = client.version::<ListOffsetsRequest>()?;
@@ -310,16 +317,16 @@ impl MetadataActor {
             Ok((link, offsets))
         };
         ctx.spawn(
-            wrap_future::<_, Self>(asking).map(move |answer, actor, ctx| {
-                let result = answer.map(|(link, offsets)| {
-                    actor.adopt(link);
+            wrap_future::<_, Self>(exchange).map(move |outcome, actor, ctx| {
+                let result = outcome.map(|(link, offsets)| {
+                    actor.keep_connection(link);
                     offsets
                 });
                 if let Err(error) = &result {
-                    actor.complain(error);
+                    actor.log_failure(error);
                 }
                 actor.run(ctx, |machine, now, effects| {
-                    machine.offsets(now, &asked, result, effects);
+                    machine.offsets(now, &requested, result, effects);
                 });
             }),
         );
@@ -330,11 +337,16 @@ impl MetadataActor {
         std::mem::replace(&mut self.next_query, next)
     }
 
-    fn ask_epochs(&mut self, peer: Peer, asked: Vec<Asked>, ctx: &mut Context<Self>) {
-        let request = codec::epochs_request(&asked);
+    fn send_epochs(
+        &mut self,
+        peer: Peer,
+        requested: Vec<PartitionLookup>,
+        ctx: &mut Context<Self>,
+    ) {
+        let request = codec::epochs_request(&requested);
         let link = self.connections.link(peer, &self.link_options);
         let options = self.options.clone();
-        let asking = async move {
+        let exchange = async move {
             let limit = options.request_timeout;
             let client = link.client().await?;
             let is_new = |version: &i16| *version >= codec::EPOCHS_FOR_CONSUMERS;
@@ -346,48 +358,48 @@ impl MetadataActor {
             Ok((link, response))
         };
         ctx.spawn(
-            wrap_future::<_, Self>(asking).map(move |answer, actor, ctx| {
-                let result = answer.map(|(link, response)| {
-                    actor.adopt(link);
+            wrap_future::<_, Self>(exchange).map(move |outcome, actor, ctx| {
+                let result = outcome.map(|(link, response)| {
+                    actor.keep_connection(link);
                     match response {
-                        Some(response) => codec::epochs(&response, &asked),
-                        None => vec![Ok(EpochAnswer::Unsupported); asked.len()],
+                        Some(response) => codec::epochs(&response, &requested),
+                        None => vec![Ok(EpochAnswer::Unsupported); requested.len()],
                     }
                 });
                 if let Err(error) = &result {
-                    actor.complain(error);
+                    actor.log_failure(error);
                 }
                 actor.run(ctx, |machine, now, effects| {
-                    machine.epochs(now, &asked, result, effects);
+                    machine.epochs(now, &requested, result, effects);
                 });
             }),
         );
     }
 
-    /// What concerns no partition in particular is told by `poll`.
-    fn tell(&self, report: impl FnOnce(&dyn Status)) {
+    /// Passes a failure that concerns no single partition to [`Status`], and wakes `poll` to return it.
+    fn report_to_poll(&self, report: impl FnOnce(&dyn Status)) {
         report(&*self.status);
         self.neighbours.wake_reader.do_send(WakeReader);
     }
 
-    /// A connection delivered a response.
-    fn adopt(&mut self, link: Link) {
-        let said = self.said.len();
+    /// Pools a connection that delivered a response, and ends the log suppression for its address.
+    fn keep_connection(&mut self, link: Link) {
+        let logged = self.logged.len();
         let address = Some(&link.peer().address);
-        self.said.retain(|(of, _), _| of.as_ref() != address);
-        if self.said.len() < said {
+        self.logged.retain(|(of, _), _| of.as_ref() != address);
+        if self.logged.len() < logged {
             info!(target: LOG, peer = %link.peer(), "metadata requests succeed again");
         }
         let now = tokio::time::Instant::now().into_std();
         self.connections.keep(now, link);
     }
 
-    /// What an address fails with is said once, until it answers.
-    fn complain(&mut self, error: &WireError) {
+    /// Logs a failure. Only the first of each kind per address is a warning, until that address responds again.
+    fn log_failure(&mut self, error: &WireError) {
         let address = error.peer().map(|peer| peer.address.clone());
         let key = (address, discriminant(error));
-        let is_new = !self.said.contains_key(&key);
-        let node = self.said.entry(key).or_default();
+        let is_new = !self.logged.contains_key(&key);
+        let node = self.logged.entry(key).or_default();
         *node = error.peer().and_then(|peer| peer.node).or(*node);
         if is_new {
             warn!(target: LOG, %error, "broker request failed; retrying with backoff");
@@ -397,7 +409,7 @@ impl MetadataActor {
     }
 }
 
-/// Milliseconds since 1970.
+/// Returns the Unix time in milliseconds.
 fn wall_clock() -> i64 {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     since.map_or(0, |since| {
@@ -499,7 +511,7 @@ impl Handler<LeadersTold> for MetadataActor {
 
     fn handle(&mut self, message: LeadersTold, ctx: &mut Context<Self>) {
         self.run(ctx, |machine, now, effects| {
-            machine.leaders_told(now, message.0, effects);
+            machine.apply_new_leaders(now, message.0, effects);
         });
     }
 }
@@ -524,9 +536,9 @@ impl Handler<NodeReached> for MetadataActor {
             failures,
         } = message;
         match &failure {
-            Some(error @ WireError::Connect { .. }) => self.complain(error),
+            Some(error @ WireError::Connect { .. }) => self.log_failure(error),
             Some(_) => {}
-            None => self.said.retain(|_, of| *of != Some(node.0)),
+            None => self.logged.retain(|_, of| *of != Some(node.0)),
         }
         self.run(ctx, |machine, now, effects| {
             machine.node_reached(now, failure, failures, effects);
@@ -534,7 +546,8 @@ impl Handler<NodeReached> for MetadataActor {
     }
 }
 
-/// Handle -> Metadata, *ask*: how many partitions a topic has.
+/// Handle -> Metadata: requests the partition count of a topic.
+#[doc(alias = "partitions_for")]
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<usize, PartitionsUnknown>")]
 pub struct AskPartitions(pub Arc<str>);
@@ -543,19 +556,19 @@ impl Handler<AskPartitions> for MetadataActor {
     type Result = ResponseFuture<Result<usize, PartitionsUnknown>>;
 
     fn handle(&mut self, message: AskPartitions, ctx: &mut Context<Self>) -> Self::Result {
-        let (asker, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let query = self.new_query();
-        self.askers.insert(query, asker);
+        self.partition_counts.insert(query, sender);
         self.run(ctx, |machine, now, effects| {
-            machine.ask_partitions(now, query, message.0, effects);
+            machine.count_partitions(now, query, message.0, effects);
         });
-        // the machine answers each question by its deadline
+        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
         let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);
-        Box::pin(async move { answer.await.unwrap_or(Err(stopped)) })
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
 }
 
-/// Handle -> Metadata, *ask*: offsets of partitions, at least one.
+/// Handle -> Metadata: requests the offsets of one or more partitions.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<Listed, OffsetsUnknown>")]
 pub struct ListOffsets(pub BTreeMap<TopicPartition, OffsetSpec>);
@@ -564,20 +577,20 @@ impl Handler<ListOffsets> for MetadataActor {
     type Result = ResponseFuture<Result<Listed, OffsetsUnknown>>;
 
     fn handle(&mut self, message: ListOffsets, ctx: &mut Context<Self>) -> Self::Result {
-        let (asker, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let query = self.new_query();
-        self.queries.insert(query, asker);
-        // the machine answers each question by its deadline
+        self.queries.insert(query, sender);
+        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
         let partitions = message.0.keys().cloned().collect();
         let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
         self.run(ctx, |machine, now, effects| {
             machine.list_offsets(now, query, message.0, effects);
         });
-        Box::pin(async move { answer.await.unwrap_or(Err(stopped)) })
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
 }
 
-/// Handle -> Metadata, *ask*: all topics.
+/// Handle -> Metadata: requests the list of all topics.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<TopicList, Option<WireError>>")]
 pub struct ListTopics;
@@ -586,14 +599,14 @@ impl Handler<ListTopics> for MetadataActor {
     type Result = ResponseFuture<Result<TopicList, Option<WireError>>>;
 
     fn handle(&mut self, _: ListTopics, ctx: &mut Context<Self>) -> Self::Result {
-        let (asker, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let query = self.new_query();
-        self.listings.insert(query, asker);
+        self.listings.insert(query, sender);
         self.run(ctx, |machine, now, effects| {
             machine.list_topics(now, query, effects)
         });
         Box::pin(async move {
-            let list = answer.await.unwrap_or(Err(None))?;
+            let list = receiver.await.unwrap_or(Err(None))?;
             Ok(Arc::unwrap_or_clone(list))
         })
     }

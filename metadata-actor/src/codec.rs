@@ -1,4 +1,4 @@
-//! Metadata, ListOffsets and OffsetForLeaderEpoch between what the machine says and what goes over the wire.
+//! Converts between the machine's types and the Metadata, ListOffsets and OffsetForLeaderEpoch messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,27 +19,27 @@ use kafka_types::{Address, ErrorCode, NodeId};
 use kafka_wire::fetch::IsolationLevel;
 use uuid::Uuid;
 
-use super::lookups::{Asked, Wanted};
+use super::lookups::{PartitionLookup, Wanted};
 use super::machine::{End, Offset};
-use super::turns::Topics;
+use super::request_queue::Topics;
 use super::view::{PartitionView, TopicView, View};
 use crate::model::{ListedOffset, OffsetSpec};
 
-/// The first version of ListOffsets that tells how long the broker may look in tiered storage (KIP-1075).
+/// The first version of ListOffsets with a timeout for lookups in tiered storage (KIP-1075).
 const LIST_OFFSETS_WITH_TIMEOUT: i16 = 10;
 
 fn topic_name(name: &str) -> TopicName {
     TopicName(StrBytes::from_string(name.to_owned()))
 }
 
-/// The first version of Metadata in which topics may be asked for by id (KIP-516).
+/// The first version of Metadata that can request topics by id (KIP-516).
 const METADATA_BY_ID: i16 = 12;
 
 /// The first version of Metadata that can name a topic without creating it.
 const METADATA_WITHOUT_CREATION: i16 = 4;
 
-/// A request for these topics. It lists all topics instead if the version cannot select by id, or would create a topic against
-/// `auto_create`.
+/// Builds a Metadata request for `topics`. It lists all topics instead if the version cannot select by id, or would create a
+/// topic although `auto_create` is false.
 pub(super) fn metadata_request(
     topics: &Topics,
     auto_create: bool,
@@ -57,7 +57,7 @@ pub(super) fn metadata_request(
             Some(names.iter().map(named).collect())
         }
         Topics::Ids(ids) if version >= METADATA_BY_ID => Some(ids.iter().map(with_id).collect()),
-        // version 0 has no null array: an empty one selects all topics
+        // Version 0 has no null array, so an empty array selects all topics.
         Topics::Names(_) | Topics::Ids(_) | Topics::All => (version == 0).then(Vec::new),
     };
     MetadataRequest::default()
@@ -65,10 +65,11 @@ pub(super) fn metadata_request(
         .with_allow_auto_topic_creation(auto_create || always_creates)
 }
 
-/// Brokers before 2.4 tell an epoch that is out of date while a partition is reassigned, and refuse who goes by it (KAFKA-9212).
+/// The first version of Metadata whose leader epochs can be used. During a reassignment, brokers before 2.4 return a stale epoch
+/// and then reject requests that carry it (KAFKA-9212).
 const RELIABLE_LEADER_EPOCHS: i16 = 9;
 
-/// The response to a request for `requested`, or its top-level error (KIP-1102) if it is unusable.
+/// Converts the response to a request for `requested`. Returns its top-level error (KIP-1102) if the response is unusable.
 pub(super) fn view(
     response: MetadataResponse,
     requested: &Topics,
@@ -112,7 +113,7 @@ pub(super) fn view(
                 .collect();
             let name = match topic.name {
                 Some(name) => name.0.to_string(),
-                // the error of a topic that was requested by id
+                // An error for a topic that was requested by id has no topic name.
                 None if topic.error_code != 0 => topic.topic_id.to_string(),
                 None => return None,
             };
@@ -136,7 +137,7 @@ pub(super) fn view(
     })
 }
 
-/// Exactly the named topics; one that the response omits is unknown.
+/// Keeps exactly the named topics. A topic that the response omits counts as unknown.
 fn select(topics: Vec<TopicView>, names: &[Arc<str>]) -> Vec<TopicView> {
     let mut by_name: BTreeMap<_, _> = topics
         .into_iter()
@@ -158,7 +159,7 @@ fn nodes(ids: &[BrokerId]) -> Vec<NodeId> {
     ids.iter().map(|id| NodeId(id.0)).collect()
 }
 
-/// The first version of ListOffsets in which a broker knows what is meant.
+/// Returns the first version of ListOffsets that supports this lookup.
 const fn first_version(wanted: Wanted) -> i16 {
     match wanted {
         Wanted::Offset(OffsetSpec::Earliest | OffsetSpec::Latest | OffsetSpec::Timestamp(_))
@@ -166,12 +167,12 @@ const fn first_version(wanted: Wanted) -> i16 {
         Wanted::Offset(OffsetSpec::MaxTimestamp) => 7,
         Wanted::Offset(OffsetSpec::EarliestLocal) => 8,
         Wanted::Offset(OffsetSpec::LatestTiered) => 9,
-        // none: another API tells it
+        // No version does, because this lookup uses OffsetForLeaderEpoch.
         Wanted::EpochEnd(_) => i16::MAX,
     }
 }
 
-/// What stands for it in a request that is made at a time, in milliseconds since 1970.
+/// Returns the value of the ListOffsets `timestamp` field for a lookup. `now` is the Unix time in milliseconds.
 fn timestamp(wanted: Wanted, now: i64) -> Option<i64> {
     Some(match wanted {
         Wanted::Offset(OffsetSpec::Latest) => -1,
@@ -188,26 +189,26 @@ fn timestamp(wanted: Wanted, now: i64) -> Option<i64> {
     })
 }
 
-/// A request in a version of the API, made at a time, in milliseconds since 1970. What the version does not know is left out.
+/// Builds a ListOffsets request without the lookups that `version` does not support. `now` is the Unix time in milliseconds.
 pub(super) fn offsets_request(
-    asked: &[Asked],
+    requested: &[PartitionLookup],
     isolation: IsolationLevel,
     version: i16,
     now: i64,
     limit: Duration,
 ) -> ListOffsetsRequest {
     let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-    for asked in asked {
-        let Some(timestamp) = timestamp(asked.wanted, now) else {
+    for requested in requested {
+        let Some(timestamp) = timestamp(requested.wanted, now) else {
             continue;
         };
-        if version < first_version(asked.wanted) {
+        if version < first_version(requested.wanted) {
             continue;
         }
-        topics.entry(asked.name.topic()).or_default().push(
+        topics.entry(requested.name.topic()).or_default().push(
             ListOffsetsPartition::default()
-                .with_partition_index(asked.name.partition())
-                .with_current_leader_epoch(asked.leader_epoch)
+                .with_partition_index(requested.name.partition())
+                .with_current_leader_epoch(requested.leader_epoch)
                 .with_timestamp(timestamp),
         );
     }
@@ -231,16 +232,16 @@ pub(super) fn offsets_request(
     }
 }
 
-/// The answers in the order of the questions; a partition that the broker left out is an error.
+/// Returns one result per requested partition, in the same order. A partition that the response omits gets an error.
 pub(super) fn offsets(
     response: &ListOffsetsResponse,
-    asked: &[Asked],
+    requested: &[PartitionLookup],
     version: i16,
 ) -> Vec<Offset> {
-    let mut answers: BTreeMap<(&str, i32), Offset> = BTreeMap::new();
+    let mut results: BTreeMap<(&str, i32), Offset> = BTreeMap::new();
     for topic in &response.topics {
         for partition in &topic.partitions {
-            let answer = match ErrorCode(partition.error_code) {
+            let result = match ErrorCode(partition.error_code) {
                 ErrorCode::NONE => Ok((partition.offset >= 0).then_some(ListedOffset {
                     offset: partition.offset,
                     timestamp: (partition.timestamp >= 0).then_some(partition.timestamp),
@@ -248,39 +249,42 @@ pub(super) fn offsets(
                 })),
                 error => Err(error),
             };
-            answers.insert((&topic.name.0, partition.partition_index), answer);
+            results.insert((&topic.name.0, partition.partition_index), result);
         }
     }
-    let missing = |asked: &Asked| {
-        Err(if version < first_version(asked.wanted) {
+    let missing = |requested: &PartitionLookup| {
+        Err(if version < first_version(requested.wanted) {
             ErrorCode::UNSUPPORTED_VERSION
         } else {
             ErrorCode::UNKNOWN_SERVER_ERROR
         })
     };
-    asked
+    requested
         .iter()
-        .map(|asked| {
-            let key = (asked.name.topic(), asked.name.partition());
-            answers.get(&key).copied().unwrap_or_else(|| missing(asked))
+        .map(|requested| {
+            let key = (requested.name.topic(), requested.name.partition());
+            results
+                .get(&key)
+                .copied()
+                .unwrap_or_else(|| missing(requested))
         })
         .collect()
 }
 
-/// The first version of OffsetForLeaderEpoch that brokers allow consumers (KIP-320).
+/// The first version of OffsetForLeaderEpoch that consumers may use (KIP-320).
 pub(super) const EPOCHS_FOR_CONSUMERS: i16 = 3;
 
-pub(super) fn epochs_request(asked: &[Asked]) -> OffsetForLeaderEpochRequest {
+pub(super) fn epochs_request(requested: &[PartitionLookup]) -> OffsetForLeaderEpochRequest {
     let mut topics: BTreeMap<&str, Vec<OffsetForLeaderPartition>> = BTreeMap::new();
-    for asked in asked {
-        let name = &asked.name;
-        let Wanted::EpochEnd(leader_epoch) = asked.wanted else {
+    for requested in requested {
+        let name = &requested.name;
+        let Wanted::EpochEnd(leader_epoch) = requested.wanted else {
             continue;
         };
         topics.entry(name.topic()).or_default().push(
             OffsetForLeaderPartition::default()
                 .with_partition(name.partition())
-                .with_current_leader_epoch(asked.leader_epoch)
+                .with_current_leader_epoch(requested.leader_epoch)
                 .with_leader_epoch(leader_epoch),
         );
     }
@@ -297,13 +301,16 @@ pub(super) fn epochs_request(asked: &[Asked]) -> OffsetForLeaderEpochRequest {
         .with_topics(topics)
 }
 
-/// The answers in the order of the questions; a partition that the broker left out is an error.
-pub(super) fn epochs(response: &OffsetForLeaderEpochResponse, asked: &[Asked]) -> Vec<End> {
-    let mut answers: BTreeMap<(&str, i32), End> = BTreeMap::new();
+/// Returns one result per requested partition, in the same order. A partition that the response omits gets an error.
+pub(super) fn epochs(
+    response: &OffsetForLeaderEpochResponse,
+    requested: &[PartitionLookup],
+) -> Vec<End> {
+    let mut results: BTreeMap<(&str, i32), End> = BTreeMap::new();
     for topic in &response.topics {
         for partition in &topic.partitions {
             let (leader_epoch, offset) = (partition.leader_epoch, partition.end_offset);
-            let answer = if partition.error_code != 0 {
+            let result = if partition.error_code != 0 {
                 Err(ErrorCode(partition.error_code))
             } else if leader_epoch < 0 || offset < 0 {
                 Ok(EpochAnswer::Undefined)
@@ -313,14 +320,14 @@ pub(super) fn epochs(response: &OffsetForLeaderEpochResponse, asked: &[Asked]) -
                     offset,
                 }))
             };
-            answers.insert((&topic.topic.0, partition.partition), answer);
+            results.insert((&topic.topic.0, partition.partition), result);
         }
     }
-    asked
+    requested
         .iter()
-        .map(|asked| {
-            let name = &asked.name;
-            answers
+        .map(|requested| {
+            let name = &requested.name;
+            results
                 .get(&(name.topic(), name.partition()))
                 .copied()
                 .unwrap_or(Err(ErrorCode::UNKNOWN_SERVER_ERROR))

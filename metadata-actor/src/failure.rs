@@ -30,8 +30,8 @@ pub(super) struct Stall {
     interval: Duration,
 }
 
-/// The cause must reach the application within `default.api.timeout.ms`. A tenth of that is left for the time it took to notice
-/// the failure.
+/// Returns how long a failure may last before it is reported. The cause must reach the application within
+/// `default.api.timeout.ms`, and a tenth of that is left for the time it took to notice the failure.
 pub fn report_interval(api_timeout: Duration) -> Duration {
     /// Bounds the error rate when the timeout is close to zero.
     const MIN_INTERVAL: Duration = Duration::from_millis(100);

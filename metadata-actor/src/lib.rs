@@ -15,11 +15,11 @@ mod model;
 mod partition_counts;
 mod queries;
 mod refresh;
+mod request_queue;
 #[cfg(test)]
 mod tests;
 mod topic_ids;
-mod troubles;
-mod turns;
+mod unavailable;
 mod view;
 mod watch;
 

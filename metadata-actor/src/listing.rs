@@ -1,4 +1,4 @@
-//! Questions of the application for all topics: each is answered by a list that was asked for after it.
+//! Pending `list_topics` calls. Each is completed by a Metadata request that was sent after the call, so its result is not stale.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use crate::model::{PartitionInfo, TopicInfo};
 /// Topics by name.
 pub(crate) type TopicList = BTreeMap<Arc<str>, TopicInfo>;
 
-/// What a question is answered with: the list, or why there is none, if anything is known of that.
-pub(crate) type Answer = Result<Arc<TopicList>, Option<WireError>>;
+/// The result of a `list_topics` call: the topics, or the cause of the failure if one is known.
+pub(crate) type ListingResult = Result<Arc<TopicList>, Option<WireError>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Listings {
-    /// No list has been asked for since.
+    /// The deadlines of the calls that still need a request to be sent.
     due: BTreeMap<QueryId, Instant>,
-    /// The next list is for these.
-    asked: BTreeMap<QueryId, Instant>,
+    /// The deadlines of the calls that the next response completes.
+    in_flight: BTreeMap<QueryId, Instant>,
 }
 
 impl Listings {
@@ -30,25 +30,25 @@ impl Listings {
         self.due.insert(id, until);
     }
 
-    /// A list is asked for.
-    pub(super) fn asked(&mut self) {
-        self.asked.append(&mut self.due);
+    /// Records that a request for all topics was sent, which covers every call so far.
+    pub(super) fn request_sent(&mut self) {
+        self.in_flight.append(&mut self.due);
     }
 
-    /// A list came: for whom.
-    pub(super) fn answered(&mut self) -> Vec<QueryId> {
-        std::mem::take(&mut self.asked).into_keys().collect()
+    /// Removes and returns the calls that a response completes.
+    pub(super) fn take_completed(&mut self) -> Vec<QueryId> {
+        std::mem::take(&mut self.in_flight).into_keys().collect()
     }
 
-    /// Nothing will come any more.
-    pub(super) fn end(&mut self) -> Vec<QueryId> {
-        self.asked();
-        self.answered()
+    /// Removes and returns all calls.
+    pub(super) fn take_all(&mut self) -> Vec<QueryId> {
+        self.request_sent();
+        self.take_completed()
     }
 
-    /// Those that waited long enough.
+    /// Removes and returns the calls whose deadline has passed.
     pub(super) fn overdue(&mut self, now: Instant) -> Vec<QueryId> {
-        let waiting = [&mut self.due, &mut self.asked].into_iter();
+        let waiting = [&mut self.due, &mut self.in_flight].into_iter();
         waiting
             .flat_map(|waiting| waiting.extract_if(.., |_, until| *until <= now))
             .map(|(id, _)| id)
@@ -56,11 +56,15 @@ impl Listings {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
-        self.due.values().chain(self.asked.values()).min().copied()
+        self.due
+            .values()
+            .chain(self.in_flight.values())
+            .min()
+            .copied()
     }
 }
 
-/// The list, as the application gets it. Topics that cannot be described are left out, as by Java.
+/// Converts a response to the result of `list_topics`. Topics with an error are omitted, as in the Java client.
 pub(super) fn list(topics: &[TopicView]) -> TopicList {
     let described = topics.iter().filter(|topic| topic.error == ErrorCode::NONE);
     described

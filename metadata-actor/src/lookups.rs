@@ -1,5 +1,5 @@
-//! What leaders are being asked (ListOffsets, OffsetForLeaderEpoch), for positions and for questions of the application: one entry a
-//! partition and asker, the newest counts.
+//! Pending ListOffsets and OffsetForLeaderEpoch lookups, for fetch positions and for calls of the application. There is one entry
+//! per partition and requester, and a newer lookup replaces an older one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::failure::{Failure, Stall};
 use super::queries::QueryId;
 use crate::model::OffsetSpec;
 
-/// How often a leader is asked again that knows less than what was read.
+/// How often a lookup is retried at a leader whose epoch is older than that of the records already read.
 const DEPOSED_RETRIES: u32 = 5;
 
 /// A leader change causes fewer consecutive failures than this.
@@ -30,58 +30,58 @@ pub(super) struct Lookups {
 
 #[derive(Debug)]
 struct Pending {
-    asked: Asked,
+    requested: PartitionLookup,
     failures: u32,
     phase: Phase,
     last_failure: Option<Failure>,
-    /// Positions only: a call has its own deadline.
+    /// Only position lookups are reported as stalled, because a call has its own deadline.
     stall: Option<Stall>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// To be asked as soon as its leader is known.
+    /// The lookup is sent as soon as the partition's leader is known.
     Due,
     InFlight,
-    Resting(Instant),
+    BackingOff(Instant),
 }
 
-/// A position has one lookup at a time, a question one for each of its partitions.
+/// Identifies a lookup. A fetch position has one at a time, and a call has one for each of its partitions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Position(PartitionId),
     Query(QueryId, TopicPartition),
 }
 
-/// One partition of a request.
+/// One partition of a ListOffsets or OffsetForLeaderEpoch request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Asked {
-    pub(crate) asker: Asker,
+pub(crate) struct PartitionLookup {
+    pub(crate) requester: Requester,
     pub(crate) name: TopicPartition,
     pub(crate) wanted: Wanted,
     pub(crate) leader_epoch: i32,
 }
 
-/// Who wants to know.
+/// The recipient of a lookup's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Asker {
-    /// The buffer, as long as the partition is in this epoch: a seek always wins.
+pub(crate) enum Requester {
+    /// The buffer. The result applies only while the partition is in this fetch epoch, so it cannot undo a seek.
     Position(PartitionId, FetchEpoch),
-    /// The application.
+    /// A call of the application.
     Query(QueryId),
 }
 
-/// What is wanted.
+/// The offset that a lookup searches for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Wanted {
     Offset(OffsetSpec),
-    /// Of the first record that is no older than this when the broker is asked.
+    /// The offset of the first record that is at most this old when the request is sent.
     Since(Duration),
-    /// Where the records of this leader epoch end (KIP-320).
+    /// The end offset of this leader epoch (KIP-320).
     EpochEnd(i32),
 }
 
-/// By which request something is asked.
+/// The Kafka API that serves a lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Api {
     ListOffsets,
@@ -106,19 +106,19 @@ impl Wanted {
     }
 }
 
-impl Asked {
+impl PartitionLookup {
     fn key(&self) -> Key {
-        match self.asker {
-            Asker::Position(partition, _) => Key::Position(partition),
-            Asker::Query(query) => Key::Query(query, self.name.clone()),
+        match self.requester {
+            Requester::Position(partition, _) => Key::Position(partition),
+            Requester::Query(query) => Key::Query(query, self.name.clone()),
         }
     }
 }
 
-impl From<Lookup> for Asked {
+impl From<Lookup> for PartitionLookup {
     fn from(lookup: Lookup) -> Self {
         Self {
-            asker: Asker::Position(lookup.partition, lookup.epoch),
+            requester: Requester::Position(lookup.partition, lookup.epoch),
             name: lookup.name,
             wanted: match lookup.sought {
                 Sought::End(ResetTo::Earliest) => Wanted::Offset(OffsetSpec::Earliest),
@@ -141,63 +141,67 @@ impl Lookups {
         }
     }
 
-    /// Begins a lookup; one in flight for the same partition and asker does not count any more.
-    pub(super) fn insert(&mut self, now: Instant, asked: Asked) {
-        // leader changes restart a lookup, and must not postpone the report for ever
-        let (stall, last_failure) = match (self.pending.remove(&asked.key()), asked.asker) {
-            (Some(former), _) => (former.stall, former.last_failure),
-            (None, Asker::Position(..)) => (Some(Stall::begin(now, self.api_timeout)), None),
-            (None, Asker::Query(_)) => (None, None),
-        };
+    /// Starts a lookup. It supersedes one in flight for the same partition and requester.
+    pub(super) fn insert(&mut self, now: Instant, requested: PartitionLookup) {
+        // Leader changes restart a lookup. The stall timer is kept, or they could postpone the report indefinitely.
+        let (stall, last_failure) =
+            match (self.pending.remove(&requested.key()), requested.requester) {
+                (Some(former), _) => (former.stall, former.last_failure),
+                (None, Requester::Position(..)) => {
+                    (Some(Stall::begin(now, self.api_timeout)), None)
+                }
+                (None, Requester::Query(_)) => (None, None),
+            };
         let pending = Pending {
             stall,
             last_failure,
             failures: 0,
             phase: Phase::Due,
-            asked,
+            requested,
         };
-        self.pending.insert(pending.asked.key(), pending);
+        self.pending.insert(pending.requested.key(), pending);
     }
 
-    /// The position of a partition is not wanted any more.
+    /// Cancels the position lookup of a partition.
     pub(super) fn remove_position(&mut self, partition: PartitionId) {
         self.pending.remove(&Key::Position(partition));
     }
 
-    /// A question is over.
+    /// Cancels the remaining lookups of a call that has ended.
     pub(super) fn remove_query(&mut self, query: QueryId) {
         self.pending
-            .retain(|_, pending| pending.asked.asker != Asker::Query(query));
+            .retain(|_, pending| pending.requested.requester != Requester::Query(query));
     }
 
-    /// Takes what can be asked now, by leader and request. Returns whether something is due whose leader is unknown.
+    /// Marks the due lookups as in flight and returns them, grouped by leader and API. The flag is set if a due lookup has no
+    /// known leader.
     pub(super) fn dispatch(
         &mut self,
         now: Instant,
         snapshot: &ClusterSnapshot,
-    ) -> (BTreeMap<(NodeId, Api), Vec<Asked>>, bool) {
-        let mut by_leader: BTreeMap<(NodeId, Api), Vec<Asked>> = BTreeMap::new();
+    ) -> (BTreeMap<(NodeId, Api), Vec<PartitionLookup>>, bool) {
+        let mut by_leader: BTreeMap<(NodeId, Api), Vec<PartitionLookup>> = BTreeMap::new();
         let mut leaderless = false;
         let mut named = BTreeSet::new();
         for pending in self.pending.values_mut() {
             match pending.phase {
                 Phase::InFlight => continue,
-                Phase::Resting(until) if until > now => continue,
-                Phase::Resting(_) | Phase::Due => {}
+                Phase::BackingOff(until) if until > now => continue,
+                Phase::BackingOff(_) | Phase::Due => {}
             }
-            let (api, name) = (pending.asked.wanted.api(), &pending.asked.name);
+            let (api, name) = (pending.requested.wanted.api(), &pending.requested.name);
             if let Some((node, leader_epoch)) = leader(snapshot, name) {
-                // a broker refuses a partition that a request names twice: who asks of it, too, comes after the answer
+                // A broker rejects a partition that appears twice in a request, so the second lookup waits for a later request.
                 if !named.insert((api, name.clone())) {
                     pending.phase = Phase::Due;
                     continue;
                 }
                 pending.phase = Phase::InFlight;
-                pending.asked.leader_epoch = leader_epoch;
+                pending.requested.leader_epoch = leader_epoch;
                 by_leader
                     .entry((node, api))
                     .or_default()
-                    .push(pending.asked.clone());
+                    .push(pending.requested.clone());
             } else {
                 pending.phase = Phase::Due;
                 leaderless = true;
@@ -206,55 +210,61 @@ impl Lookups {
         (by_leader, leaderless)
     }
 
-    /// Whether something waits for a leader to be known.
+    /// Whether a due lookup has no known leader.
     pub(super) fn is_leaderless(&self, snapshot: &ClusterSnapshot) -> bool {
         let mut due = self
             .pending
             .values()
             .filter(|pending| pending.phase == Phase::Due);
-        due.any(|pending| leader(snapshot, &pending.asked.name).is_none())
+        due.any(|pending| leader(snapshot, &pending.requested.name).is_none())
     }
 
-    /// The lookup succeeded. Returns whether it still counts.
-    pub(super) fn finish(&mut self, asked: &Asked) -> bool {
-        let key = asked.key();
-        let counts = self.counts(&key, asked);
-        if counts {
+    /// Removes a lookup that succeeded. Returns false if it was superseded or cancelled.
+    pub(super) fn finish(&mut self, requested: &PartitionLookup) -> bool {
+        let key = requested.key();
+        let is_current = self.is_current(&key, requested);
+        if is_current {
             self.pending.remove(&key);
         }
-        counts
+        is_current
     }
 
-    /// The lookup failed and is tried again after a pause. Returns whether it still counts.
-    pub(super) fn retry(&mut self, now: Instant, asked: &Asked, failure: Failure) -> bool {
+    /// Schedules a failed lookup for a retry after a backoff. Returns false if it was superseded or cancelled.
+    pub(super) fn retry(
+        &mut self,
+        now: Instant,
+        requested: &PartitionLookup,
+        failure: Failure,
+    ) -> bool {
         let random = self.jitter.next();
-        let key = asked.key();
-        if !self.counts(&key, asked) {
+        let key = requested.key();
+        if !self.is_current(&key, requested) {
             return false;
         }
         if let Some(pending) = self.pending.get_mut(&key) {
             let delay = self.retry.delay(pending.failures, random);
             pending.failures = pending.failures.saturating_add(1);
             pending.last_failure = Some(failure);
-            pending.phase = Phase::Resting(now + delay);
+            pending.phase = Phase::BackingOff(now + delay);
         }
         true
     }
 
-    /// Whether a leader was asked for an epoch that is newer than its own. Records of that epoch were read, so it may have been deposed
-    /// without knowing it yet: that it knows no such epoch is no reason to reset a position, unless it stays so.
-    pub(super) fn awaits_a_newer_leader(&self, asked: &Asked) -> bool {
-        let Wanted::EpochEnd(sought) = asked.wanted else {
+    /// Whether to retry a lookup for an epoch that is newer than the leader's own. Records of that epoch were read, so the leader
+    /// may have been deposed without knowing it. Its failure to find the epoch resets the position only after [`DEPOSED_RETRIES`]
+    /// retries.
+    pub(super) fn awaits_a_newer_leader(&self, requested: &PartitionLookup) -> bool {
+        let Wanted::EpochEnd(sought) = requested.wanted else {
             return false;
         };
-        let pending = self.pending.get(&asked.key());
+        let pending = self.pending.get(&requested.key());
         let failures = pending.map_or(0, |pending| pending.failures);
-        asked.leader_epoch >= 0 && sought > asked.leader_epoch && failures < DEPOSED_RETRIES
+        requested.leader_epoch >= 0 && sought > requested.leader_epoch && failures < DEPOSED_RETRIES
     }
 
-    fn counts(&self, key: &Key, asked: &Asked) -> bool {
+    fn is_current(&self, key: &Key, requested: &PartitionLookup) -> bool {
         let pending = self.pending.get(key);
-        pending.is_some_and(|pending| pending.asked.asker == asked.asker)
+        pending.is_some_and(|pending| pending.requested.requester == requested.requester)
     }
 
     /// The position lookups that are due for a report, with their last failure. A missing leader is reported separately.
@@ -262,15 +272,15 @@ impl Lookups {
         &mut self,
         now: Instant,
         snapshot: &ClusterSnapshot,
-    ) -> Vec<(Asked, Failure)> {
+    ) -> Vec<(PartitionLookup, Failure)> {
         let stalled = self.pending.values_mut().filter_map(|pending| {
             let stall = pending.stall.as_mut()?;
             if !stall.take_due(now) {
                 return None;
             }
             let no_response = WireError::NoResponse {
-                peer: leader_peer(snapshot, &pending.asked.name)?,
-                api: pending.asked.wanted.api().key(),
+                peer: leader_peer(snapshot, &pending.requested.name)?,
+                api: pending.requested.wanted.api().key(),
                 after: stall.interval(),
                 limit: "90 % of default.api.timeout.ms",
             };
@@ -278,7 +288,7 @@ impl Lookups {
                 .last_failure
                 .clone()
                 .unwrap_or(Failure::Wire(no_response));
-            Some((pending.asked.clone(), failure))
+            Some((pending.requested.clone(), failure))
         });
         stalled.collect()
     }
@@ -293,7 +303,7 @@ impl Lookups {
             .values()
             .filter(|pending| pending.stall.is_some());
         positions.filter_map(|pending| {
-            let Asked { name, wanted, .. } = &pending.asked;
+            let PartitionLookup { name, wanted, .. } = &pending.requested;
             let error = match pending.last_failure.clone()? {
                 Failure::Wire(error) => error,
                 Failure::Code(code) => WireError::Rejected {
@@ -316,7 +326,7 @@ impl Lookups {
         self.pending
             .values()
             .filter_map(|pending| match pending.phase {
-                Phase::Resting(until) => Some(until),
+                Phase::BackingOff(until) => Some(until),
                 Phase::Due | Phase::InFlight => None,
             })
             .chain(stalls.map(Stall::next_report))
@@ -326,7 +336,7 @@ impl Lookups {
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
         self.pending
             .values()
-            .map(|pending| pending.asked.name.topic())
+            .map(|pending| pending.requested.name.topic())
     }
 }
 
@@ -338,7 +348,7 @@ fn leader_peer(snapshot: &ClusterSnapshot, name: &TopicPartition) -> Option<Peer
     })
 }
 
-/// The leader of a partition, if it can be reached, and its epoch.
+/// Returns the leader of a partition and its epoch, if the leader's address is known.
 fn leader(snapshot: &ClusterSnapshot, name: &TopicPartition) -> Option<(NodeId, i32)> {
     let leader = snapshot.leader(name.topic(), name.partition());
     leader.filter(|(node, _)| snapshot.brokers.contains_key(node))

@@ -1,4 +1,26 @@
-//! The decisions of metadata: what to ask, what an answer changes, what the application must hear. No clock, no I/O.
+//! The metadata state machine. It decides which requests to send, merges the responses into the cluster snapshot and decides
+//! which failures reach the application. It has no clock and does no I/O.
+//!
+//! # Inputs
+//!
+//! Each input is a method of [`MetadataMachine`] that takes the current time and appends to a list of effects.
+//!
+//! - From other actors: `assignment`, `watch`, `look_up`, `stale`, `stale_at`, `apply_new_leaders`, `node_reached` and
+//!   `fetch_stalled`.
+//! - From the application: `count_partitions`, `list_offsets` and `list_topics`.
+//! - From the shell: the results of requests (`refreshed`, `offsets` and `epochs`), and `timeout`.
+//!
+//! # Effects
+//!
+//! An [`Effect`] is a request to send, a message for another actor, the result of a call, or a failure to report. At most one
+//! Metadata request is in flight. Each call gets one result, within `default.api.timeout.ms`.
+//!
+//! # The caller must
+//!
+//! - Perform the effects in order. For example, the buffer must learn of a changed topic id before the snapshot is published.
+//! - Report the result of every request once, including failures and timeouts: `RequestMetadata` to `refreshed`, `RequestOffsets`
+//!   to `offsets`, and `RequestEpochs` to `epochs`. The machine does not time requests out.
+//! - Read [`MetadataMachine::poll_timeout`] after each input, and call [`MetadataMachine::timeout`] at that time.
 
 mod epochs;
 mod failures;
@@ -18,30 +40,31 @@ use kafka_wire::WireError;
 
 pub use self::report::MetadataReport;
 use super::failure::Stall;
-use super::listing::{Answer, Listings};
-use super::lookups::{Api, Asked, Asker, Lookups, Wanted};
+use super::listing::{ListingResult, Listings};
+use super::lookups::{Api, Lookups, PartitionLookup, Requester, Wanted};
 use super::partition_counts::{PartitionCounts, PartitionsUnknown};
 use super::queries::{Ended, Listed, OffsetsUnknown, Queries, QueryId};
 use super::refresh::Refresh;
+use super::request_queue::{Kind, RequestQueue, Topics};
 use super::topic_ids::{Assigned, TopicIds};
-use super::troubles::{REPORT_AFTER, Troubles};
-use super::turns::{Kind, Topics, Turns};
+use super::unavailable::{REPORT_AFTER, UnavailablePartitions};
 use super::view::View;
 use super::watch::Watch;
 use crate::messages::WatchTopics;
 use crate::model::{ListedOffset, OffsetSpec};
 
-/// What metadata needs to know of the configuration. Names are those of the Java client's keys.
+/// The settings of the metadata state machine, with the Java client's keys.
 #[derive(Debug, Clone)]
 pub struct MetadataConfig {
     /// `bootstrap.servers`.
     pub bootstrap: Vec<Address>,
-    /// `metadata.recovery.strategy` and `metadata.recovery.rebootstrap.trigger.ms`: begin again with them when no known broker answers
-    /// (KIP-899), and before any is asked when none has for so long (KIP-1102). `None`: never.
+    /// `metadata.recovery.strategy` and `metadata.recovery.rebootstrap.trigger.ms`. The client returns to the bootstrap servers
+    /// after all known brokers have failed (KIP-899), and tries them first once no broker has responded for this long (KIP-1102).
+    /// `None` disables both.
     pub rebootstrap: Option<Duration>,
-    /// `retry.backoff.ms` and `.max.ms`.
+    /// `retry.backoff.ms` and `retry.backoff.max.ms`.
     pub retry: Backoff,
-    /// `reconnect.backoff.ms` and `.max.ms`.
+    /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
     pub reconnect: Backoff,
     /// `request.timeout.ms`.
     pub request_timeout: Duration,
@@ -51,85 +74,92 @@ pub struct MetadataConfig {
     pub max_age: Duration,
 }
 
-/// The answer of a broker for one partition of a ListOffsets request; `None` if there is no such offset.
+/// The result for one partition of a ListOffsets request; `None` if there is no such offset.
 pub(crate) type Offset = Result<Option<ListedOffset>, ErrorCode>;
 
-/// The answer of a broker for one partition of an OffsetForLeaderEpoch request.
+/// The result for one partition of an OffsetForLeaderEpoch request.
 pub(crate) type End = Result<EpochAnswer, ErrorCode>;
 
-/// What the shell must ask or tell.
+/// An action that the shell must perform for the machine.
 #[derive(Debug, Clone)]
 pub(super) enum Effect {
-    /// Ask this peer for metadata of these topics.
-    AskMetadata {
+    /// Send a Metadata request for these topics, and fail it after `limit`.
+    RequestMetadata {
         peer: Peer,
         topics: Topics,
-        /// Those that do not exist may be created (`allow.auto.create.topics`).
+        /// Whether the broker may create missing topics, provided that `allow.auto.create.topics` is set.
         may_create: bool,
         limit: Duration,
     },
-    /// Ask this leader for offsets.
-    AskOffsets { peer: Peer, asked: Vec<Asked> },
-    /// Ask this leader where epochs end.
-    AskEpochs { peer: Peer, asked: Vec<Asked> },
-    /// To Fetch and everyone who looks: this is the cluster now.
+    /// Send a ListOffsets request to this leader.
+    RequestOffsets {
+        peer: Peer,
+        requested: Vec<PartitionLookup>,
+    },
+    /// Send an OffsetForLeaderEpoch request to this leader.
+    RequestEpochs {
+        peer: Peer,
+        requested: Vec<PartitionLookup>,
+    },
+    /// Send the changed cluster snapshot to the planner and the other subscribers.
     Publish(Arc<ClusterSnapshot>),
-    /// To the buffer.
+    /// Send the buffer the offsets that position lookups found.
     Found(Vec<(PartitionId, FetchEpoch, i64)>),
-    /// To the buffer.
+    /// Send the buffer the end offsets of leader epochs, for position validation.
     EpochsEnd(Vec<(PartitionId, FetchEpoch, EpochAnswer)>),
-    /// To the buffer: the id of this topic changed, and these are its assigned partitions.
+    /// Notify the buffer that the id of this topic changed. The list has the topic's assigned partitions.
     Recreated(Arc<str>, Vec<PartitionId>, IdChange),
-    /// To the buffer: tell the application.
+    /// Send the buffer a partition error for `poll` to return.
     Report(TopicPartition, PartitionError),
-    /// To the application: no broker was reachable for `default.api.timeout.ms`, or what answers is no broker.
+    /// Report to the application that no broker was reachable for `default.api.timeout.ms`, or that a round of attempts ended
+    /// with an error that is not retriable, such as a server that is not a Kafka broker.
     Unreachable(WireError),
-    /// A broker is reached again: an application that has not heard of the contrary yet need not.
+    /// A broker responds again. Withdraw the `Unreachable` error if no poll has returned it yet.
     Reachable,
-    /// To the application: a broker is reached and cannot be used.
+    /// Report to the application that requests to one broker keep failing.
     Unusable(WireError),
-    /// Fetching from this broker works again: an error about it that no poll has returned yet is withdrawn.
+    /// Fetching from this broker works again. Withdraw the error about it if no poll has returned it yet.
     Recovered(Peer),
-    /// To whoever asked for offsets.
+    /// Complete a `list_offsets` call.
     Listed(QueryId, Result<Listed, OffsetsUnknown>),
-    /// To those who asked for all topics.
-    Topics(Vec<QueryId>, Answer),
-    /// To whoever asked: how many partitions a topic has, or why that is not known.
+    /// Complete these `list_topics` calls.
+    Topics(Vec<QueryId>, ListingResult),
+    /// Complete a `count_partitions` call.
     Partitions(QueryId, Result<usize, PartitionsUnknown>),
-    /// To the application: Metadata keeps returning this error for a topic of the subscription.
+    /// Report to the application that Metadata keeps returning this error for a subscribed topic.
     SubscriptionStalled(Arc<str>, ErrorCode),
-    /// For the log.
+    /// Log that a topic, a partition or its leader is missing from metadata.
     Missing(Arc<str>, ErrorCode),
 }
 
-/// See the [module's documentation](super).
+/// The state machine. The [module documentation](self) states its contract.
 #[derive(Debug)]
 pub(super) struct MetadataMachine {
     config: MetadataConfig,
     snapshot: Arc<ClusterSnapshot>,
     assigned: BTreeMap<PartitionId, TopicPartition>,
     partition_counts: PartitionCounts,
-    /// Topics and partitions that metadata does not show.
-    troubles: Troubles,
+    /// The assigned partitions that are missing from metadata or have no leader.
+    unavailable: UnavailablePartitions,
     topic_ids: TopicIds,
     watch: Watch,
-    /// The kinds of request whose responses keep a topic of the subscription from being assigned.
+    /// The report timer of each kind of request whose topic errors keep a subscribed topic from being assigned.
     subscription_stalls: BTreeMap<Kind, Stall>,
-    turns: Turns,
+    requests: RequestQueue,
     refresh: Refresh,
     lookups: Lookups,
     queries: Queries,
     listings: Listings,
     refreshed: Option<Instant>,
-    /// Since when nobody could be reached, while somebody is wanted.
+    /// When the wait for a Metadata response began. Each report of the outage restarts it.
     silent_since: Option<Instant>,
     last_error: Option<WireError>,
-    /// Lookups in a row that failed on the way.
+    /// The number of consecutive lookup requests that got no usable response.
     failed_lookups: u32,
-    /// Of a broker that cannot be used the application need not hear again before.
-    told_unusable: Option<Instant>,
-    /// The application was told that nobody can be reached, and nobody has been since.
-    told_unreachable: bool,
+    /// The earliest time for the next [`Effect::Unusable`].
+    next_unusable_report: Option<Instant>,
+    /// Whether an outage was reported to the application and has not ended.
+    reported_unreachable: bool,
 }
 
 impl MetadataMachine {
@@ -144,16 +174,16 @@ impl MetadataMachine {
             assigned: BTreeMap::new(),
             partition_counts: PartitionCounts::default(),
             subscription_stalls: BTreeMap::new(),
-            troubles: Troubles::default(),
+            unavailable: UnavailablePartitions::default(),
             topic_ids: TopicIds::default(),
             watch: Watch::default(),
-            turns: Turns::default(),
+            requests: RequestQueue::default(),
             refreshed: None,
             silent_since: None,
             last_error: None,
             failed_lookups: 0,
-            told_unusable: None,
-            told_unreachable: false,
+            next_unusable_report: None,
+            reported_unreachable: false,
         }
     }
 
@@ -167,7 +197,8 @@ impl MetadataMachine {
         &self.config
     }
 
-    /// The assignment changed: topics that were not known are asked for.
+    /// Applies a change of the assignment. It triggers a refresh if a new partition has no known leader, or its cached topic id
+    /// may be stale.
     pub(super) fn assignment(
         &mut self,
         now: Instant,
@@ -178,7 +209,7 @@ impl MetadataMachine {
         for id in removed {
             self.lookups.remove_position(*id);
             if let Some(name) = self.assigned.remove(id) {
-                self.troubles.remove(&name);
+                self.unavailable.remove(&name);
                 self.topic_ids.release(now, name.topic());
             }
         }
@@ -188,7 +219,7 @@ impl MetadataMachine {
             if !self.is_assigned(topic) {
                 match self.topic_ids.assign(now, topic, !self.watch.is_empty()) {
                     Assigned::Ready => {}
-                    Assigned::Unconfirmed => self.turns.want(Kind::Names),
+                    Assigned::Unconfirmed => self.requests.want(Kind::Names),
                     Assigned::Changed => changed.push(Arc::from(topic)),
                 }
             }
@@ -199,55 +230,56 @@ impl MetadataMachine {
                 .leader(name.topic(), name.partition())
                 .is_none()
             {
-                self.turns.want(Kind::Names);
+                self.requests.want(Kind::Names);
             }
             self.assigned.insert(id, name);
         }
         for topic in changed {
             self.id_changed(topic, IdChange::WhileAssigned, effects);
         }
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
-    /// A group needs to know these, in place of those of before.
+    /// Replaces the set of topics that the group needs metadata for.
     pub(super) fn watch(&mut self, now: Instant, topics: WatchTopics, effects: &mut Vec<Effect>) {
         let former = self.watch.topics();
-        let (lists, listed) = (topics.all && !former.all, former.all && !topics.all);
-        if lists {
-            self.turns.want(Kind::All);
+        let (starts_listing, stops_listing) =
+            (topics.all && !former.all, former.all && !topics.all);
+        if starts_listing {
+            self.requests.want(Kind::All);
         } else if !topics.names.is_subset(&former.names) {
-            self.turns.want(Kind::Names);
+            self.requests.want(Kind::Names);
         }
         if *former != topics {
             self.subscription_stalls.clear();
         }
         self.watch.replace(topics);
         let mut next = ClusterSnapshot::clone(&self.snapshot);
-        if listed {
+        if stops_listing {
             let wanted = self.names();
             next.topics
                 .retain(|name, _| wanted.binary_search(name).is_ok());
         }
         self.publish(next, effects);
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
-    /// Somebody met a sign that leaders, addresses or ids have changed.
+    /// Requests a refresh, because leaders, addresses or topic ids may have changed.
     pub(super) fn stale(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        self.turns.want(Kind::Names);
-        self.act(now, effects);
+        self.requests.want(Kind::Names);
+        self.send_requests(now, effects);
     }
 
-    /// As [`stale`](Self::stale), of a node that may not answer.
+    /// Like [`stale`](Self::stale), but tries `node` last because it may be down.
     pub(super) fn stale_at(&mut self, now: Instant, node: NodeId, effects: &mut Vec<Effect>) {
         if let Some(address) = self.snapshot.brokers.get(&node) {
-            self.refresh.doubt(address.clone());
+            self.refresh.suspect(address.clone());
         }
         self.stale(now, effects);
     }
 
-    /// Somebody wants to know how many partitions a topic has.
-    pub(super) fn ask_partitions(
+    /// Starts a call for the partition count of a topic.
+    pub(super) fn count_partitions(
         &mut self,
         now: Instant,
         id: QueryId,
@@ -261,16 +293,16 @@ impl MetadataMachine {
                 return;
             }
         } else {
-            // nobody has asked since it was last of use
+            // An unused topic is not refreshed, so its cached entry may be stale.
             self.forget(&[Arc::clone(&topic)], effects);
         }
         let until = now + self.config.api_timeout;
         self.partition_counts.begin(id, topic, until);
-        self.turns.want(Kind::Names);
-        self.act(now, effects);
+        self.requests.want(Kind::Names);
+        self.send_requests(now, effects);
     }
 
-    /// Leaders are to be asked.
+    /// Starts the buffer's lookups, which reset or validate fetch positions.
     pub(super) fn look_up(
         &mut self,
         now: Instant,
@@ -280,10 +312,10 @@ impl MetadataMachine {
         for lookup in lookups {
             self.lookups.insert(now, lookup.into());
         }
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
-    /// The application wants to know offsets; `wanted` is not empty.
+    /// Starts a call for offsets. `wanted` must not be empty.
     pub(super) fn list_offsets(
         &mut self,
         now: Instant,
@@ -296,22 +328,22 @@ impl MetadataMachine {
         for (name, spec) in wanted {
             self.lookups.insert(
                 now,
-                Asked {
-                    asker: Asker::Query(id),
+                PartitionLookup {
+                    requester: Requester::Query(id),
                     name,
                     wanted: Wanted::Offset(spec),
                     leader_epoch: -1,
                 },
             );
         }
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
-    /// The application wants to know all topics.
+    /// Starts a call for the list of all topics.
     pub(super) fn list_topics(&mut self, now: Instant, id: QueryId, effects: &mut Vec<Effect>) {
         self.listings.begin(id, now + self.config.api_timeout);
-        self.turns.want(Kind::All);
-        self.act(now, effects);
+        self.requests.want(Kind::All);
+        self.send_requests(now, effects);
     }
 
     fn end_queries(&mut self, ended: impl IntoIterator<Item = Ended>, effects: &mut Vec<Effect>) {
@@ -321,7 +353,7 @@ impl MetadataMachine {
         }
     }
 
-    /// A request for metadata ended.
+    /// Handles the result of the Metadata request in flight.
     pub(super) fn refreshed(
         &mut self,
         now: Instant,
@@ -335,8 +367,8 @@ impl MetadataMachine {
                 self.refresh.succeeded(now, complete);
             }
             Err(error) => {
-                self.turns.failed();
-                // KIP-1102; with metadata.recovery.strategy=none it is an ordinary failure, as in the Java client
+                self.requests.failed();
+                // With `metadata.recovery.strategy=none` this error (KIP-1102) is an ordinary failure, as in the Java client.
                 let rebootstrap = matches!(
                     error,
                     WireError::Rejected {
@@ -345,15 +377,15 @@ impl MetadataMachine {
                     }
                 );
                 if rebootstrap && self.config.rebootstrap.is_some() {
-                    self.refresh.distrust(&self.snapshot);
+                    self.refresh.skip_known_brokers(&self.snapshot);
                 }
-                let hopeless = !error.is_retriable() && !rebootstrap;
+                let is_fatal = !error.is_retriable() && !rebootstrap;
                 self.last_error = Some(error.clone());
                 let rounds = self.refresh.failed_rounds();
                 let bootstrap = self.bootstrap();
                 self.refresh.failed(now, &self.snapshot, &bootstrap);
-                // what answers is no broker, or not one that we can speak with: waiting does not help
-                if hopeless && self.refresh.failed_rounds() > rounds {
+                // The server is not a broker, or not a compatible one. Retries will not help, so the calls fail after one round.
+                if is_fatal && self.refresh.failed_rounds() > rounds {
                     self.fail_calls(&error, effects);
                     if rounds == 0 {
                         self.unreachable(error, effects);
@@ -361,21 +393,21 @@ impl MetadataMachine {
                 }
             }
         }
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
     fn report_after(&self) -> Duration {
         REPORT_AFTER.min(self.config.api_timeout / 2)
     }
 
-    /// The next moment at which [`timeout`](Self::timeout) has something to do.
+    /// Returns when [`timeout`](Self::timeout) must be called next.
     pub(super) fn poll_timeout(&self) -> Option<Instant> {
         let age = self
             .refreshed
             .filter(|_| !self.assigned.is_empty() || !self.watch.is_empty())
             .map(|at| at + self.config.max_age);
         let silence = self.silent_since.map(|at| at + self.config.api_timeout);
-        let report = self.troubles.next_report();
+        let report = self.unavailable.next_report();
         [
             self.partition_counts.poll_timeout(),
             age,
@@ -392,61 +424,61 @@ impl MetadataMachine {
         .min()
     }
 
-    /// Time has passed.
+    /// Handles every deadline that has passed.
     pub(super) fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if self
             .refreshed
             .is_some_and(|at| at + self.config.max_age <= now)
         {
             self.refreshed = Some(now);
-            self.turns.want(if self.watch.topics().all {
+            self.requests.want(if self.watch.topics().all {
                 Kind::All
             } else {
                 Kind::Names
             });
         }
         let mut gone = self.watch.gone(now);
-        // of what is assigned the application hears first
+        // An assigned topic is dropped only together with the report of its partitions, below.
         gone.retain(|topic| !self.is_assigned(topic));
         let watched = self.watch.clone();
-        let is_asked_for = |topic: &str| watched.is_asked_for(topic);
+        let is_named = |topic: &str| watched.is_named(topic);
         gone.extend(
-            self.troubles
-                .report(now, &self.snapshot, is_asked_for, effects),
+            self.unavailable
+                .report(now, &self.snapshot, is_named, effects),
         );
         self.forget(&gone, effects);
         self.report_stalled_lookups(now, effects);
         self.report_outage(now, effects);
         self.expire_calls(now, effects);
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
-    /// Asks whatever can be asked now.
-    fn act(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+    /// Sends the lookups and the Metadata request that are due.
+    fn send_requests(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let (by_leader, leaderless) = self.lookups.dispatch(now, &self.snapshot);
         if leaderless {
-            self.turns.want(Kind::Names);
+            self.requests.want(Kind::Names);
         }
-        for ((node, api), asked) in by_leader {
+        for ((node, api), requested) in by_leader {
             if let Some(address) = self.snapshot.brokers.get(&node) {
                 let peer = Peer {
                     node: Some(node.0),
                     address: address.clone(),
                 };
                 effects.push(match api {
-                    Api::ListOffsets => Effect::AskOffsets { peer, asked },
-                    Api::OffsetForLeaderEpoch => Effect::AskEpochs { peer, asked },
+                    Api::ListOffsets => Effect::RequestOffsets { peer, requested },
+                    Api::OffsetForLeaderEpoch => Effect::RequestEpochs { peer, requested },
                 });
             }
         }
         let bootstrap = self.bootstrap();
-        self.refresh.want(!self.turns.is_empty());
+        self.refresh.want(!self.requests.is_empty());
         let trigger = self.config.rebootstrap.unwrap_or_default();
         let attempt = self.refresh.next(now, &self.snapshot, &bootstrap, trigger);
         if let Some(attempt) = attempt {
             self.silent_since.get_or_insert(now);
             let topics = self.next_topics();
-            effects.push(Effect::AskMetadata {
+            effects.push(Effect::RequestMetadata {
                 peer: attempt.peer,
                 may_create: self.may_create(&topics),
                 topics,
@@ -455,7 +487,7 @@ impl MetadataMachine {
         }
     }
 
-    /// Whom to begin again with.
+    /// Returns the bootstrap addresses to try. Without rebootstrap, there are none once a broker is known.
     fn bootstrap(&self) -> Vec<Address> {
         if self.config.rebootstrap.is_some() || self.snapshot.brokers.is_empty() {
             self.config.bootstrap.clone()
@@ -464,27 +496,28 @@ impl MetadataMachine {
         }
     }
 
-    /// What the next request is about.
+    /// Starts the next queued Metadata request and returns its topics.
     fn next_topics(&mut self) -> Topics {
-        match self.turns.begin() {
+        match self.requests.begin() {
             Kind::Names => Topics::Names(self.names()),
             Kind::Ids => Topics::Ids(self.watch.topics().ids.iter().copied().collect()),
             Kind::All => {
-                self.listings.asked();
+                self.listings.request_sent();
                 Topics::All
             }
         }
     }
 
-    /// A topic that a pattern found and that is not there any more was deleted: it does not come back because its readers look for it.
+    /// Whether the request may create topics. A missing topic that a pattern had matched was deleted, and its consumers must not
+    /// recreate it by requesting its metadata.
     fn may_create(&self, topics: &Topics) -> bool {
         match topics {
-            Topics::Names(names) => names.iter().all(|name| self.watch.is_asked_for(name)),
+            Topics::Names(names) => names.iter().all(|name| self.watch.is_named(name)),
             Topics::Ids(_) | Topics::All => false,
         }
     }
 
-    /// What somebody needs to know of, as far as names are known; sorted.
+    /// Returns the sorted names of all topics in use. Watched ids are included once their names are known.
     fn names(&self) -> Vec<Arc<str>> {
         let watched = self.watch.topics();
         let with_id = self.snapshot.topics.iter();

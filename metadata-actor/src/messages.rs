@@ -8,39 +8,40 @@ use buffer_actor::PartitionId;
 use kafka_types::{Address, ClusterSnapshot, NodeId};
 use uuid::Uuid;
 
-/// A leader as a broker named it that leads the partition no more (KIP-951).
+/// The new leader of a partition, as reported by a former leader (KIP-951).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct NewLeader {
-    /// Of which partition.
+    /// The partition whose leader changed.
     pub partition: PartitionId,
-    /// Who leads it.
+    /// The new leader.
     pub node: NodeId,
-    /// Since when.
+    /// The new leader epoch.
     pub epoch: i32,
-    /// Where that node listens, if the broker said so.
+    /// The new leader's address, if the response included it.
     pub address: Option<Address>,
 }
 
-/// Metadata -> Fetch, Coordinator: what the cluster looks like now.
+/// Metadata -> Fetch, Coordinator: the cluster snapshot has changed.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct SnapshotChanged(pub Arc<ClusterSnapshot>);
 
-/// Coordinator -> Metadata: topics that a group needs to know although nothing of them is assigned. Replaces the former watch.
+/// Coordinator -> Metadata: the topics that a group needs metadata for, even if none of their partitions is assigned. The message
+/// replaces the previous set.
 ///
-/// They are part of every refresh from then on, and what is not there is asked for again, with growing pauses up to
-/// `retry.backoff.max.ms`. No error about them reaches the application this way: they are in the
-/// [`ClusterSnapshot`], or in its [`missing`](ClusterSnapshot::missing), or not asked for yet.
+/// Every later refresh includes these topics. Missing ones are requested again, with exponential backoff up to
+/// `retry.backoff.max.ms`. A missing topic causes no error for the application: each topic is in the [`ClusterSnapshot`], is
+/// listed in its [`missing`](ClusterSnapshot::missing), or has not been requested yet.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Message)]
 #[rtype(result = "()")]
 pub struct WatchTopics {
-    /// By name.
+    /// The topics to watch by name.
     pub names: BTreeSet<Arc<str>>,
-    /// By id alone, as a KIP-848 assignment names them; they are asked for by name as well once that is known. One that belongs
-    /// to no topic is absent from the snapshot, and asked for until it is not watched any more.
+    /// The topics known only by id, as in a KIP-848 assignment. Each is requested by name once its name is known. An id that
+    /// belongs to no topic is absent from the snapshot, and is requested for as long as it is watched.
     pub ids: BTreeSet<Uuid>,
-    /// All that there are, for patterns that the client matches: listed now and every `metadata.max.age.ms`, as in the Java
-    /// client. What a list does not have any more is gone at once, unless it is watched by name or assigned.
+    /// Whether to list all topics, for patterns that the client matches. They are listed at once and every `metadata.max.age.ms`,
+    /// as in the Java client. A topic that a listing omits is dropped immediately, unless it is watched by name or assigned.
     pub all: bool,
 }
 
@@ -48,11 +49,13 @@ pub struct WatchTopics {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct RefreshMetadata {
-    /// Where that showed: a node that may not answer, so that others are asked first.
+    /// The node whose lane noticed it. That node may be down, so the refresh tries the others first.
     pub node: NodeId,
 }
 
-/// Session -> Metadata: a broker refused partitions and said who leads them now (KIP-951).
+/// Session -> Metadata: a broker rejected partitions and reported their new leaders (KIP-951).
+#[doc(alias = "NewLeaders")]
+#[doc(alias = "CurrentLeader")]
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LeadersTold(pub Vec<NewLeader>);
@@ -63,9 +66,9 @@ pub struct LeadersTold(pub Vec<NewLeader>);
 pub struct NodeReached {
     /// The node.
     pub node: NodeId,
-    /// What kept it from being reached or used.
+    /// Why the node was unreachable or unusable; `None` after a success.
     pub failure: Option<kafka_wire::WireError>,
-    /// How often that was so since its last answer of use, this time included.
+    /// The number of consecutive failures since the node's last usable response, including this one.
     pub failures: u32,
 }
 
@@ -82,7 +85,7 @@ pub enum FetchStalled {
     Partitions(Vec<(buffer_actor::PartitionId, kafka_wire::ErrorCode)>),
 }
 
-/// Fetch -> Metadata: an assigned partition has no leader, or its leader no address.
+/// Fetch -> Metadata: an assigned partition has no leader, or the leader's address is unknown.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LeaderUnknown;

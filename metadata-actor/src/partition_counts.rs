@@ -81,7 +81,7 @@ impl PartitionCounts {
         });
     }
 
-    /// Fails the calls whose deadline has passed. `outage`: why no broker responds, if none does.
+    /// Fails the calls whose deadline has passed. `outage` is the cause if no broker responds.
     pub(super) fn expire(
         &mut self,
         now: Instant,

@@ -1,4 +1,5 @@
-//! Questions of the application about offsets: each is answered as a whole, or with what is missing at its deadline.
+//! Pending offset lookups of the application. A call returns the offsets of all its partitions, or fails with those that are
+//! missing.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -9,19 +10,20 @@ use kafka_wire::WireError;
 use super::failure::Failure;
 use crate::model::ListedOffset;
 
-/// One call of a handle.
+/// Identifies one call of the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct QueryId(pub(crate) u64);
 
-/// What a question is answered with; `None` for a partition that has no such offset.
+/// The result of a call: the offset of each partition, or `None` if it has no such offset.
 pub(crate) type Listed = BTreeMap<TopicPartition, Option<ListedOffset>>;
 
-/// Why a question is not answered.
+/// Why an offset lookup failed.
+#[doc(alias = "ListOffsetsError")]
 #[derive(Debug, Clone)]
 pub enum OffsetsUnknown {
-    /// The last error of each of these partitions. Others may have failed for another reason.
+    /// These partitions last failed with this error code. Others may have failed for another reason.
     Refused(Vec<TopicPartition>, ErrorCode),
-    /// No broker could be asked.
+    /// The broker that was needed could not be reached.
     Unreachable(WireError),
 }
 
@@ -67,7 +69,7 @@ impl Missing {
     }
 }
 
-/// What has become of a question.
+/// A finished call and its result.
 pub(super) type Ended = (QueryId, Result<Listed, OffsetsUnknown>);
 
 impl Queries {
@@ -85,7 +87,7 @@ impl Queries {
         self.0.insert(id, query);
     }
 
-    /// One partition was answered. Returns what the question is answered with if it was the last one.
+    /// Records the offset of one partition. Returns the call's result if no partition is left.
     pub(super) fn found(
         &mut self,
         id: QueryId,
@@ -103,7 +105,7 @@ impl Queries {
         Some((id, Ok(query.found)))
     }
 
-    /// ListOffsets failed for one partition. Ends the call if the error code is not retriable.
+    /// Records a ListOffsets failure for one partition. Ends the call if the error code is not retriable.
     pub(super) fn failed(
         &mut self,
         id: QueryId,
@@ -136,14 +138,14 @@ impl Queries {
         ended
     }
 
-    /// No broker can be reached: nothing will be answered.
+    /// Fails every call, because no broker can be reached.
     pub(super) fn unreachable(&mut self, error: &WireError) -> Vec<Ended> {
         let open = std::mem::take(&mut self.0).into_keys();
         open.map(|id| (id, Err(OffsetsUnknown::Unreachable(error.clone()))))
             .collect()
     }
 
-    /// Ends the calls whose deadline has passed. `outage`: why no broker responds, if none does.
+    /// Ends the calls whose deadline has passed. `outage` is the cause if no broker responds.
     pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
         let is_over = |query: &Query| query.deadline() <= now;
         let over = self.0.extract_if(.., |_, query| is_over(query));
@@ -165,7 +167,7 @@ impl Query {
         unknown.fold(self.until, Instant::min)
     }
 
-    /// Why the call reached its deadline.
+    /// Returns why the call reached its deadline.
     fn reason(&self, outage: Option<&WireError>) -> OffsetsUnknown {
         if self.deadline() < self.until {
             return self.rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);

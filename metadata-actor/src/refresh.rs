@@ -1,5 +1,5 @@
-//! Whom to ask for metadata next, and when: known brokers in turn, then the bootstrap servers (KIP-899), with growing pauses
-//! between rounds in which nobody answered.
+//! Chooses the broker and the time for the next Metadata request. A *round* tries each known broker in turn, then the bootstrap
+//! servers (KIP-899). Rounds without a response are separated by an exponential backoff.
 
 use std::collections::HashSet;
 use std::time::{Duration, Instant};
@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, Jitter};
 use kafka_types::{Address, ClusterSnapshot, Peer};
 
-/// The first try is given this long, each further one of its round twice as long: a broker that took the request and froze must not hold up
-/// the others for `request.timeout.ms`. Each round in vain doubles it, too: all of them may be that slow. It is never
-/// less than twice the recent latency, and does not apply when there is no other address to try.
+/// The failover timeout of the first attempt, so that a frozen broker does not delay a refresh for `request.timeout.ms`. It
+/// doubles with each further attempt of a round, and with each failed round, since all brokers may be that slow. It is at least
+/// twice the recent latency, and does not apply when there is no other address to try.
 const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,17 +21,17 @@ pub(super) struct Refresh {
     wanted: bool,
     in_flight: bool,
     not_before: Option<Instant>,
-    /// Asked in this round without success.
+    /// The addresses that were tried in this round.
     tried: HashSet<Address>,
-    /// May not answer: asked last.
-    doubted: HashSet<Address>,
-    /// Rounds in a row in which nobody answered.
+    /// The addresses that may be down, which are tried last.
+    suspects: HashSet<Address>,
+    /// The number of consecutive rounds without a response.
     failed_rounds: u32,
-    /// The first request since the last answer.
-    unanswered_since: Option<Instant>,
-    /// Successful answers since the last one that brought what was wanted.
-    fruitless: u32,
-    /// Where the next round begins, so that no broker is asked by everybody.
+    /// When the first request since the last response was sent.
+    waiting_since: Option<Instant>,
+    /// The number of consecutive responses that lacked a needed topic or leader. It sets the retry backoff.
+    incomplete_responses: u32,
+    /// The index of the broker that starts the next round. It rotates from a random start, so that clients spread their requests.
     turn: usize,
     /// Where the latest request went, and when.
     last_sent: Option<(Peer, Instant)>,
@@ -39,7 +39,7 @@ pub(super) struct Refresh {
     latency: Duration,
 }
 
-/// A request for metadata.
+/// The destination and timeout of one Metadata request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Attempt {
     pub(super) peer: Peer,
@@ -62,33 +62,33 @@ impl Refresh {
             in_flight: false,
             not_before: None,
             tried: HashSet::new(),
-            doubted: HashSet::new(),
+            suspects: HashSet::new(),
             failed_rounds: 0,
-            unanswered_since: None,
-            fruitless: 0,
+            waiting_since: None,
+            incomplete_responses: 0,
             turn: seed as usize,
             last_sent: None,
             latency: Duration::ZERO,
         }
     }
 
-    /// Whether there is something to ask.
+    /// Sets whether a request is needed.
     pub(super) const fn want(&mut self, wanted: bool) {
         self.wanted = wanted;
     }
 
-    /// A sign that it does not answer: until somebody has, it is asked last.
-    pub(super) fn doubt(&mut self, address: Address) {
-        self.doubted.insert(address);
+    /// Marks an address as possibly down. It is tried last until any broker responds.
+    pub(super) fn suspect(&mut self, address: Address) {
+        self.suspects.insert(address);
     }
 
-    /// A round without any answer has been completed and none has succeeded since.
+    /// Returns the number of rounds that have failed since the last response.
     pub(super) const fn failed_rounds(&self) -> u32 {
         self.failed_rounds
     }
 
-    /// The next request, if one is due. The bootstrap servers are asked when no known broker answers, and before all others when none
-    /// has for `trigger` (KIP-1102): to try many that do not even refuse takes long.
+    /// Returns the next attempt, if one is due. The bootstrap servers come after the known brokers, but before them once there
+    /// has been no response for `trigger` (KIP-1102), because trying many brokers that time out takes long.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -111,7 +111,7 @@ impl Refresh {
             node: None,
             address: address.clone(),
         });
-        let waited = self.unanswered_since.map(|since| now - since);
+        let waited = self.waiting_since.map(|since| now - since);
         let overdue = waited.is_some_and(|waited| waited > trigger);
         let start = self.turn.checked_rem(known.len()).unwrap_or(0);
         let mut candidates: Vec<Peer> = known[start..]
@@ -121,13 +121,13 @@ impl Refresh {
             .chain(first)
             .filter(|peer| !self.tried.contains(&peer.address))
             .collect();
-        // the order is kept otherwise
-        candidates.sort_by_key(|peer| self.doubted.contains(&peer.address));
+        // The sort is stable, so the rotation is otherwise kept.
+        candidates.sort_by_key(|peer| self.suspects.contains(&peer.address));
         if overdue {
             candidates.sort_by_key(|peer| peer.node.is_some());
         }
         let peer = candidates.into_iter().next()?;
-        self.unanswered_since.get_or_insert(now);
+        self.waiting_since.get_or_insert(now);
         let tries = u32::try_from(self.tried.len()).unwrap_or(u32::MAX);
         let tries = tries.saturating_add(self.failed_rounds).min(10);
         self.tried.insert(peer.address.clone());
@@ -143,32 +143,33 @@ impl Refresh {
         Some(Attempt { peer, limit })
     }
 
-    /// Where the latest request went.
+    /// Returns the destination of the latest request.
     pub(super) fn last_peer(&self) -> Option<&Peer> {
         self.last_sent.as_ref().map(|(peer, _)| peer)
     }
 
-    /// An answer came. `fruitful`: it told what was to be known, so the next wish may be fulfilled at once.
-    pub(super) fn succeeded(&mut self, now: Instant, fruitful: bool) {
+    /// Records a response. If `is_complete`, it had all that was needed, and the backoff before the next request returns to its
+    /// minimum.
+    pub(super) fn succeeded(&mut self, now: Instant, is_complete: bool) {
         self.in_flight = false;
         if let Some((_, sent)) = self.last_sent {
             self.latency = (now - sent).max(self.latency * 3 / 4);
         }
         self.failed_rounds = 0;
-        self.unanswered_since = None;
+        self.waiting_since = None;
         self.tried.clear();
-        self.doubted.clear();
+        self.suspects.clear();
         self.turn = self.turn.wrapping_add(1);
-        self.fruitless = if fruitful {
+        self.incomplete_responses = if is_complete {
             0
         } else {
-            self.fruitless.saturating_add(1)
+            self.incomplete_responses.saturating_add(1)
         };
-        let attempt = self.fruitless.saturating_sub(1);
+        let attempt = self.incomplete_responses.saturating_sub(1);
         self.not_before = Some(now + self.retry.delay(attempt, self.jitter.next()));
     }
 
-    /// No answer came: another is asked at once, or, when all were, after a pause.
+    /// Records a failed attempt. The next address is tried at once, or after a backoff if the round is over.
     pub(super) fn failed(
         &mut self,
         now: Instant,
@@ -191,8 +192,8 @@ impl Refresh {
         }
     }
 
-    /// The known brokers are not to be asked in this round.
-    pub(super) fn distrust(&mut self, snapshot: &ClusterSnapshot) {
+    /// Excludes the known brokers from this round, which leaves the bootstrap servers.
+    pub(super) fn skip_known_brokers(&mut self, snapshot: &ClusterSnapshot) {
         self.tried.extend(snapshot.brokers.values().cloned());
     }
 

@@ -1,4 +1,4 @@
-//! Tables for the machine.
+//! Tests of the metadata state machine, with scripted responses and a simulated clock.
 
 mod epochs;
 mod lookups;
@@ -56,7 +56,7 @@ fn lost(port: u16) -> WireError {
     }
 }
 
-/// Nodes 1 and 2 at ports 1 and 2; partition i led by `leaders[i]` (0: nobody).
+/// Builds a response with nodes 1 and 2 at ports 1 and 2. `leaders[i]` is the leader (0 for none) and epoch of partition `i`.
 fn view(leaders: &[(i32, i32)]) -> View {
     let partitions = leaders
         .iter()
@@ -105,7 +105,7 @@ impl World {
         world
     }
 
-    /// One partition assigned; bootstrap servers at ports 91 and 92.
+    /// Creates a machine with no assignment, and bootstrap servers at ports 91 and 92.
     fn new() -> Self {
         let config = MetadataConfig {
             bootstrap: vec![address(91), address(92)],
@@ -144,7 +144,7 @@ impl World {
         self.run(|machine, now, effects| machine.assignment(now, added, &[], effects))
     }
 
-    fn answer(&mut self, view: View) -> Vec<Effect> {
+    fn respond(&mut self, view: View) -> Vec<Effect> {
         self.run(|machine, now, effects| machine.refreshed(now, Ok(view), effects))
     }
 
@@ -169,24 +169,24 @@ impl World {
     }
 }
 
-/// Ports that were asked for metadata.
-fn asked(effects: &[Effect]) -> Vec<u16> {
+/// Returns the destination port of each Metadata request.
+fn metadata_requests(effects: &[Effect]) -> Vec<u16> {
     effects
         .iter()
         .filter_map(|effect| match effect {
-            Effect::AskMetadata { peer, .. } => Some(peer.address.port()),
+            Effect::RequestMetadata { peer, .. } => Some(peer.address.port()),
             _ => None,
         })
         .collect()
 }
 
-/// Ports that were asked for offsets, with the partitions.
-fn offsets_asked(effects: &[Effect]) -> Vec<(u16, Vec<i32>)> {
+/// Returns the destination port and the partitions of each ListOffsets request.
+fn offset_requests(effects: &[Effect]) -> Vec<(u16, Vec<i32>)> {
     effects
         .iter()
         .filter_map(|effect| match effect {
-            Effect::AskOffsets { peer, asked } => {
-                let partitions = asked.iter().map(|asked| asked.name.partition());
+            Effect::RequestOffsets { peer, requested } => {
+                let partitions = requested.iter().map(|requested| requested.name.partition());
                 Some((peer.address.port(), partitions.collect()))
             }
             _ => None,
@@ -194,7 +194,7 @@ fn offsets_asked(effects: &[Effect]) -> Vec<(u16, Vec<i32>)> {
         .collect()
 }
 
-/// An offset as a broker tells it.
+/// Builds a successful ListOffsets result.
 fn at(offset: i64) -> Offset {
     Ok(Some(ListedOffset {
         offset,
@@ -211,65 +211,68 @@ fn published(effects: &[Effect]) -> Option<&kafka_types::ClusterSnapshot> {
 }
 
 #[test]
-fn nothing_is_asked_before_something_is_assigned() {
+fn no_request_is_scheduled_before_an_assignment() {
     let world = World::new();
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
 #[test]
-fn b031_a_leader_epoch_that_goes_backwards_is_ignored_unless_the_topic_is_new() {
+fn b031_older_leader_epoch_is_ignored_unless_the_topic_was_recreated() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 5)]));
+    world.respond(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
-    assert!(published(&world.answer(view(&[(2, 4)]))).is_none());
+    assert!(published(&world.respond(view(&[(2, 4)]))).is_none());
     world.stale();
     world.wait(Duration::from_millis(120));
     let mut recreated = view(&[(2, 0)]);
     recreated.topics[0].id = Uuid::from_u128(8);
-    let effects = world.answer(recreated);
+    let effects = world.respond(recreated);
     assert_eq!(
         published(&effects).unwrap().leader("t", 0),
         Some((NodeId(2), 0))
     );
 }
 
-/// The broker was replaced by one of an older version, which tells none.
+/// The broker was replaced by an older version, which returns no leader epochs.
 #[test]
-fn b031_a_leader_without_an_epoch_is_the_leader() {
+fn b031_leader_without_an_epoch_is_accepted() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 5)]));
+    world.respond(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
-    let effects = world.answer(view(&[(2, -1)]));
+    let effects = world.respond(view(&[(2, -1)]));
     let leader = published(&effects).unwrap().leader("t", 0);
     assert_eq!(leader, Some((NodeId(2), -1)));
 }
 
 #[test]
-fn f025_a_passing_error_of_a_topic_keeps_what_was_known_of_it() {
+fn f025_transient_topic_error_keeps_the_cached_metadata() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 5)]));
+    world.respond(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
-    let effects = world.answer(failed_view(ErrorCode::LEADER_NOT_AVAILABLE));
+    let effects = world.respond(failed_view(ErrorCode::LEADER_NOT_AVAILABLE));
     assert!(published(&effects).is_none());
-    // and it is asked for again
-    assert_eq!(asked(&world.wait(Duration::from_millis(120))).len(), 1);
+    // The topic is requested again.
+    assert_eq!(
+        metadata_requests(&world.wait(Duration::from_millis(120))).len(),
+        1
+    );
 }
 
 #[test]
-fn f012_b120_who_reads_a_topic_hears_that_it_was_made_anew_before_anybody_asks_for_it() {
+fn f012_b120_topic_recreation_is_reported_before_the_new_snapshot_is_published() {
     let mut world = World::assigned(2);
-    world.answer(view(&[(1, 5), (1, 5)]));
-    let answer = |world: &mut World, id| {
+    world.respond(view(&[(1, 5), (1, 5)]));
+    let refresh = |world: &mut World, id| {
         world.stale();
         world.wait(Duration::from_secs(2));
         let mut view = view(&[(1, 0), (1, 0)]);
         view.topics[0].id = Uuid::from_u128(id);
-        world.answer(view)
+        world.respond(view)
     };
-    let effects = answer(&mut world, 8);
+    let effects = refresh(&mut world, 8);
     let [
         Effect::Recreated(topic, partitions, _),
         Effect::Publish(snapshot),
@@ -280,15 +283,15 @@ fn f012_b120_who_reads_a_topic_hears_that_it_was_made_anew_before_anybody_asks_f
     };
     assert_eq!((&**topic, &partitions[..]), ("t", &[id(0), id(1)][..]));
     assert_eq!(snapshot.leader("t", 0), Some((NodeId(1), 0)));
-    // a broker that has not heard of it changes nothing
-    assert!(published(&answer(&mut world, 7)).is_none());
-    assert!(published(&answer(&mut world, 8)).is_none());
+    // A stale response with the old topic id changes nothing.
+    assert!(published(&refresh(&mut world, 7)).is_none());
+    assert!(published(&refresh(&mut world, 8)).is_none());
 }
 
 #[test]
-fn b120_a_topic_that_stays_unknown_is_not_fetched_any_more() {
+fn b120_topic_that_stays_unknown_is_removed_from_the_snapshot() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 5)]));
+    world.respond(view(&[(1, 5)]));
     world.stale();
     let begin = world.now;
     let mut gone = None;
@@ -299,17 +302,17 @@ fn b120_a_topic_that_stays_unknown_is_not_fetched_any_more() {
                     assert!(snapshot.topics.is_empty());
                     gone = Some(world.now - begin);
                 }
-                Effect::AskMetadata { .. } => {
-                    world.answer(failed_view(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+                Effect::RequestMetadata { .. } => {
+                    world.respond(failed_view(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
                 }
                 _ => {}
             }
         }
     }
-    // an error that passes (F025) is shorter
+    // The delay outlasts a transient error (F025).
     assert!(gone >= Some(Duration::from_secs(4)), "{gone:?}");
     world.wait(Duration::from_secs(2));
-    let effects = world.answer(view(&[(2, 0)]));
+    let effects = world.respond(view(&[(2, 0)]));
     let leader = published(&effects).unwrap().leader("t", 0);
     assert_eq!(leader, Some((NodeId(2), 0)));
 }
@@ -318,9 +321,10 @@ fn b120_a_topic_that_stays_unknown_is_not_fetched_any_more() {
 fn a_missing_topic_is_reported_after_four_seconds_and_again_while_it_lasts() {
     let mut world = World::assigned(1);
     let missing = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-    let effects = world.answer(failed_view(missing));
-    let said = |effect: &Effect| matches!(effect, Effect::Missing(_, error) if *error == missing);
-    assert!(effects.iter().any(said));
+    let effects = world.respond(failed_view(missing));
+    let is_logged =
+        |effect: &Effect| matches!(effect, Effect::Missing(_, error) if *error == missing);
+    assert!(effects.iter().any(is_logged));
     let begin = world.now;
     let mut reports = Vec::new();
     while world.now < begin + Duration::from_secs(10) {
@@ -329,17 +333,17 @@ fn a_missing_topic_is_reported_after_four_seconds_and_again_while_it_lasts() {
                 Effect::Report(name, PartitionError::UnknownPartition { .. }) => {
                     reports.push((name, (world.now - begin).as_secs()));
                 }
-                Effect::AskMetadata { .. } => {
-                    assert!(asked(&world.answer(failed_view(missing))).is_empty());
+                Effect::RequestMetadata { .. } => {
+                    assert!(metadata_requests(&world.respond(failed_view(missing))).is_empty());
                 }
                 other => panic!("{other:?}"),
             }
         }
     }
     assert_eq!(reports, [(tp(0), 4), (tp(0), 8)]);
-    // there at last
+    // The topic finally appears.
     world.wait(Duration::from_secs(2));
-    world.answer(view(&[(1, 0)]));
+    world.respond(view(&[(1, 0)]));
     let next = world.machine.poll_timeout().unwrap();
     assert!(
         next > world.now + Duration::from_secs(200),
@@ -348,9 +352,9 @@ fn a_missing_topic_is_reported_after_four_seconds_and_again_while_it_lasts() {
 }
 
 #[test]
-fn b041_partitions_beyond_the_topic_are_reported_too() {
+fn b041_assigned_partition_beyond_the_partition_count_is_logged_as_missing() {
     let mut world = World::assigned(2);
-    let effects = world.answer(view(&[(1, 0)]));
+    let effects = world.respond(view(&[(1, 0)]));
     assert!(
         effects
             .iter()
@@ -359,33 +363,33 @@ fn b041_partitions_beyond_the_topic_are_reported_too() {
 }
 
 #[test]
-fn nobody_reachable_for_default_api_timeout_ms_is_told_and_told_again() {
+fn unreachable_cluster_is_reported_every_default_api_timeout_ms() {
     let mut world = World::assigned(1);
     let begin = world.now;
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     let mut tries = 0;
     world.fail(lost(91));
     world.fail(lost(92));
     while world.now < begin + Duration::from_secs(130) {
         for effect in world.wait(Duration::from_secs(2)) {
             match effect {
-                Effect::AskMetadata { .. } => {
+                Effect::RequestMetadata { .. } => {
                     tries += 1;
                     world.fail(lost(91));
                     world.fail(lost(92));
                 }
-                Effect::Unreachable(_) => told.push((world.now - begin).as_secs()),
+                Effect::Unreachable(_) => reported.push((world.now - begin).as_secs()),
                 other => panic!("{other:?}"),
             }
         }
     }
-    assert_eq!(told, [60, 120]);
-    // F041: growing pauses, no flood
+    assert_eq!(reported, [60, 120]);
+    // The backoff limits the request rate (F041).
     assert!(tries < 200, "{tries}");
 }
 
 #[test]
-fn b193_what_is_no_broker_is_told_after_one_round() {
+fn b193_server_that_is_not_a_broker_is_reported_after_one_round() {
     let mut world = World::assigned(1);
     let http = |port| WireError::HttpServer {
         peer: Peer {
@@ -393,7 +397,7 @@ fn b193_what_is_no_broker_is_told_after_one_round() {
             address: address(port),
         },
     };
-    assert_eq!(asked(&world.fail(http(91))), [92]);
+    assert_eq!(metadata_requests(&world.fail(http(91))), [92]);
     let effects = world.fail(http(92));
     assert!(matches!(
         &effects[..],
@@ -402,11 +406,11 @@ fn b193_what_is_no_broker_is_told_after_one_round() {
 }
 
 #[test]
-fn an_answer_with_nonsense_indices_sizes_nothing() {
+fn invalid_partition_indices_do_not_size_an_allocation() {
     let mut world = World::assigned(1);
-    let mut nonsense = view(&[(1, 0), (1, 0)]);
-    nonsense.topics[0].partitions[1].index = i32::MAX;
-    nonsense.topics[0].partitions.push(PartitionView {
+    let mut invalid = view(&[(1, 0), (1, 0)]);
+    invalid.topics[0].partitions[1].index = i32::MAX;
+    invalid.topics[0].partitions.push(PartitionView {
         index: -4,
         leader: None,
         leader_epoch: 0,
@@ -414,65 +418,65 @@ fn an_answer_with_nonsense_indices_sizes_nothing() {
         in_sync: Vec::new(),
         offline: Vec::new(),
     });
-    let effects = world.answer(nonsense);
+    let effects = world.respond(invalid);
     let snapshot = published(&effects).unwrap();
     assert!(snapshot.topics["t"].partitions.len() <= 3);
     assert_eq!(snapshot.leader("t", 0), Some((NodeId(1), 0)));
 }
 
 #[test]
-fn a_question_about_a_topic_is_answered_when_it_is_known_or_known_to_be_missing() {
+fn partition_count_call_returns_the_count_or_the_topic_error() {
     let mut world = World::new();
-    let ask = |world: &mut World| {
+    let count = |world: &mut World| {
         world.run(|machine, now, effects| {
-            machine.ask_partitions(now, QueryId(1), "t".into(), effects)
+            machine.count_partitions(now, QueryId(1), "t".into(), effects)
         })
     };
-    assert_eq!(asked(&ask(&mut world)), [91]);
-    let effects = world.answer(view(&[(1, 0), (1, 0)]));
+    assert_eq!(metadata_requests(&count(&mut world)), [91]);
+    let effects = world.respond(view(&[(1, 0), (1, 0)]));
     assert!(
         effects
             .iter()
             .any(|effect| matches!(effect, Effect::Partitions(_, Ok(2))))
     );
-    // nobody has looked after it since: it is asked for again
-    let effects = ask(&mut world);
-    let is_answered = |effect: &Effect| matches!(effect, Effect::Partitions(..));
-    assert!(!effects.iter().any(is_answered));
-    // of what is assigned it is known
+    // An unassigned topic is not refreshed, so a second call requests it again.
+    let effects = count(&mut world);
+    let is_completed = |effect: &Effect| matches!(effect, Effect::Partitions(..));
+    assert!(!effects.iter().any(is_completed));
+    // The count of an assigned topic comes from the cache.
     world.wait(Duration::from_millis(120));
-    world.answer(view(&[(1, 0), (1, 0)]));
+    world.respond(view(&[(1, 0), (1, 0)]));
     world.assign(1);
     assert!(matches!(
-        &ask(&mut world)[..],
+        &count(&mut world)[..],
         [Effect::Partitions(_, Ok(2))]
     ));
 
     let mut world = World::new();
-    ask(&mut world);
+    count(&mut world);
     let missing = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-    world.answer(failed_view(missing));
+    world.respond(failed_view(missing));
     let begin = world.now;
-    let mut answer = None;
-    while answer.is_none() {
+    let mut outcome = None;
+    while outcome.is_none() {
         for effect in world.wait(Duration::from_secs(5)) {
             match effect {
-                Effect::AskMetadata { .. } => {
-                    world.answer(failed_view(missing));
+                Effect::RequestMetadata { .. } => {
+                    world.respond(failed_view(missing));
                 }
-                Effect::Partitions(_, result) => answer = Some(result),
+                Effect::Partitions(_, result) => outcome = Some(result),
                 other => panic!("{other:?}"),
             }
         }
     }
-    let refused =
-        |answer| matches!(answer, Some(Err(PartitionsUnknown::Refused(code))) if code == missing);
-    assert!(refused(answer));
+    let is_rejected =
+        |outcome| matches!(outcome, Some(Err(PartitionsUnknown::Refused(code))) if code == missing);
+    assert!(is_rejected(outcome));
     assert_eq!(world.now - begin, Duration::from_secs(4));
 }
 
 #[test]
-fn f077_who_asked_about_a_topic_is_told_when_there_is_no_broker_to_ask() {
+fn f077_partition_count_call_fails_when_no_broker_is_reachable() {
     let http = |port| WireError::HttpServer {
         peer: Peer {
             node: None,
@@ -480,12 +484,16 @@ fn f077_who_asked_about_a_topic_is_told_when_there_is_no_broker_to_ask() {
         },
     };
     let mut world = World::new();
-    world.run(|machine, now, effects| machine.ask_partitions(now, QueryId(1), "t".into(), effects));
-    world.run(|machine, now, effects| machine.ask_partitions(now, QueryId(2), "u".into(), effects));
-    assert_eq!(asked(&world.fail(http(91))), [92]);
-    // waiting does not help
+    world.run(|machine, now, effects| {
+        machine.count_partitions(now, QueryId(1), "t".into(), effects)
+    });
+    world.run(|machine, now, effects| {
+        machine.count_partitions(now, QueryId(2), "u".into(), effects)
+    });
+    assert_eq!(metadata_requests(&world.fail(http(91))), [92]);
+    // The error is not retriable, so both calls fail after one round.
     let effects = world.fail(http(92));
-    let told: Vec<_> = effects
+    let reported: Vec<_> = effects
         .iter()
         .filter_map(|effect| match effect {
             Effect::Partitions(
@@ -495,27 +503,29 @@ fn f077_who_asked_about_a_topic_is_told_when_there_is_no_broker_to_ask() {
             _ => None,
         })
         .collect();
-    assert_eq!(told, [1, 2]);
+    assert_eq!(reported, [1, 2]);
 
-    // waiting did not help for default.api.timeout.ms
+    // A retriable error fails the call only after `default.api.timeout.ms`.
     let mut world = World::new();
-    world.run(|machine, now, effects| machine.ask_partitions(now, QueryId(1), "t".into(), effects));
+    world.run(|machine, now, effects| {
+        machine.count_partitions(now, QueryId(1), "t".into(), effects)
+    });
     let begin = world.now;
     world.fail(lost(91));
     world.fail(lost(92));
-    let told = loop {
+    let failure = loop {
         let effects = world.wait(Duration::from_secs(2));
-        if let Some(told) = effects
+        if let Some(failure) = effects
             .into_iter()
             .find(|effect| matches!(effect, Effect::Partitions(..)))
         {
-            break told;
+            break failure;
         }
         world.fail(lost(91));
         world.fail(lost(92));
     };
     assert!(matches!(
-        told,
+        failure,
         Effect::Partitions(
             _,
             Err(PartitionsUnknown::Unreachable(WireError::Closed { .. }))

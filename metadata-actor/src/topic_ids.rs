@@ -1,4 +1,4 @@
-//! Which topic a name stands for (KIP-516). See `docs/decisions/fetching.md#topic-ids`.
+//! Tracks the id of each topic name, to detect recreated topics (KIP-516). See `docs/decisions/fetching.md#topic-ids`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ struct Ids {
     /// Nil if the brokers have no topic ids.
     current: Uuid,
     previous: Uuid,
-    /// Since when responses have had the previous id, and how many.
+    /// The time of the first of the consecutive responses with the previous id, and their number.
     returning: Option<(Instant, u32)>,
     /// The topic was assigned with a cached id, and no response has arrived since.
     is_unconfirmed: bool,
@@ -35,27 +35,27 @@ struct Ids {
 /// How the id in a response compares with the known one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopicId {
-    /// The same, or the first for this name.
+    /// The id is the known one, or the first for this name.
     Current,
-    /// The name stands for another topic from now on.
+    /// The name now refers to a different topic.
     Changed(IdChange),
-    /// The previous id. Further responses show whether the broker's metadata is stale or the topic is back.
+    /// The id is the previous one. Further responses show whether the broker's metadata is stale or the topic is back.
     Previous,
 }
 
 /// What the assignment of a topic requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Assigned {
-    /// Nothing.
+    /// The assignment needs no further action.
     Ready,
-    /// A refresh, because the cached id may be stale.
+    /// A refresh is needed, because the cached id may be stale.
     Unconfirmed,
     /// The id changed during the rebalance: this member may have committed offsets of the old topic.
     Changed,
 }
 
 impl TopicIds {
-    pub(super) fn judge(&mut self, now: Instant, name: &Arc<str>, id: Uuid) -> TopicId {
+    pub(super) fn classify(&mut self, now: Instant, name: &Arc<str>, id: Uuid) -> TopicId {
         let ids = self.0.entry(Arc::clone(name)).or_default();
         if ids.current.is_nil() {
             ids.current = id;
@@ -81,14 +81,15 @@ impl TopicIds {
         })
     }
 
-    /// A partition of the topic was unassigned.
+    /// Records that a partition of the topic was unassigned.
     pub(super) fn release(&mut self, now: Instant, name: &str) {
         if let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) {
             ids.released = Some((ids.current, now));
         }
     }
 
-    /// The first partition of the topic is assigned. A group member that gets a topic back counts as having read it all along.
+    /// Records that the topic's first partition is assigned. A group member that gets a topic back counts as having read it
+    /// throughout.
     pub(super) fn assign(&mut self, now: Instant, name: &str, by_group: bool) -> Assigned {
         let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) else {
             return Assigned::Ready;
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn f012_a_new_id_counts_at_once_and_the_previous_one_when_it_persists() {
+    fn f012_new_topic_id_is_accepted_at_once_and_previous_id_only_if_it_persists() {
         let (mut ids, start) = (TopicIds::default(), start());
         let changed = TopicId::Changed(IdChange::WhileAssigned);
         for (second, id, expected) in [
@@ -135,11 +136,11 @@ mod tests {
             (0, 7, TopicId::Current),
             (0, 0, TopicId::Current),
             (0, 8, changed),
-            // too few responses
+            // Two responses are too few.
             (0, 7, TopicId::Previous),
             (5, 7, TopicId::Previous),
             (5, 8, TopicId::Current),
-            // too little time
+            // Three responses within one second span too little time.
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
@@ -148,17 +149,17 @@ mod tests {
             (7, 9, changed),
         ] {
             let now = start + Duration::from_secs(second);
-            let judged = ids.judge(now, &"t".into(), Uuid::from_u128(id));
-            assert_eq!(judged, expected, "id {id} at {second} s");
+            let classified = ids.classify(now, &"t".into(), Uuid::from_u128(id));
+            assert_eq!(classified, expected, "id {id} at {second} s");
         }
     }
 
     #[test]
-    fn a_change_between_assignments_counts_only_within_a_rebalance() {
+    fn topic_id_change_between_assignments_is_reported_only_within_a_rebalance() {
         let (mut ids, now) = (TopicIds::default(), start());
-        ids.judge(now, &"t".into(), Uuid::from_u128(7));
+        ids.classify(now, &"t".into(), Uuid::from_u128(7));
         ids.release(now, "t");
-        ids.judge(now, &"t".into(), Uuid::from_u128(8));
+        ids.classify(now, &"t".into(), Uuid::from_u128(8));
         assert_eq!(ids.assign(now, "t", true), Assigned::Changed);
         assert_eq!(ids.assign(now, "t", false), Assigned::Unconfirmed);
         assert_eq!(
@@ -171,7 +172,7 @@ mod tests {
     fn unused_topics_expire() {
         let (mut ids, now) = (TopicIds::default(), start());
         for name in ["used", "unused"] {
-            ids.judge(now, &name.into(), Uuid::nil());
+            ids.classify(now, &name.into(), Uuid::nil());
         }
         let is_used = |name: &Arc<str>| &**name == "used";
         assert!(ids.expire(now, is_used).is_empty());

@@ -1,4 +1,4 @@
-//! A metadata answer: what it says, how it is brought into what is known, and what its errors mean to the application.
+//! A decoded Metadata response, the merging of its topics with cached ones, and the mapping of its errors for the application.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use kafka_types::{
 };
 use uuid::Uuid;
 
-/// A metadata answer.
+/// A decoded Metadata response.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct View {
     pub(crate) brokers: Vec<(NodeId, Address)>,
@@ -17,7 +17,7 @@ pub(crate) struct View {
     pub(crate) topics: Vec<TopicView>,
 }
 
-/// A topic of a metadata answer.
+/// A topic of a Metadata response.
 #[derive(Debug, Clone)]
 pub(crate) struct TopicView {
     pub(crate) name: String,
@@ -27,7 +27,7 @@ pub(crate) struct TopicView {
     pub(crate) partitions: Vec<PartitionView>,
 }
 
-/// A partition of a metadata answer.
+/// A partition of a Metadata response.
 #[derive(Debug, Clone)]
 pub(crate) struct PartitionView {
     pub(crate) index: i32,
@@ -38,8 +38,8 @@ pub(crate) struct PartitionView {
     pub(crate) offline: Vec<NodeId>,
 }
 
-/// A leader epoch only grows, unless the topic was created anew (KIP-320, KIP-516): metadata from a broker that lags behind
-/// must not bring an old leader back.
+/// Merges a topic into its cached entry. A leader epoch only grows unless the topic was recreated (KIP-320, KIP-516), so stale
+/// metadata from a lagging broker cannot bring an old leader back.
 pub(super) fn merge_topic(
     name: &Arc<str>,
     view: TopicView,
@@ -61,13 +61,13 @@ pub(super) fn merge_topic(
         .filter_map(|partition| usize::try_from(partition.index).ok())
         .max()
         .map_or(0, |highest| highest + 1)
-        // an index beyond what the answer can list is nonsense, and must not size anything
+        // An index beyond the number of listed partitions is invalid, and must not size an allocation.
         .min(view.partitions.len());
-    let nobody = PartitionLeader {
+    let leaderless = PartitionLeader {
         node: None,
         epoch: -1,
     };
-    let mut partitions = vec![nobody; count];
+    let mut partitions = vec![leaderless; count];
     let mut replicas = vec![Vec::new(); count];
     for partition in view.partitions {
         let Ok(index) = usize::try_from(partition.index) else {
@@ -86,7 +86,7 @@ pub(super) fn merge_topic(
         match former {
             Some((former, replicas))
                 if former.node.is_some()
-                    // one that is not known is not an old one
+                    // An unknown epoch (-1) does not count as an older one.
                     && (0..former.epoch).contains(&partition.leader_epoch) =>
             {
                 *slot = *former;
@@ -111,7 +111,7 @@ pub(super) fn merge_topic(
     }
 }
 
-/// What the application is told of a partition that metadata does not show.
+/// Returns the application's error for a partition that is missing from metadata, or `None` if the cause may be transient.
 pub(super) fn missing_error(name: &TopicPartition, code: ErrorCode) -> Option<PartitionError> {
     let partition = name.clone();
     match code {
@@ -126,7 +126,7 @@ pub(super) fn missing_error(name: &TopicPartition, code: ErrorCode) -> Option<Pa
     }
 }
 
-/// What the application is told of a lookup that failed; `None` for what passes by itself.
+/// Returns the application's error for a failed lookup, or `None` if a retry may succeed.
 pub(super) fn lookup_error(name: &TopicPartition, code: ErrorCode) -> Option<PartitionError> {
     let partition = name.clone();
     match code {

@@ -1,5 +1,4 @@
-//! Topics that are to be known although nothing of them is assigned: what is asked for, and what the brokers say of those that
-//! they do not describe.
+//! The topics that a group needs metadata for even if they are not assigned, and the errors that brokers return for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,21 +11,21 @@ use crate::messages::WatchTopics;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Watch {
     topics: WatchTopics,
-    /// Watched topics that the newest answer about them did not describe.
-    refused: BTreeMap<Arc<str>, Refused>,
+    /// The watched topics for which the latest response had an error.
+    failing: BTreeMap<Arc<str>, TopicFailure>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Refused {
+struct TopicFailure {
     error: ErrorCode,
-    /// When what was known of the topic before is not believed any more.
+    /// When the topic's cached metadata is dropped, if the error lasts.
     gone_at: Option<Instant>,
 }
 
 impl Watch {
-    /// Begins to watch these in place of what was watched.
+    /// Replaces the watched topics.
     pub(super) fn replace(&mut self, topics: WatchTopics) {
-        self.refused.retain(|name, _| topics.names.contains(name));
+        self.failing.retain(|name, _| topics.names.contains(name));
         self.topics = topics;
     }
 
@@ -38,19 +37,19 @@ impl Watch {
         !self.topics.all && self.topics.names.is_empty() && self.topics.ids.is_empty()
     }
 
-    /// Whether somebody named the topic, in a subscription or an assignment of one's own. Others were found by a pattern.
-    pub(super) fn is_asked_for(&self, topic: &str) -> bool {
+    /// Whether the application named the topic, in a subscription or a manual assignment. Other topics were matched by a pattern.
+    pub(super) fn is_named(&self, topic: &str) -> bool {
         self.is_empty() || (!self.topics.all && self.topics.names.contains(topic))
     }
 
-    /// The brokers described a topic.
+    /// Clears the error of a topic that a response described.
     pub(super) fn described(&mut self, name: &Arc<str>) {
-        self.refused.remove(name);
+        self.failing.remove(name);
     }
 
-    /// They did not. What is `known` of it is believed until `gone_at`, or for good if the error passes by itself (F025). Returns
-    /// whether this is news.
-    pub(super) fn refused(
+    /// Records an error for a watched topic. Its cached metadata, `known`, is kept until `gone_at`, or indefinitely if the error
+    /// is transient (F025). Returns true if the topic had no error before.
+    pub(super) fn record_error(
         &mut self,
         name: &Arc<str>,
         known: Option<&TopicMetadata>,
@@ -61,74 +60,76 @@ impl Watch {
         if !by_id && !self.topics.names.contains(name) {
             return false;
         }
-        let refused = self.refused.entry(Arc::clone(name)).or_insert(Refused {
-            error: ErrorCode::NONE,
-            gone_at: None,
-        });
-        let news = refused.error == ErrorCode::NONE;
-        refused.error = error;
-        if lasts(error) {
-            refused.gone_at.get_or_insert(gone_at);
+        let failure = self
+            .failing
+            .entry(Arc::clone(name))
+            .or_insert(TopicFailure {
+                error: ErrorCode::NONE,
+                gone_at: None,
+            });
+        let is_new = failure.error == ErrorCode::NONE;
+        failure.error = error;
+        if is_lasting(error) {
+            failure.gone_at.get_or_insert(gone_at);
         } else {
-            refused.gone_at = None;
+            failure.gone_at = None;
         }
-        news
+        is_new
     }
 
-    /// Watched names that are not there, and why.
+    /// Returns the watched names that are missing from `topics`, with their errors.
     pub(super) fn missing(
         &self,
         topics: &BTreeMap<Arc<str>, TopicMetadata>,
     ) -> BTreeMap<Arc<str>, ErrorCode> {
-        let refused = self.refused.iter();
-        refused
+        let failing = self.failing.iter();
+        failing
             .filter(|(name, _)| self.topics.names.contains(*name) && !topics.contains_key(*name))
-            .map(|(name, refused)| (Arc::clone(name), refused.error))
+            .map(|(name, failure)| (Arc::clone(name), failure.error))
             .collect()
     }
 
-    /// Whether asking for the names again soon may help. Of what is forbidden or no name the brokers are asked with the next
-    /// regular refresh.
+    /// Whether an early retry by name may help. Unauthorized and invalid topics wait for the next regular refresh.
     pub(super) fn is_waiting_for_names(&self) -> bool {
-        self.refused
+        self.failing
             .values()
-            .any(|refused| refused.error.is_retriable() || !lasts(refused.error))
+            .any(|failure| failure.error.is_retriable() || !is_lasting(failure.error))
     }
 
-    /// Whether an id belongs to no known topic.
+    /// Whether a watched id belongs to no known topic.
     pub(super) fn is_waiting_for_ids(&self, topics: &BTreeMap<Arc<str>, TopicMetadata>) -> bool {
         let known = topics.values();
         let known = known.filter(|known| self.topics.ids.contains(&known.topic.id));
         known.count() < self.topics.ids.len()
     }
 
-    /// When the next topic is not believed in any more.
+    /// Returns when the next failing topic is due to be dropped.
     pub(super) fn next_gone(&self) -> Option<Instant> {
-        self.refused
+        self.failing
             .values()
-            .filter_map(|refused| refused.gone_at)
+            .filter_map(|failure| failure.gone_at)
             .min()
     }
 
-    /// Topics that have been refused for long.
+    /// Returns the topics whose error has lasted so long that their cached metadata must be dropped.
     pub(super) fn gone(&mut self, now: Instant) -> Vec<Arc<str>> {
-        let refused = self.refused.iter_mut();
-        let gone: Vec<Arc<str>> = refused
-            .filter_map(|(name, refused)| {
-                let due = refused.gone_at.take_if(|at| *at <= now);
+        let failing = self.failing.iter_mut();
+        let gone: Vec<Arc<str>> = failing
+            .filter_map(|(name, failure)| {
+                let due = failure.gone_at.take_if(|at| *at <= now);
                 due.map(|_| Arc::clone(name))
             })
             .collect();
-        // without the topic, nobody knows any more that the name was that of a watched id
+        // Once a topic is dropped, nothing links its name to the watched id, so its error is dropped too.
         let names = &self.topics.names;
-        self.refused
+        self.failing
             .retain(|name, _| names.contains(name) || !gone.contains(name));
         gone
     }
 }
 
-/// Whether it will not pass by itself in a moment, as an election does.
-pub(super) const fn lasts(error: ErrorCode) -> bool {
+/// Whether the error is likely to last, unlike that of a leader election.
+pub(super) const fn is_lasting(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

@@ -1,4 +1,4 @@
-//! What brokers answer where the epochs of a log end (KIP-320), and what they say of new leaders (KIP-951).
+//! Handles OffsetForLeaderEpoch responses (KIP-320) and the new leaders that Fetch responses report (KIP-951).
 
 use std::time::Instant;
 
@@ -7,54 +7,55 @@ use kafka_types::{ClusterSnapshot, ErrorCode, PartitionLeader};
 use kafka_wire::WireError;
 
 use super::super::failure::Failure;
-use super::super::lookups::{Asked, Asker};
-use super::super::turns::Kind;
+use super::super::lookups::{PartitionLookup, Requester};
+use super::super::request_queue::Kind;
 use super::super::view::lookup_error;
 use super::{Effect, End, MetadataMachine};
 use crate::messages::NewLeader;
 
 impl MetadataMachine {
-    /// A request for the ends of epochs ended. What was refused is asked again after a pause, perhaps of another leader.
+    /// Handles the result of an OffsetForLeaderEpoch request. A failed lookup is retried after a backoff, possibly at a new
+    /// leader.
     pub(crate) fn epochs(
         &mut self,
         now: Instant,
-        asked: &[Asked],
+        requested: &[PartitionLookup],
         result: Result<Vec<End>, WireError>,
         effects: &mut Vec<Effect>,
     ) {
-        let answers = match result {
-            Ok(answers) => {
+        let ends = match result {
+            Ok(ends) => {
                 self.broker_responded(effects);
                 self.failed_lookups = 0;
-                answers
+                ends
             }
             Err(error) => {
-                self.lookups_failed(now, asked, error, effects);
-                self.act(now, effects);
+                self.lookups_failed(now, requested, error, effects);
+                self.send_requests(now, effects);
                 return;
             }
         };
         let mut found = Vec::new();
         let missing = std::iter::repeat(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
-        for (asked, answer) in asked.iter().zip(answers.into_iter().chain(missing)) {
-            let Asker::Position(id, epoch) = asked.asker else {
+        for (requested, end) in requested.iter().zip(ends.into_iter().chain(missing)) {
+            let Requester::Position(id, epoch) = requested.requester else {
                 continue;
             };
-            let deposed = matches!(answer, Ok(EpochAnswer::Undefined))
-                && self.lookups.awaits_a_newer_leader(asked);
-            let answer = if deposed {
+            let deposed = matches!(end, Ok(EpochAnswer::Undefined))
+                && self.lookups.awaits_a_newer_leader(requested);
+            let end = if deposed {
                 Err(ErrorCode::UNKNOWN_LEADER_EPOCH)
             } else {
-                answer
+                end
             };
-            match answer {
-                Ok(answer) if self.lookups.finish(asked) => found.push((id, epoch, answer)),
+            match end {
+                Ok(end) if self.lookups.finish(requested) => found.push((id, epoch, end)),
                 Ok(_) => {}
                 Err(code) => {
-                    let counts = self.lookups.retry(now, asked, Failure::Code(code));
-                    self.turns.want(Kind::Names);
-                    if counts && let Some(error) = lookup_error(&asked.name, code) {
-                        effects.push(Effect::Report(asked.name.clone(), error));
+                    let is_current = self.lookups.retry(now, requested, Failure::Code(code));
+                    self.requests.want(Kind::Names);
+                    if is_current && let Some(error) = lookup_error(&requested.name, code) {
+                        effects.push(Effect::Report(requested.name.clone(), error));
                     }
                 }
             }
@@ -62,19 +63,19 @@ impl MetadataMachine {
         if !found.is_empty() {
             effects.push(Effect::EpochsEnd(found));
         }
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
-    /// A broker that leads partitions no more said who does (KIP-951). It counts if the leadership is newer than what is known, and it is
-    /// known where the node listens.
-    pub(crate) fn leaders_told(
+    /// Applies the leaders that a former leader reported (KIP-951). Each is used only if its epoch is newer than the known one
+    /// and its address is known.
+    pub(crate) fn apply_new_leaders(
         &mut self,
         now: Instant,
-        told: Vec<NewLeader>,
+        leaders: Vec<NewLeader>,
         effects: &mut Vec<Effect>,
     ) {
         let mut next = ClusterSnapshot::clone(&self.snapshot);
-        for leader in told {
+        for leader in leaders {
             let Some(name) = self.assigned.get(&leader.partition) else {
                 continue;
             };
@@ -85,8 +86,8 @@ impl MetadataMachine {
             let Some(known) = topic.and_then(|topic| topic.partitions.get_mut(index)) else {
                 continue;
             };
-            let listens = leader.address.is_some() || next.brokers.contains_key(&leader.node);
-            if !listens || leader.epoch <= known.epoch {
+            let has_address = leader.address.is_some() || next.brokers.contains_key(&leader.node);
+            if !has_address || leader.epoch <= known.epoch {
                 continue;
             }
             *known = PartitionLeader {
@@ -98,6 +99,6 @@ impl MetadataMachine {
             }
         }
         self.publish(next, effects);
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 }

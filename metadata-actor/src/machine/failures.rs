@@ -1,4 +1,4 @@
-//! When a failure reaches the application: through `poll`, or as the result of a pending call.
+//! Decides when a failure reaches the application, either through `poll` or as the result of a pending call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use kafka_wire::WireError;
 
 use super::super::failure::{Failure, Stall};
 use super::super::queries::QueryId;
-use super::super::troubles::of_partition;
-use super::super::turns::Kind;
-use super::super::watch::lasts;
+use super::super::request_queue::Kind;
+use super::super::unavailable::partition_error;
+use super::super::watch::is_lasting;
 use super::{Effect, MetadataMachine};
 use crate::messages::FetchStalled;
 
-/// Consecutive failures before a broker is reported, so that one damaged response does not fail a poll.
-const FAILURES_BEFORE_TOLD: u32 = 3;
+/// A broker is reported only after this many consecutive failures, so that one damaged response does not fail a poll.
+const FAILURES_BEFORE_REPORT: u32 = 3;
 
 impl MetadataMachine {
-    /// A session reports a success at a node, or the latest of `failures` consecutive failures.
+    /// Handles a session's report of a success, or of the latest of `failures` consecutive failures.
     pub(crate) fn node_reached(
         &mut self,
         now: Instant,
@@ -38,7 +38,8 @@ impl MetadataMachine {
         }
     }
 
-    /// Tells of a broker that is there and cannot be used, while others may be: of what will not pass by itself, and seldom.
+    /// Reports a broker that repeatedly fails with an error that is not retriable, at most once per `default.api.timeout.ms`.
+    /// Other brokers may still work.
     pub(super) fn unusable(
         &mut self,
         now: Instant,
@@ -46,9 +47,9 @@ impl MetadataMachine {
         failures: u32,
         effects: &mut Vec<Effect>,
     ) {
-        let told = self.told_unusable.is_some_and(|at| now < at);
-        if !error.is_retriable() && failures >= FAILURES_BEFORE_TOLD && !told {
-            self.told_unusable = Some(now + self.config.api_timeout);
+        let is_rate_limited = self.next_unusable_report.is_some_and(|at| now < at);
+        if !error.is_retriable() && failures >= FAILURES_BEFORE_REPORT && !is_rate_limited {
+            self.next_unusable_report = Some(now + self.config.api_timeout);
             effects.push(Effect::Unusable(error.clone()));
         }
     }
@@ -56,7 +57,7 @@ impl MetadataMachine {
     pub(super) fn reachable(&mut self, effects: &mut Vec<Effect>) {
         self.silent_since = None;
         self.last_error = None;
-        if std::mem::take(&mut self.told_unreachable) {
+        if std::mem::take(&mut self.reported_unreachable) {
             effects.push(Effect::Reachable);
         }
     }
@@ -74,15 +75,15 @@ impl MetadataMachine {
         let mut assigned = self.assigned.values();
         subscribed.any(|name| !topics.contains_key(name))
             || self.watch.is_waiting_for_ids(topics)
-            || assigned.any(|name| of_partition(name, &self.snapshot).is_some())
+            || assigned.any(|name| partition_error(name, &self.snapshot).is_some())
     }
 
     pub(super) fn unreachable(&mut self, error: WireError, effects: &mut Vec<Effect>) {
-        self.told_unreachable = true;
+        self.reported_unreachable = true;
         effects.push(Effect::Unreachable(error));
     }
 
-    /// Why there is no Metadata response. The first request may still be in flight.
+    /// Returns why there is no Metadata response. The first request may still be in flight.
     fn outage_cause(&self) -> Option<WireError> {
         self.last_error.clone().or_else(|| {
             Some(WireError::NoResponse {
@@ -108,15 +109,15 @@ impl MetadataMachine {
     }
 
     pub(super) fn report_stalled_lookups(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        for (asked, failure) in self.lookups.stalled(now, &self.snapshot) {
+        for (requested, failure) in self.lookups.stalled(now, &self.snapshot) {
             match failure {
                 Failure::Code(code) => {
                     let error = PartitionError::LookupFailed {
-                        partition: asked.name.clone(),
+                        partition: requested.name.clone(),
                         error_code: code.0,
-                        cause: format!("{:?} failed: {code}", asked.wanted.api()),
+                        cause: format!("{:?} failed: {code}", requested.wanted.api()),
                     };
-                    effects.push(Effect::Report(asked.name, error));
+                    effects.push(Effect::Report(requested.name, error));
                 }
                 Failure::Wire(error) => self.report_stalled_broker(now, error, effects),
             }
@@ -146,13 +147,14 @@ impl MetadataMachine {
         }
     }
 
-    /// A lasting outage of the cluster has its own report, and a broker is not reported for each of its partitions.
+    /// Reports a stalled broker, unless the whole cluster is unreachable, which has its own report. The rate limit keeps a broker
+    /// from being reported once per partition.
     fn report_stalled_broker(&mut self, now: Instant, error: WireError, effects: &mut Vec<Effect>) {
         let half = self.config.api_timeout / 2;
         let is_outage =
-            self.told_unreachable || self.silent_since.is_some_and(|at| at + half <= now);
-        if !is_outage && self.told_unusable.is_none_or(|at| at <= now) {
-            self.told_unusable = Some(now + half);
+            self.reported_unreachable || self.silent_since.is_some_and(|at| at + half <= now);
+        if !is_outage && self.next_unusable_report.is_none_or(|at| at <= now) {
+            self.next_unusable_report = Some(now + half);
             effects.push(Effect::Unusable(error));
         }
     }
@@ -169,8 +171,8 @@ impl MetadataMachine {
         let watched = self.watch.topics();
         let failed = errors.iter().find(|&(name, &error)| {
             let blocks = match kind {
-                Kind::Names => watched.names.contains(name) && !lasts(error),
-                Kind::All => watched.all && !lasts(error),
+                Kind::Names => watched.names.contains(name) && !is_lasting(error),
+                Kind::All => watched.all && !is_lasting(error),
                 Kind::Ids => {
                     error != ErrorCode::UNKNOWN_TOPIC_ID
                         && error != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
@@ -182,10 +184,10 @@ impl MetadataMachine {
             self.subscription_stalls.remove(&kind);
             return false;
         };
-        self.turns.want(kind);
+        self.requests.want(kind);
         let stall = self.subscription_stalls.entry(kind);
         let stall = stall.or_insert_with(|| Stall::begin(now, self.config.api_timeout));
-        // the pattern may not match the topic, so a consumer that has partitions is not interrupted
+        // The pattern may not match the failing topic, so a consumer that has partitions is not interrupted.
         if stall.take_due(now) && (kind != Kind::All || self.assigned.is_empty()) {
             effects.push(Effect::SubscriptionStalled(Arc::clone(name), error));
         }
@@ -208,11 +210,11 @@ impl MetadataMachine {
         self.partition_counts.fail_all(error, effects);
         let ended = self.queries.unreachable(error);
         self.end_queries(ended, effects);
-        end_listings(self.listings.end(), Some(error.clone()), effects);
+        end_listings(self.listings.take_all(), Some(error.clone()), effects);
     }
 }
 
-/// Tells those who wait for a list of topics that none will come.
+/// Fails these `list_topics` calls.
 fn end_listings(ended: Vec<QueryId>, error: Option<WireError>, effects: &mut Vec<Effect>) {
     if !ended.is_empty() {
         effects.push(Effect::Topics(ended, Err(error)));

@@ -1,4 +1,4 @@
-//! What an answer changes of the cluster as it is known, and which questions it answers or leaves open.
+//! Merges a Metadata response into the cluster snapshot, and completes the calls that waited for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,25 +10,25 @@ use kafka_types::{ClusterSnapshot, ErrorCode};
 
 use super::super::failure::Stall;
 use super::super::listing::list;
+use super::super::request_queue::Kind;
 use super::super::topic_ids::TopicId;
-use super::super::troubles::of_partition;
-use super::super::turns::Kind;
+use super::super::unavailable::partition_error;
 use super::super::view::{TopicView, View, merge_topic};
 use super::{Effect, MetadataMachine};
 
 impl MetadataMachine {
-    /// Brings an answer into the snapshot, and sees to what it leaves open. Returns whether that is nothing.
+    /// Merges a response into the snapshot, and queues requests for what is still missing. Returns true if nothing is missing.
     pub(super) fn merge(&mut self, now: Instant, view: View, effects: &mut Vec<Effect>) -> bool {
-        let kind = self.turns.succeeded();
-        // to whoever waits for topics that come, an answer about some by name tells nothing
+        let kind = self.requests.succeeded();
+        // A response for selected topics reveals no new ones, so it must not postpone the next listing for a pattern.
         if kind == Kind::All || !self.watch.topics().all {
             self.refreshed = Some(now);
         }
         if kind == Kind::All {
-            let askers = self.listings.answered();
-            if !askers.is_empty() {
+            let calls = self.listings.take_completed();
+            if !calls.is_empty() {
                 let list = Arc::new(list(&view.topics));
-                effects.push(Effect::Topics(askers, Ok(list)));
+                effects.push(Effect::Topics(calls, Ok(list)));
             }
         }
         let wanted = self.names();
@@ -38,7 +38,7 @@ impl MetadataMachine {
             topics: self.snapshot.topics.clone(),
             missing: BTreeMap::new(),
         };
-        // a broker that is starting, or that rejects the request, lists no brokers
+        // A broker that is starting, or that rejects the request, lists no brokers.
         if next.brokers.is_empty() {
             next.brokers.clone_from(&self.snapshot.brokers);
             next.racks.clone_from(&self.snapshot.racks);
@@ -48,14 +48,14 @@ impl MetadataMachine {
         let mut has_previous_id = false;
         for topic in view.topics {
             let name: Arc<str> = topic.name.as_str().into();
-            if !self.is_of_use(kind, &wanted, &topic) {
+            if !self.is_needed(kind, &wanted, &topic) {
                 continue;
             }
             if topic.error == ErrorCode::NONE {
                 described.insert(Arc::clone(&name));
-                match self.topic_ids.judge(now, &name, topic.id) {
+                match self.topic_ids.classify(now, &name, topic.id) {
                     TopicId::Current => {}
-                    // before the snapshot, so that the new topic is not fetched at a position of the old one
+                    // This effect precedes the snapshot, so that the new topic is not fetched at a position of the old one.
                     TopicId::Changed(change) => self.id_changed(Arc::clone(&name), change, effects),
                     TopicId::Previous => {
                         has_previous_id = true;
@@ -67,12 +67,13 @@ impl MetadataMachine {
                 let merged = merge_topic(&name, topic, known);
                 next.topics.insert(name, merged);
             } else {
-                // it keeps what was known of it: a passing error must not make its partitions vanish
+                // The cached entry stays, because a transient error must not make the topic's partitions vanish.
                 errors.insert(name, topic.error);
             }
         }
         if kind == Kind::All {
-            // a list has all that there is and may be seen; of what somebody needs the reason is asked for by name
+            // A full listing omits both missing and unauthorized topics. A needed topic that it omits counts as unknown until a
+            // request by name returns the reason.
             for name in &wanted {
                 if !described.contains(name) {
                     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
@@ -92,25 +93,27 @@ impl MetadataMachine {
             next.topics.remove(&name);
         }
         if has_previous_id {
-            self.turns.want(kind);
+            self.requests.want(kind);
         }
         let report_after = self.report_after();
         for (name, &error) in &errors {
             let known = next.topics.get(name);
-            let news = self.watch.refused(name, known, error, now + report_after);
-            if news && !self.is_assigned(name) {
+            let is_new = self
+                .watch
+                .record_error(name, known, error, now + report_after);
+            if is_new && !self.is_assigned(name) {
                 effects.push(Effect::Missing(Arc::clone(name), error));
             }
         }
         self.publish(next, effects);
         let retries_subscription = self.retry_subscription(now, kind, &errors, effects);
-        // by id nothing is told of what is known by name
+        // A response to a request by id does not cover the topics that are needed by name.
         if kind == Kind::Ids {
             return !self.watch.is_waiting_for_ids(&self.snapshot.topics);
         }
         self.partition_counts
             .refreshed(&self.snapshot, &errors, now + report_after, effects);
-        self.troubles.note(
+        self.unavailable.record_errors(
             now + report_after,
             Stall::begin(now, self.config.api_timeout),
             self.assigned.values(),
@@ -121,18 +124,18 @@ impl MetadataMachine {
         let ended = self.queries.refreshed(now + report_after, |name| {
             match errors.get(name.topic()) {
                 Some(error) => Some(*error),
-                None if described.contains(name.topic()) => of_partition(name, &self.snapshot),
-                // the call began after the request was sent
+                None if described.contains(name.topic()) => partition_error(name, &self.snapshot),
+                // The call began after the request was sent.
                 None => None,
             }
         });
         self.end_queries(ended, effects);
-        let complete = self.troubles.is_empty()
+        let complete = self.unavailable.is_empty()
             && self.partition_counts.is_empty()
             && !self.lookups.is_leaderless(&self.snapshot)
             && !self.watch.is_waiting_for_names();
         if !complete {
-            self.turns.want(Kind::Names);
+            self.requests.want(Kind::Names);
         }
         complete && !retries_subscription && !has_previous_id
     }
@@ -146,8 +149,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Whether anybody wants to know of the topic. A list may have been asked for by a watch that is over, or in place of ids.
-    fn is_of_use(&self, kind: Kind, wanted: &[Arc<str>], topic: &TopicView) -> bool {
+    /// Whether the topic belongs in the snapshot. A full listing can contain unneeded topics: the watch that requested it may
+    /// have ended, or it may replace a request by id that the broker does not support.
+    fn is_needed(&self, kind: Kind, wanted: &[Arc<str>], topic: &TopicView) -> bool {
         let watched = self.watch.topics();
         kind == Kind::Names
             || watched.all
@@ -161,7 +165,7 @@ impl MetadataMachine {
         self.assigned.values().any(|name| name.topic() == topic)
     }
 
-    /// Tells of the cluster if it is not what it was, and asks for the ids that it does not have.
+    /// Publishes the snapshot if it changed, and queues a request for the watched ids that it lacks.
     pub(super) fn publish(&mut self, mut next: ClusterSnapshot, effects: &mut Vec<Effect>) {
         next.missing = self.watch.missing(&next.topics);
         if next != *self.snapshot {
@@ -169,13 +173,14 @@ impl MetadataMachine {
             effects.push(Effect::Publish(Arc::clone(&self.snapshot)));
         }
         if self.watch.is_waiting_for_ids(&self.snapshot.topics) {
-            self.turns.want(Kind::Ids);
+            self.requests.want(Kind::Ids);
         } else {
-            self.turns.drop(Kind::Ids);
+            self.requests.drop(Kind::Ids);
         }
     }
 
-    /// Topics that the brokers have not known for long are gone, not on their way between them: nobody asks for their records.
+    /// Removes topics from the snapshot, so that they are no longer fetched. A topic that has been unknown to the brokers for
+    /// long was deleted, and is not just waiting for metadata to propagate.
     pub(super) fn forget(&mut self, topics: &[Arc<str>], effects: &mut Vec<Effect>) {
         let known = &self.snapshot.topics;
         if topics.iter().any(|topic| known.contains_key(topic)) {

@@ -1,4 +1,4 @@
-//! What an answer to a request for offsets brings to those who wait for it.
+//! Passes the results of ListOffsets requests to the buffer and to pending calls.
 
 use std::time::Instant;
 
@@ -6,121 +6,126 @@ use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
 use super::super::failure::Failure;
-use super::super::lookups::{Asked, Asker, Wanted};
-use super::super::turns::Kind;
+use super::super::lookups::{PartitionLookup, Requester, Wanted};
+use super::super::request_queue::Kind;
 use super::super::view::lookup_error;
 use super::{Effect, MetadataMachine, Offset};
 use crate::model::OffsetSpec;
 
 impl MetadataMachine {
-    /// A request for offsets ended.
+    /// Handles the result of a ListOffsets request.
     pub(crate) fn offsets(
         &mut self,
         now: Instant,
-        asked: &[Asked],
+        requested: &[PartitionLookup],
         result: Result<Vec<Offset>, WireError>,
         effects: &mut Vec<Effect>,
     ) {
         match result {
-            Ok(answers) => {
+            Ok(offsets) => {
                 self.broker_responded(effects);
                 self.failed_lookups = 0;
-                self.answered(now, asked, answers, effects);
+                self.apply_offsets(now, requested, offsets, effects);
             }
-            Err(error) => self.lookups_failed(now, asked, error, effects),
+            Err(error) => self.lookups_failed(now, requested, error, effects),
         }
-        self.act(now, effects);
+        self.send_requests(now, effects);
     }
 
-    /// A request to a leader came to nothing.
+    /// Schedules retries for the lookups of a request that got no usable response.
     pub(super) fn lookups_failed(
         &mut self,
         now: Instant,
-        asked: &[Asked],
+        requested: &[PartitionLookup],
         error: WireError,
         effects: &mut Vec<Effect>,
     ) {
         self.failed_lookups = self.failed_lookups.saturating_add(1);
         self.unusable(now, &error, self.failed_lookups, effects);
-        self.turns.want(Kind::Names);
+        self.requests.want(Kind::Names);
         let unknown_until = now + self.report_after();
-        for asked in asked {
+        for requested in requested {
             let failure = Failure::Wire(error.clone());
-            if self.lookups.retry(now, asked, failure.clone())
-                && let Asker::Query(query) = asked.asker
+            if self.lookups.retry(now, requested, failure.clone())
+                && let Requester::Query(query) = requested.requester
             {
                 let ended = self
                     .queries
-                    .failed(query, &asked.name, failure, unknown_until);
+                    .failed(query, &requested.name, failure, unknown_until);
                 self.end_queries(ended, effects);
             }
         }
         self.last_error = Some(error);
     }
 
-    fn answered(
+    fn apply_offsets(
         &mut self,
         now: Instant,
-        asked: &[Asked],
-        answers: Vec<Offset>,
+        requested: &[PartitionLookup],
+        offsets: Vec<Offset>,
         effects: &mut Vec<Effect>,
     ) {
         let mut found = Vec::new();
         let mut ended = Vec::new();
         let unknown_until = now + self.report_after();
         let missing = std::iter::repeat(Err(ErrorCode::UNKNOWN_SERVER_ERROR));
-        for (asked, answer) in asked.iter().zip(answers.into_iter().chain(missing)) {
-            match (asked.asker, answer) {
-                (Asker::Position(id, epoch), Ok(Some(listed))) => {
-                    if self.lookups.finish(asked) {
+        for (requested, offset) in requested.iter().zip(offsets.into_iter().chain(missing)) {
+            match (requested.requester, offset) {
+                (Requester::Position(id, epoch), Ok(Some(listed))) => {
+                    if self.lookups.finish(requested) {
                         found.push((id, epoch, listed.offset));
                     }
                 }
-                // no record is so new
-                (Asker::Position(..), Ok(None)) if matches!(asked.wanted, Wanted::Since(_)) => {
-                    if self.lookups.finish(asked) {
+                // No record is that recent, so the position is the end of the log.
+                (Requester::Position(..), Ok(None))
+                    if matches!(requested.wanted, Wanted::Since(_)) =>
+                {
+                    if self.lookups.finish(requested) {
                         self.lookups.insert(
                             now,
-                            Asked {
+                            PartitionLookup {
                                 wanted: Wanted::Offset(OffsetSpec::Latest),
-                                ..asked.clone()
+                                ..requested.clone()
                             },
                         );
                     }
                 }
-                // an end that the broker does not know yet
-                (Asker::Position(..), Ok(None)) => {
-                    self.lookups
-                        .retry(now, asked, Failure::Code(ErrorCode::OFFSET_NOT_AVAILABLE));
+                // The broker does not know this offset yet.
+                (Requester::Position(..), Ok(None)) => {
+                    self.lookups.retry(
+                        now,
+                        requested,
+                        Failure::Code(ErrorCode::OFFSET_NOT_AVAILABLE),
+                    );
                 }
-                (Asker::Position(..), Err(code)) => {
-                    let counts = self.lookups.retry(now, asked, Failure::Code(code));
-                    self.turns.want(Kind::Names);
-                    if counts && let Some(error) = lookup_error(&asked.name, code) {
-                        effects.push(Effect::Report(asked.name.clone(), error));
+                (Requester::Position(..), Err(code)) => {
+                    let is_current = self.lookups.retry(now, requested, Failure::Code(code));
+                    self.requests.want(Kind::Names);
+                    if is_current && let Some(error) = lookup_error(&requested.name, code) {
+                        effects.push(Effect::Report(requested.name.clone(), error));
                     }
                 }
-                (Asker::Query(query), Ok(listed)) => {
-                    if self.lookups.finish(asked) {
-                        ended.extend(self.queries.found(query, &asked.name, listed));
+                (Requester::Query(query), Ok(listed)) => {
+                    if self.lookups.finish(requested) {
+                        ended.extend(self.queries.found(query, &requested.name, listed));
                     }
                 }
-                // as Java: of records without timestamps nothing is found by time
-                (Asker::Query(query), Err(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT)) => {
-                    if self.lookups.finish(asked) {
-                        ended.extend(self.queries.found(query, &asked.name, None));
+                // A lookup by time finds nothing in records without timestamps, as in the Java client.
+                (Requester::Query(query), Err(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT)) => {
+                    if self.lookups.finish(requested) {
+                        ended.extend(self.queries.found(query, &requested.name, None));
                     }
                 }
-                (Asker::Query(query), Err(code)) => {
-                    if self.lookups.retry(now, asked, Failure::Code(code)) {
-                        self.turns.want(Kind::Names);
-                        let refused = self.queries.failed(
+                (Requester::Query(query), Err(code)) => {
+                    if self.lookups.retry(now, requested, Failure::Code(code)) {
+                        self.requests.want(Kind::Names);
+                        let rejected = self.queries.failed(
                             query,
-                            &asked.name,
+                            &requested.name,
                             Failure::Code(code),
                             unknown_until,
                         );
-                        ended.extend(refused);
+                        ended.extend(rejected);
                     }
                 }
             }

@@ -1,4 +1,4 @@
-//! What is known about the cluster, for diagnosis.
+//! The machine's state, for health checks and diagnosis.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ impl MetadataMachine {
         MetadataReport {
             cluster: Arc::clone(&self.snapshot),
             outage: self.outage(now),
-            partition_errors: self.troubles.errors().collect(),
+            partition_errors: self.unavailable.errors().collect(),
             lookup_errors: self.lookups.failing(&self.snapshot).collect(),
         }
     }
@@ -37,7 +37,7 @@ impl MetadataMachine {
     fn outage(&self, now: Instant) -> Option<(WireError, Duration)> {
         let silence = now.saturating_duration_since(self.silent_since?);
         // Each report to the application restarts `silent_since`.
-        let lasted = if self.told_unreachable {
+        let lasted = if self.reported_unreachable {
             Duration::MAX
         } else {
             silence

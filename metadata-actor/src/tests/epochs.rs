@@ -1,8 +1,8 @@
-//! Ends of epochs (KIP-320), and leaders that brokers tell of (KIP-951).
+//! Tests of OffsetForLeaderEpoch lookups (KIP-320) and of new leaders from Fetch responses (KIP-951).
 
 use buffer_actor::{EpochAnswer, EpochEnd};
 
-use super::super::lookups::Asked;
+use super::super::lookups::PartitionLookup;
 use super::super::machine::End;
 use super::*;
 use crate::messages::NewLeader;
@@ -17,14 +17,14 @@ fn validate(world: &mut World, partition: i32, epoch: u64, leader_epoch: i32) ->
     world.run(|machine, now, effects| machine.look_up(now, vec![lookup], effects))
 }
 
-/// (node, partitions, the epoch of each leader as it is known) of each OffsetForLeaderEpoch request.
-fn epochs_asked(effects: &[Effect]) -> Vec<(i32, Vec<i32>, Vec<i32>)> {
+/// Returns the node, the partitions and the current leader epochs of each OffsetForLeaderEpoch request.
+fn epoch_requests(effects: &[Effect]) -> Vec<(i32, Vec<i32>, Vec<i32>)> {
     effects
         .iter()
         .filter_map(|effect| match effect {
-            Effect::AskEpochs { peer, asked } => {
-                let slots = asked.iter().map(|one| one.name.partition());
-                let epochs = asked.iter().map(|one| one.leader_epoch);
+            Effect::RequestEpochs { peer, requested } => {
+                let slots = requested.iter().map(|one| one.name.partition());
+                let epochs = requested.iter().map(|one| one.leader_epoch);
                 Some((peer.node?, slots.collect(), epochs.collect()))
             }
             _ => None,
@@ -32,17 +32,21 @@ fn epochs_asked(effects: &[Effect]) -> Vec<(i32, Vec<i32>, Vec<i32>)> {
         .collect()
 }
 
-fn asked_in(effects: Vec<Effect>) -> Vec<Asked> {
+fn first_request(effects: Vec<Effect>) -> Vec<PartitionLookup> {
     let mut all = effects.into_iter();
-    let asked = all.find_map(|effect| match effect {
-        Effect::AskEpochs { asked, .. } => Some(asked),
+    let requested = all.find_map(|effect| match effect {
+        Effect::RequestEpochs { requested, .. } => Some(requested),
         _ => None,
     });
-    asked.expect("a request")
+    requested.expect("a request")
 }
 
-fn answered(world: &mut World, asked: &[Asked], answers: Vec<End>) -> Vec<Effect> {
-    world.run(|machine, now, effects| machine.epochs(now, asked, Ok(answers), effects))
+fn respond_with(
+    world: &mut World,
+    requested: &[PartitionLookup],
+    results: Vec<End>,
+) -> Vec<Effect> {
+    world.run(|machine, now, effects| machine.epochs(now, requested, Ok(results), effects))
 }
 
 const fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
@@ -53,21 +57,21 @@ const fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
 }
 
 #[test]
-fn b118_leaders_are_asked_once_for_all_their_partitions_and_apart_from_offsets() {
+fn b118_epoch_lookups_are_batched_per_leader_and_separate_from_list_offsets() {
     let mut world = World::assigned(4);
     for partition in [0, 1, 2] {
         validate(&mut world, partition, 1, 3);
     }
     world.look_up(3, 1);
-    let effects = world.answer(view(&[(1, 4), (2, 5), (1, 6), (1, 7)]));
+    let effects = world.respond(view(&[(1, 4), (2, 5), (1, 6), (1, 7)]));
     assert_eq!(
-        epochs_asked(&effects),
+        epoch_requests(&effects),
         [(1, vec![0, 2], vec![4, 6]), (2, vec![1], vec![5])]
     );
-    assert_eq!(offsets_asked(&effects), [(1, vec![3])]);
-    let effects = answered(
+    assert_eq!(offset_requests(&effects), [(1, vec![3])]);
+    let effects = respond_with(
         &mut world,
-        &asked_in(effects),
+        &first_request(effects),
         vec![Ok(ends(3, 9)), Ok(EpochAnswer::Undefined)],
     );
     let expected = vec![
@@ -77,10 +81,10 @@ fn b118_leaders_are_asked_once_for_all_their_partitions_and_apart_from_offsets()
     assert!(matches!(&effects[..], [Effect::EpochsEnd(found)] if *found == expected));
 }
 
-/// Neither a fenced nor a permanent error is an answer: the position is neither valid nor reset.
+/// No error completes the validation, not even a permanent one: the position is neither confirmed nor reset.
 #[test]
-fn b117_errors_are_asked_again_after_a_refresh_and_refusals_are_told() {
-    for (code, told) in [
+fn b117_epoch_lookup_errors_are_retried_and_authorization_errors_are_reported() {
+    for (code, is_reported) in [
         (ErrorCode::FENCED_LEADER_EPOCH, false),
         (ErrorCode::UNKNOWN_LEADER_EPOCH, false),
         (ErrorCode::NOT_LEADER_OR_FOLLOWER, false),
@@ -88,9 +92,9 @@ fn b117_errors_are_asked_again_after_a_refresh_and_refusals_are_told() {
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, true),
     ] {
         let mut world = World::assigned(1);
-        world.answer(view(&[(1, 4)]));
-        let asked = asked_in(validate(&mut world, 0, 1, 3));
-        let effects = answered(&mut world, &asked, vec![Err(code)]);
+        world.respond(view(&[(1, 4)]));
+        let requested = first_request(validate(&mut world, 0, 1, 3));
+        let effects = respond_with(&mut world, &requested, vec![Err(code)]);
         assert!(
             !effects
                 .iter()
@@ -99,55 +103,55 @@ fn b117_errors_are_asked_again_after_a_refresh_and_refusals_are_told() {
         let reported = effects
             .iter()
             .any(|effect| matches!(effect, Effect::Report(..)));
-        assert_eq!(reported, told, "{code}");
-        // metadata is asked before the partition's new leader is
+        assert_eq!(reported, is_reported, "{code}");
+        // The Metadata request precedes the request to the partition's new leader.
         let mut effects = Vec::new();
         for _ in 0..3 {
             effects.extend(world.wait(Duration::from_millis(300)));
             if effects
                 .iter()
-                .any(|effect| matches!(effect, Effect::AskMetadata { .. }))
+                .any(|effect| matches!(effect, Effect::RequestMetadata { .. }))
             {
                 break;
             }
         }
-        effects.extend(world.answer(view(&[(2, 5)])));
+        effects.extend(world.respond(view(&[(2, 5)])));
         for _ in 0..3 {
-            if epochs_asked(&effects).is_empty() {
+            if epoch_requests(&effects).is_empty() {
                 effects.extend(world.wait(Duration::from_millis(300)));
             }
         }
-        let asked = epochs_asked(&effects);
-        assert!(!asked.is_empty(), "{code}: asked again");
+        let requested = epoch_requests(&effects);
+        assert!(!requested.is_empty(), "{code}: asked again");
     }
 }
 
-/// A leader that was deposed and has not heard of it yet does not know the epoch of records that were read from its successor.
+/// A deposed leader with stale metadata does not know the epoch of the records that were read from its successor.
 #[test]
-fn a_leader_that_is_older_than_what_was_read_resets_no_position_until_it_stays_so() {
+fn leader_older_than_the_position_is_retried_five_times_before_a_reset() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 5)]));
+    world.respond(view(&[(1, 5)]));
     let mut effects = validate(&mut world, 0, 1, 6);
-    let mut refused = 0;
+    let mut retries = 0;
     loop {
-        let asked = asked_in(effects);
-        effects = answered(&mut world, &asked, vec![Ok(EpochAnswer::Undefined)]);
+        let requested = first_request(effects);
+        effects = respond_with(&mut world, &requested, vec![Ok(EpochAnswer::Undefined)]);
         let ended = |effect: &Effect| matches!(effect, Effect::EpochsEnd(_));
         if effects.iter().any(ended) {
             break;
         }
-        refused += 1;
+        retries += 1;
         for _ in 0..20 {
-            if epochs_asked(&effects).is_empty() {
+            if epoch_requests(&effects).is_empty() {
                 effects.extend(world.wait(Duration::from_millis(1200)));
-                effects.extend(world.answer(view(&[(1, 5)])));
+                effects.extend(world.respond(view(&[(1, 5)])));
             }
         }
     }
-    assert_eq!(refused, 5);
+    assert_eq!(retries, 5);
 }
 
-fn told(partition: i32, node: i32, epoch: i32, port: Option<u16>) -> NewLeader {
+fn new_leader(partition: i32, node: i32, epoch: i32, port: Option<u16>) -> NewLeader {
     NewLeader {
         partition: id(partition),
         node: NodeId(node),
@@ -157,11 +161,11 @@ fn told(partition: i32, node: i32, epoch: i32, port: Option<u16>) -> NewLeader {
 }
 
 #[test]
-fn b029_a_leader_that_a_broker_names_is_used_at_once_if_it_is_newer_and_can_be_found() {
-    // node, epoch, port, then: whether it is used
+fn b029_reported_leader_is_used_at_once_if_it_is_newer_and_has_an_address() {
+    // Each row has the reported node, epoch and port, and whether that leader is used.
     let table = [
         (999, 104, Some(999), true),
-        // it is known already where node 2 listens
+        // The address of node 2 is already known.
         (2, 104, None, true),
         (2, 104, Some(77), true),
         (999, 104, None, false),
@@ -170,17 +174,17 @@ fn b029_a_leader_that_a_broker_names_is_used_at_once_if_it_is_newer_and_can_be_f
     ];
     for (node, epoch, port, used) in table {
         let mut world = World::assigned(2);
-        world.answer(view(&[(1, 4), (1, 4)]));
-        let leaders = vec![told(0, node, epoch, port)];
+        world.respond(view(&[(1, 4), (1, 4)]));
+        let leaders = vec![new_leader(0, node, epoch, port)];
         let effects = world.run(|machine, now, effects| {
-            machine.leaders_told(now, leaders, effects);
+            machine.apply_new_leaders(now, leaders, effects);
         });
         let case = format!("{node} {epoch} {port:?}");
-        // without a round trip
+        // The update needs no Metadata request.
         assert!(
             !effects
                 .iter()
-                .any(|e| matches!(e, Effect::AskMetadata { .. })),
+                .any(|e| matches!(e, Effect::RequestMetadata { .. })),
             "{case}"
         );
         let snapshot = published(&effects);
@@ -194,11 +198,11 @@ fn b029_a_leader_that_a_broker_names_is_used_at_once_if_it_is_newer_and_can_be_f
             "{case}"
         );
         assert_eq!(snapshot.leader("t", 1), Some((NodeId(1), 4)), "{case}");
-        let listens = snapshot.brokers.get(&NodeId(node)).cloned();
-        assert_eq!(listens, Some(address(port.unwrap_or(2))), "{case}");
-        // metadata from a broker that lags behind does not undo it
+        let known_address = snapshot.brokers.get(&NodeId(node)).cloned();
+        assert_eq!(known_address, Some(address(port.unwrap_or(2))), "{case}");
+        // Stale metadata from a lagging broker does not undo the update.
         world.stale();
-        world.answer(view(&[(1, 4), (1, 4)]));
+        world.respond(view(&[(1, 4), (1, 4)]));
         assert_eq!(
             world.machine.snapshot().leader("t", 0),
             Some((NodeId(node), epoch))
@@ -207,10 +211,11 @@ fn b029_a_leader_that_a_broker_names_is_used_at_once_if_it_is_newer_and_can_be_f
 }
 
 #[test]
-fn leaders_of_what_is_not_assigned_or_not_there_mean_nothing() {
+fn reported_leaders_of_unassigned_or_unknown_partitions_are_ignored() {
     let mut world = World::assigned(2);
-    world.answer(view(&[(1, 4)]));
-    let leaders = vec![told(1, 2, 9, None), told(7, 2, 9, None)];
-    let effects = world.run(|machine, now, effects| machine.leaders_told(now, leaders, effects));
+    world.respond(view(&[(1, 4)]));
+    let leaders = vec![new_leader(1, 2, 9, None), new_leader(7, 2, 9, None)];
+    let effects =
+        world.run(|machine, now, effects| machine.apply_new_leaders(now, leaders, effects));
     assert!(published(&effects).is_none(), "{effects:?}");
 }

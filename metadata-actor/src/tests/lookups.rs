@@ -1,38 +1,38 @@
-//! Positions that are looked up.
+//! Tests of the ListOffsets lookups that reset fetch positions.
 
 use super::super::lookups::Wanted;
 use super::*;
 use crate::model::OffsetSpec;
 
 #[test]
-fn b097_lookups_go_to_leaders_grouped_and_come_back_together() {
+fn b097_position_lookups_are_batched_per_leader_and_retried_after_a_disconnect() {
     let mut world = World::assigned(3);
     world.look_up(0, 1);
     world.look_up(1, 2);
     world.look_up(2, 3);
-    let effects = world.answer(view(&[(1, 0), (2, 0), (1, 0)]));
-    assert_eq!(offsets_asked(&effects), [(1, vec![0, 2]), (2, vec![1])]);
-    let asked: Vec<_> = effects
+    let effects = world.respond(view(&[(1, 0), (2, 0), (1, 0)]));
+    assert_eq!(offset_requests(&effects), [(1, vec![0, 2]), (2, vec![1])]);
+    let requested: Vec<_> = effects
         .into_iter()
         .filter_map(|effect| match effect {
-            Effect::AskOffsets { asked, .. } => Some(asked),
+            Effect::RequestOffsets { requested, .. } => Some(requested),
             _ => None,
         })
         .collect();
     let effects = world.run(|machine, now, effects| {
-        machine.offsets(now, &asked[0], Ok(vec![at(5), at(6)]), effects);
+        machine.offsets(now, &requested[0], Ok(vec![at(5), at(6)]), effects);
     });
     let expected = vec![(id(0), FetchEpoch(1), 5), (id(2), FetchEpoch(3), 6)];
     assert!(matches!(&effects[..], [Effect::Found(found)] if *found == expected));
 
-    // disconnected: again after the backoff, and metadata may be out of date
+    // After a disconnect, the lookup is retried once the backoff has passed.
     let effects = world.run(|machine, now, effects| {
-        machine.offsets(now, &asked[1], Err(lost(2)), effects);
+        machine.offsets(now, &requested[1], Err(lost(2)), effects);
     });
-    assert!(offsets_asked(&effects).is_empty());
+    assert!(offset_requests(&effects).is_empty());
     let mut again = Vec::new();
     for _ in 0..3 {
-        again.extend(offsets_asked(&world.wait(Duration::from_millis(300))));
+        again.extend(offset_requests(&world.wait(Duration::from_millis(300))));
         if !again.is_empty() {
             break;
         }
@@ -43,12 +43,12 @@ fn b097_lookups_go_to_leaders_grouped_and_come_back_together() {
 #[test]
 fn b098_a_newer_lookup_replaces_an_older_one_in_flight() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 0)]));
+    world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
-    let [Effect::AskOffsets { asked: old, .. }] = &effects[..] else {
+    let [Effect::RequestOffsets { requested: old, .. }] = &effects[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!(offsets_asked(&world.look_up(0, 2)), [(1, vec![0])]);
+    assert_eq!(offset_requests(&world.look_up(0, 2)), [(1, vec![0])]);
     let effects = world.run(|machine, now, effects| {
         machine.offsets(now, old, Ok(vec![at(5)]), effects);
     });
@@ -56,16 +56,16 @@ fn b098_a_newer_lookup_replaces_an_older_one_in_flight() {
 }
 
 #[test]
-fn b099_b100_lookups_of_unassigned_partitions_end_and_refusals_are_told() {
+fn b099_b100_lookup_reports_authorization_errors_and_stops_on_unassignment() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 0)]));
+    world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
-    let [Effect::AskOffsets { asked, .. }] = &effects[..] else {
+    let [Effect::RequestOffsets { requested, .. }] = &effects[..] else {
         panic!("{effects:?}");
     };
-    let refused = Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    let rejected = Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     let effects = world.run(|machine, now, effects| {
-        machine.offsets(now, asked, Ok(vec![refused]), effects);
+        machine.offsets(now, requested, Ok(vec![rejected]), effects);
     });
     assert!(matches!(
         &effects[..],
@@ -81,33 +81,36 @@ fn b099_b100_lookups_of_unassigned_partitions_end_and_refusals_are_told() {
             .poll_timeout()
             .is_some_and(|at| at < world.now + Duration::from_secs(5))
         {
-            assert!(offsets_asked(&world.wait(Duration::from_secs(5))).is_empty());
+            assert!(offset_requests(&world.wait(Duration::from_secs(5))).is_empty());
         }
     }
 }
 
-/// KIP-1106; Java, which stores nothing then, asks for ever.
+/// The reset is that of KIP-1106. The Java client stores no position in this case, and retries indefinitely.
 #[test]
-fn b097_where_no_record_is_so_new_a_reset_by_duration_begins_at_the_end() {
+fn b097_reset_by_duration_uses_the_end_offset_if_no_record_is_recent_enough() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 0)]));
+    world.respond(view(&[(1, 0)]));
     let lookup = Lookup {
         sought: Sought::End(ResetTo::Since(Duration::from_secs(3_600))),
         ..lookup(0, 1)
     };
     let effects = world.run(|machine, now, effects| machine.look_up(now, vec![lookup], effects));
-    let [Effect::AskOffsets { asked, .. }] = &effects[..] else {
+    let [Effect::RequestOffsets { requested, .. }] = &effects[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!(asked[0].wanted, Wanted::Since(Duration::from_secs(3_600)));
+    assert_eq!(
+        requested[0].wanted,
+        Wanted::Since(Duration::from_secs(3_600))
+    );
     let none = Ok(vec![Ok(None)]);
-    let effects = world.run(|machine, now, effects| machine.offsets(now, asked, none, effects));
-    let [Effect::AskOffsets { asked, .. }] = &effects[..] else {
+    let effects = world.run(|machine, now, effects| machine.offsets(now, requested, none, effects));
+    let [Effect::RequestOffsets { requested, .. }] = &effects[..] else {
         panic!("{effects:?}");
     };
-    assert_eq!(asked[0].wanted, Wanted::Offset(OffsetSpec::Latest));
+    assert_eq!(requested[0].wanted, Wanted::Offset(OffsetSpec::Latest));
     let effects = world.run(|machine, now, effects| {
-        machine.offsets(now, asked, Ok(vec![at(7)]), effects);
+        machine.offsets(now, requested, Ok(vec![at(7)]), effects);
     });
     let expected = vec![(id(0), FetchEpoch(1), 7)];
     assert!(matches!(&effects[..], [Effect::Found(found)] if *found == expected));

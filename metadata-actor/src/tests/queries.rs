@@ -1,8 +1,8 @@
-//! Offsets that the application asks for.
+//! Tests of the application's `list_offsets` and `list_topics` calls.
 
-use super::super::lookups::Asked;
+use super::super::lookups::PartitionLookup;
 use super::super::queries::{Listed, OffsetsUnknown, QueryId};
-use super::super::troubles::REPORT_AFTER;
+use super::super::unavailable::REPORT_AFTER;
 use super::*;
 use crate::model::OffsetSpec;
 
@@ -18,15 +18,19 @@ impl World {
         self.run(|machine, now, effects| machine.list_offsets(now, query, wanted, effects))
     }
 
-    fn tell(&mut self, asked: &[Asked], answers: Vec<Offset>) -> Vec<Effect> {
-        self.run(|machine, now, effects| machine.offsets(now, asked, Ok(answers), effects))
+    fn respond_with_offsets(
+        &mut self,
+        requested: &[PartitionLookup],
+        results: Vec<Offset>,
+    ) -> Vec<Effect> {
+        self.run(|machine, now, effects| machine.offsets(now, requested, Ok(results), effects))
     }
 
-    /// Has `answer` see to all effects, and lets time pass, until the question is answered; and how long that took.
+    /// Passes each effect to `handle` and advances the clock until the call ends. Returns the elapsed time and the result.
     fn until_listed(
         &mut self,
         mut effects: Vec<Effect>,
-        mut answer: impl FnMut(&mut Self, &Effect) -> Vec<Effect>,
+        mut handle: impl FnMut(&mut Self, &Effect) -> Vec<Effect>,
     ) -> (Duration, Result<Listed, OffsetsUnknown>) {
         let begin = self.now;
         loop {
@@ -34,19 +38,19 @@ impl World {
                 if let Effect::Listed(_, result) = effect {
                     return (self.now - begin, result);
                 }
-                effects.extend(answer(self, &effect));
+                effects.extend(handle(self, &effect));
             }
             effects = self.wait(Duration::from_secs(60));
         }
     }
 }
 
-fn questions(effects: Vec<Effect>) -> Vec<Vec<Asked>> {
-    let asked = effects.into_iter().filter_map(|effect| match effect {
-        Effect::AskOffsets { asked, .. } => Some(asked),
+fn requested_lookups(effects: Vec<Effect>) -> Vec<Vec<PartitionLookup>> {
+    let requested = effects.into_iter().filter_map(|effect| match effect {
+        Effect::RequestOffsets { requested, .. } => Some(requested),
         _ => None,
     });
-    asked.collect()
+    requested.collect()
 }
 
 fn listed(effects: Vec<Effect>) -> Option<Result<Listed, OffsetsUnknown>> {
@@ -64,49 +68,52 @@ fn offsets(listed: Listed) -> Vec<(i32, Option<i64>)> {
 }
 
 #[test]
-fn leaders_are_asked_side_by_side_and_the_answer_is_whole() {
+fn list_offsets_queries_leaders_in_parallel_and_returns_one_result() {
     let mut world = World::new();
-    // nothing is assigned: the topic is looked for first
-    assert_eq!(asked(&world.list(&[0, 1, 2])), [91]);
-    let effects = world.answer(view(&[(1, 0), (2, 0), (1, 0)]));
-    assert_eq!(offsets_asked(&effects), [(1, vec![0, 2]), (2, vec![1])]);
-    let questions = questions(effects);
-    assert!(listed(world.tell(&questions[0], vec![at(5), Ok(None)])).is_none());
-    let whole = listed(world.tell(&questions[1], vec![at(6)]));
+    // The topic is not assigned, so its metadata is requested first.
+    assert_eq!(metadata_requests(&world.list(&[0, 1, 2])), [91]);
+    let effects = world.respond(view(&[(1, 0), (2, 0), (1, 0)]));
+    assert_eq!(offset_requests(&effects), [(1, vec![0, 2]), (2, vec![1])]);
+    let requests = requested_lookups(effects);
+    assert!(listed(world.respond_with_offsets(&requests[0], vec![at(5), Ok(None)])).is_none());
+    let whole = listed(world.respond_with_offsets(&requests[1], vec![at(6)]));
     let whole = whole.unwrap().unwrap();
     assert_eq!(offsets(whole), [(0, Some(5)), (1, Some(6)), (2, None)]);
-    // nothing is left of it
+    // The completed call leaves no timer behind.
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
 #[test]
-fn two_questions_and_a_position_of_one_partition_do_not_disturb_each_other() {
+fn concurrent_calls_and_a_position_lookup_for_one_partition_are_independent() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 0)]));
-    let first = questions(world.list_as(QueryId(1), &[0]));
-    let second = questions(world.list_as(QueryId(2), &[0]));
-    let position = questions(world.look_up(0, 1));
+    world.respond(view(&[(1, 0)]));
+    let first = requested_lookups(world.list_as(QueryId(1), &[0]));
+    let second = requested_lookups(world.list_as(QueryId(2), &[0]));
+    let position = requested_lookups(world.look_up(0, 1));
     assert!(matches!(
-        &world.tell(&position[0], vec![at(4)])[..],
+        &world.respond_with_offsets(&position[0], vec![at(4)])[..],
         [Effect::Found(found)] if *found == [(id(0), FetchEpoch(1), 4)]
     ));
-    for (asked, query) in [(second, 2), (first, 1)] {
-        let effects = world.tell(&asked[0], vec![at(9)]);
+    for (requested, query) in [(second, 2), (first, 1)] {
+        let effects = world.respond_with_offsets(&requested[0], vec![at(9)]);
         assert!(matches!(&effects[..], [Effect::Listed(QueryId(id), Ok(_))] if *id == query));
     }
 }
 
 #[test]
-fn a_leader_that_moves_is_followed() {
+fn list_offsets_follows_a_leader_change() {
     let mut world = World::new();
     world.list(&[0]);
-    let effects = world.answer(view(&[(1, 0)]));
-    let mut asked = Vec::new();
+    let effects = world.respond(view(&[(1, 0)]));
+    let mut requested = Vec::new();
     let (_, result) = world.until_listed(effects, |world, effect| match effect {
-        Effect::AskOffsets { peer, asked: of } => {
-            asked.push(peer.address.port());
+        Effect::RequestOffsets {
+            peer,
+            requested: of,
+        } => {
+            requested.push(peer.address.port());
             let is_moved = peer.address.port() == 2;
-            world.tell(
+            world.respond_with_offsets(
                 of,
                 vec![if is_moved {
                     at(3)
@@ -115,18 +122,18 @@ fn a_leader_that_moves_is_followed() {
                 }],
             )
         }
-        Effect::AskMetadata { .. } => world.answer(view(&[(2, 1)])),
+        Effect::RequestMetadata { .. } => world.respond(view(&[(2, 1)])),
         _ => Vec::new(),
     });
-    // the former leader perhaps again, before metadata was asked
-    asked.dedup();
-    assert_eq!(asked, [1, 2]);
+    // The former leader may be retried before the refresh.
+    requested.dedup();
+    assert_eq!(requested, [1, 2]);
     assert_eq!(offsets(result.unwrap()), [(0, Some(3))]);
 }
 
-/// What waiting does not help against ends the question at once, what may pass at the deadline.
+/// A permanent error ends the call at once, an unknown topic after a short wait, and a transient error at the deadline.
 #[test]
-fn b102_each_refusal_has_its_time() {
+fn b102_error_code_determines_when_list_offsets_fails() {
     let (at_once, soon, deadline) = (0, REPORT_AFTER.as_secs(), 60);
     for (error, seconds) in [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, at_once),
@@ -137,30 +144,30 @@ fn b102_each_refusal_has_its_time() {
     ] {
         let mut world = World::new();
         world.list(&[0]);
-        let effects = world.answer(view(&[(1, 0)]));
+        let effects = world.respond(view(&[(1, 0)]));
         let mut requests = 0;
         let (waited, result) = world.until_listed(effects, |world, effect| match effect {
-            Effect::AskOffsets { asked, .. } => {
+            Effect::RequestOffsets { requested, .. } => {
                 requests += 1;
-                world.tell(asked, vec![Err(error)])
+                world.respond_with_offsets(requested, vec![Err(error)])
             }
-            Effect::AskMetadata { .. } => world.answer(view(&[(1, 0)])),
+            Effect::RequestMetadata { .. } => world.respond(view(&[(1, 0)])),
             _ => Vec::new(),
         });
         assert_eq!(waited, Duration::from_secs(seconds), "{error}");
-        // at growing intervals
+        // The backoff limits the number of retries.
         assert!(requests <= 2 * seconds + 1, "{error}: {requests}");
-        let Err(OffsetsUnknown::Refused(partitions, told)) = result else {
+        let Err(OffsetsUnknown::Refused(partitions, code)) = result else {
             panic!("{result:?}");
         };
-        assert_eq!((partitions, told), (vec![tp(0)], error));
+        assert_eq!((partitions, code), (vec![tp(0)], error));
     }
 }
 
 #[test]
-fn a_topic_or_partition_that_is_not_there_is_told_soon() {
+fn list_offsets_fails_early_for_an_unknown_topic_or_partition() {
     for partition in [0, 3, -1] {
-        let answer = move || match partition {
+        let response = move || match partition {
             0 => failed_view(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             _ => view(&[(1, 0)]),
         };
@@ -168,14 +175,14 @@ fn a_topic_or_partition_that_is_not_there_is_told_soon() {
         let effects = world.list(&[partition]);
         let mut requests = 0;
         let (waited, result) = world.until_listed(effects, |world, effect| {
-            if matches!(effect, Effect::AskMetadata { .. }) {
+            if matches!(effect, Effect::RequestMetadata { .. }) {
                 requests += 1;
-                return world.answer(answer());
+                return world.respond(response());
             }
             Vec::new()
         });
         assert_eq!(waited, REPORT_AFTER);
-        // asked for again at the pace of the backoff, not as fast as a broker answers
+        // The backoff, not the broker's response time, sets the rate of retries.
         assert!((2..20).contains(&requests), "{requests} requests");
         let Err(OffsetsUnknown::Refused(partitions, error)) = result else {
             panic!("{result:?}");
@@ -186,11 +193,11 @@ fn a_topic_or_partition_that_is_not_there_is_told_soon() {
 }
 
 #[test]
-fn b102_with_all_brokers_away_it_ends_at_the_deadline() {
+fn b102_list_offsets_fails_at_the_deadline_when_all_brokers_are_down() {
     let mut world = World::new();
     let effects = world.list(&[0]);
     let (waited, result) = world.until_listed(effects, |world, effect| match effect {
-        Effect::AskMetadata { peer, .. } => world.fail(lost(peer.address.port())),
+        Effect::RequestMetadata { peer, .. } => world.fail(lost(peer.address.port())),
         _ => Vec::new(),
     });
     assert_eq!(waited, Duration::from_secs(60));
@@ -200,37 +207,37 @@ fn b102_with_all_brokers_away_it_ends_at_the_deadline() {
     );
 }
 
-/// A list that was asked for before may be of before.
+/// The response to an earlier request may be stale.
 #[test]
-fn a_question_for_all_topics_is_answered_by_a_list_that_was_asked_for_after_it() {
+fn list_topics_uses_a_request_sent_after_the_call() {
     let mut world = World::new();
     let list = |world: &mut World, id| {
         world.run(|machine, now, effects| machine.list_topics(now, QueryId(id), effects))
     };
     let topics = |effects: &[Effect]| -> Vec<(Vec<u64>, usize)> {
         let listed = effects.iter().filter_map(|effect| match effect {
-            Effect::Topics(askers, list) => {
-                let askers = askers.iter().map(|asker| asker.0).collect();
-                Some((askers, list.as_ref().unwrap().len()))
+            Effect::Topics(calls, list) => {
+                let calls = calls.iter().map(|call| call.0).collect();
+                Some((calls, list.as_ref().unwrap().len()))
             }
             _ => None,
         });
         listed.collect()
     };
-    assert_eq!(asked(&list(&mut world, 1)), [91]);
-    assert!(asked(&list(&mut world, 2)).is_empty());
-    assert!(asked(&list(&mut world, 3)).is_empty());
-    let effects = world.answer(view(&[(1, 0)]));
+    assert_eq!(metadata_requests(&list(&mut world, 1)), [91]);
+    assert!(metadata_requests(&list(&mut world, 2)).is_empty());
+    assert!(metadata_requests(&list(&mut world, 3)).is_empty());
+    let effects = world.respond(view(&[(1, 0)]));
     assert_eq!(topics(&effects), [(vec![1], 1)]);
-    // nothing of it is kept: nobody else wants to know the topic
+    // The listed topic is not cached, because nothing else needs it.
     assert!(world.machine.snapshot().topics.is_empty());
     let effects = world.wait(Duration::from_secs(1));
-    assert_eq!(asked(&effects).len(), 1);
-    assert_eq!(topics(&world.answer(view(&[(1, 0)]))), [(vec![2, 3], 1)]);
+    assert_eq!(metadata_requests(&effects).len(), 1);
+    assert_eq!(topics(&world.respond(view(&[(1, 0)]))), [(vec![2, 3], 1)]);
 }
 
 #[test]
-fn a_question_for_all_topics_ends_at_the_deadline() {
+fn list_topics_fails_at_the_deadline() {
     let mut world = World::new();
     let mut effects =
         world.run(|machine, now, effects| machine.list_topics(now, QueryId(1), effects));
@@ -243,7 +250,7 @@ fn a_question_for_all_topics_ends_at_the_deadline() {
         if let Some(ended) = ended {
             break ended;
         }
-        effects = match asked(&effects).first() {
+        effects = match metadata_requests(&effects).first() {
             Some(port) => world.fail(lost(*port)),
             None => world.wait(Duration::from_secs(60)),
         };

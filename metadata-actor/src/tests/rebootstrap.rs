@@ -1,4 +1,4 @@
-//! Beginning again with the bootstrap servers (KIP-899, KIP-1102).
+//! Tests of the return to the bootstrap servers (KIP-899, KIP-1102).
 
 use super::*;
 
@@ -14,7 +14,7 @@ fn rebootstrap_required() -> WireError {
 }
 
 #[test]
-fn without_rebootstrap_only_known_brokers_are_asked_once_there_are_some() {
+fn without_rebootstrap_bootstrap_servers_are_unused_once_brokers_are_known() {
     let mut world = World::new();
     world.machine = MetadataMachine::new(
         MetadataConfig {
@@ -23,28 +23,28 @@ fn without_rebootstrap_only_known_brokers_are_asked_once_there_are_some() {
         },
         0,
     );
-    assert_eq!(asked(&world.assign(1)), [91]);
-    world.answer(view(&[(1, 5)]));
+    assert_eq!(metadata_requests(&world.assign(1)), [91]);
+    world.respond(view(&[(1, 5)]));
     world.stale();
-    let first = asked(&world.wait(Duration::from_millis(120)));
-    let second = asked(&world.fail(lost(first[0])));
-    assert!(asked(&world.fail(lost(second[0]))).is_empty());
-    assert!(asked(&world.wait(Duration::from_millis(60)))[0] <= 2);
+    let first = metadata_requests(&world.wait(Duration::from_millis(120)));
+    let second = metadata_requests(&world.fail(lost(first[0])));
+    assert!(metadata_requests(&world.fail(lost(second[0]))).is_empty());
+    assert!(metadata_requests(&world.wait(Duration::from_millis(60)))[0] <= 2);
 }
 
 #[test]
-fn a_broker_that_wants_the_client_to_begin_again_sends_it_to_the_bootstrap() {
+fn rebootstrap_required_sends_the_next_request_to_a_bootstrap_server() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 5)]));
+    world.respond(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
     let effects = world.fail(rebootstrap_required());
-    assert_eq!(asked(&effects), [91]);
+    assert_eq!(metadata_requests(&effects), [91]);
 }
 
-/// Not a stall either: there is nobody else to ask than the brokers that said so.
+/// Without rebootstrap only the known brokers remain, so the refresh must keep retrying them.
 #[test]
-fn without_rebootstrap_a_broker_that_wants_it_is_asked_again() {
+fn without_rebootstrap_known_brokers_are_retried_after_rebootstrap_required() {
     let mut world = World::new();
     let config = MetadataConfig {
         rebootstrap: None,
@@ -52,28 +52,28 @@ fn without_rebootstrap_a_broker_that_wants_it_is_asked_again() {
     };
     world.machine = MetadataMachine::new(config, 0);
     world.assign(1);
-    world.answer(view(&[(1, 5)]));
+    world.respond(view(&[(1, 5)]));
     world.stale();
     world.wait(Duration::from_millis(120));
-    let mut asked_after = Vec::new();
+    let mut ports = Vec::new();
     for _ in 0..3 {
         let effects = world.fail(rebootstrap_required());
-        asked_after.extend(asked(&effects));
+        ports.extend(metadata_requests(&effects));
         if world
             .machine
             .poll_timeout()
             .is_some_and(|at| at < world.now + Duration::from_secs(2))
         {
-            asked_after.extend(asked(&world.wait(Duration::from_secs(2))));
+            ports.extend(metadata_requests(&world.wait(Duration::from_secs(2))));
         }
     }
-    assert!(asked_after.len() >= 3, "{asked_after:?}");
-    assert!(asked_after.iter().all(|&port| port <= 2), "{asked_after:?}");
+    assert!(ports.len() >= 3, "{ports:?}");
+    assert!(ports.iter().all(|&port| port <= 2), "{ports:?}");
 }
 
-/// KIP-1102: brokers that take requests and do not answer are not all waited for.
+/// The client does not wait for every unresponsive broker to time out (KIP-1102).
 #[test]
-fn when_no_known_broker_answers_for_the_trigger_the_bootstrap_servers_come_first() {
+fn bootstrap_servers_come_first_after_the_rebootstrap_trigger() {
     let mut world = World::new();
     let config = MetadataConfig {
         rebootstrap: Some(Duration::from_secs(10)),
@@ -85,15 +85,15 @@ fn when_no_known_broker_answers_for_the_trigger_the_bootstrap_servers_come_first
     many.brokers = (1..50)
         .map(|node| (NodeId(node), address(node as u16)))
         .collect();
-    world.answer(many);
+    world.respond(many);
     world.stale();
-    let first = asked(&world.wait(Duration::from_millis(120)));
+    let first = metadata_requests(&world.wait(Duration::from_millis(120)));
     assert!(first[0] < 50);
-    // each is given up after a while
+    // Each attempt fails after four seconds.
     let mut known = 1;
     loop {
         world.now += Duration::from_secs(4);
-        let next = asked(&world.fail(lost(1)));
+        let next = metadata_requests(&world.fail(lost(1)));
         if next == [91] {
             break;
         }
@@ -101,11 +101,11 @@ fn when_no_known_broker_answers_for_the_trigger_the_bootstrap_servers_come_first
         known += 1;
     }
     assert_eq!(known, 3, "at 0, 4 and 8 s");
-    // none of those either: the others are asked as well
-    assert_eq!(asked(&world.fail(lost(91))), [92]);
-    assert!(asked(&world.fail(lost(92)))[0] < 50);
-    // an answer ends it
-    world.answer(view(&[(1, 5)]));
+    // When the bootstrap servers fail too, the remaining brokers are tried.
+    assert_eq!(metadata_requests(&world.fail(lost(91))), [92]);
+    assert!(metadata_requests(&world.fail(lost(92)))[0] < 50);
+    // A response restores the normal order.
+    world.respond(view(&[(1, 5)]));
     world.stale();
-    assert!(asked(&world.wait(Duration::from_millis(120)))[0] <= 2);
+    assert!(metadata_requests(&world.wait(Duration::from_millis(120)))[0] <= 2);
 }

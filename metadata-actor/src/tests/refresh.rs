@@ -1,77 +1,86 @@
-//! Who is asked for metadata, when, and how long an answer may take.
+//! Tests of the destination, timing and timeout of Metadata requests.
 
 use super::*;
 
 #[test]
-fn bootstrap_servers_are_tried_in_turn_and_then_after_a_pause() {
+fn bootstrap_servers_are_tried_in_turn_with_a_backoff_between_rounds() {
     let mut world = World::new();
-    assert_eq!(asked(&world.assign(1)), [91]);
-    assert_eq!(asked(&world.fail(lost(91))), [92]);
-    assert!(asked(&world.fail(lost(92))).is_empty());
+    assert_eq!(metadata_requests(&world.assign(1)), [91]);
+    assert_eq!(metadata_requests(&world.fail(lost(91))), [92]);
+    assert!(metadata_requests(&world.fail(lost(92))).is_empty());
     let before = world.now;
-    assert_eq!(asked(&world.wait(Duration::from_millis(60))), [91]);
+    assert_eq!(
+        metadata_requests(&world.wait(Duration::from_millis(60))),
+        [91]
+    );
     assert!(world.now - before >= Duration::from_millis(40));
 }
 
 #[test]
-fn f043_a_refresh_goes_to_known_brokers_and_from_a_dead_one_to_the_next_then_to_the_bootstrap() {
+fn f043_refresh_fails_over_through_known_brokers_to_the_bootstrap_servers() {
     let mut world = World::assigned(1);
-    let effects = world.answer(view(&[(1, 5)]));
+    let effects = world.respond(view(&[(1, 5)]));
     assert_eq!(
         published(&effects).unwrap().leader("t", 0),
         Some((NodeId(1), 5))
     );
-    // somebody meets a sign of change: asked after the pause that follows an answer
-    assert!(asked(&world.stale()).is_empty());
-    let first = asked(&world.wait(Duration::from_millis(120)));
+    // A refresh waits for the backoff that follows every response.
+    assert!(metadata_requests(&world.stale()).is_empty());
+    let first = metadata_requests(&world.wait(Duration::from_millis(120)));
     assert_eq!(first.len(), 1);
-    let second = asked(&world.fail(lost(first[0])));
+    let second = metadata_requests(&world.fail(lost(first[0])));
     assert_eq!(second.len(), 1);
     assert_ne!(first, second);
     assert!(first[0] <= 2 && second[0] <= 2);
-    assert_eq!(asked(&world.fail(lost(second[0]))), [91]);
+    assert_eq!(metadata_requests(&world.fail(lost(second[0]))), [91]);
 }
 
 #[test]
-fn f043_a_node_that_may_not_answer_is_asked_last() {
-    for doubted in [1, 2] {
+fn f043_node_that_may_be_down_is_tried_last() {
+    for suspect in [1, 2] {
         let mut world = World::assigned(1);
-        world.answer(view(&[(1, 5)]));
+        world.respond(view(&[(1, 5)]));
         for _ in 0..3 {
-            world.run(|machine, now, effects| machine.stale_at(now, NodeId(doubted), effects));
-            let other = if doubted == 1 { 2 } else { 1 };
-            assert_eq!(asked(&world.wait(Duration::from_millis(120))), [other]);
-            world.answer(view(&[(1, 5)]));
+            world.run(|machine, now, effects| machine.stale_at(now, NodeId(suspect), effects));
+            let other = if suspect == 1 { 2 } else { 1 };
+            assert_eq!(
+                metadata_requests(&world.wait(Duration::from_millis(120))),
+                [other]
+            );
+            world.respond(view(&[(1, 5)]));
         }
-        // without another sign it has its turn again
+        // A node that is not reported again rejoins the rotation.
         world.stale();
-        let next = asked(&world.wait(Duration::from_millis(120)));
-        world.answer(view(&[(1, 5)]));
+        let next = metadata_requests(&world.wait(Duration::from_millis(120)));
+        world.respond(view(&[(1, 5)]));
         world.stale();
-        assert_ne!(asked(&world.wait(Duration::from_millis(120))), next);
+        assert_ne!(
+            metadata_requests(&world.wait(Duration::from_millis(120))),
+            next
+        );
     }
 }
 
 #[test]
-fn a_try_gets_two_seconds_and_each_further_one_twice_as_long() {
+fn failover_timeout_starts_at_two_seconds_and_doubles() {
     let mut world = World::new();
     let limit = |effects: Vec<Effect>| match &effects[..] {
-        [Effect::AskMetadata { limit, .. }] => *limit,
+        [Effect::RequestMetadata { limit, .. }] => *limit,
         other => panic!("{other:?}"),
     };
     assert_eq!(limit(world.assign(1)), Duration::from_secs(2));
     assert_eq!(limit(world.fail(lost(91))), Duration::from_secs(4));
 }
 
-/// They may all be slow, or far away: the only one there is would never have the time that it needs.
+/// All brokers may be slow or distant. With a fixed timeout, none would ever have enough time to respond.
 #[test]
-fn rounds_in_vain_give_a_try_more_time_up_to_that_of_a_request() {
+fn failed_rounds_raise_the_failover_timeout_up_to_request_timeout_ms() {
     let mut world = World::new();
     let mut effects = world.assign(1);
     let mut limits = Vec::new();
     while limits.len() < 12 {
         let limit = effects.iter().find_map(|effect| match effect {
-            Effect::AskMetadata { limit, .. } => Some(*limit),
+            Effect::RequestMetadata { limit, .. } => Some(*limit),
             _ => None,
         });
         effects = match limit {
@@ -86,10 +95,13 @@ fn rounds_in_vain_give_a_try_more_time_up_to_that_of_a_request() {
 }
 
 #[test]
-fn metadata_is_renewed_when_it_is_old() {
+fn metadata_is_refreshed_after_metadata_max_age_ms() {
     let mut world = World::assigned(1);
-    world.answer(view(&[(1, 0)]));
+    world.respond(view(&[(1, 0)]));
     let begin = world.now;
-    assert_eq!(asked(&world.wait(Duration::from_secs(300))).len(), 1);
+    assert_eq!(
+        metadata_requests(&world.wait(Duration::from_secs(300))).len(),
+        1
+    );
     assert_eq!(world.now - begin, Duration::from_secs(300));
 }

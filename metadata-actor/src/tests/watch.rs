@@ -1,10 +1,10 @@
-//! Topics that are to be known although nothing of them is assigned.
+//! Tests of watched topics, which a group needs metadata for even if they are not assigned.
 
 use std::sync::Arc;
 
 use kafka_types::{ClusterSnapshot, NodeId};
 
-use super::super::turns::Topics;
+use super::super::request_queue::Topics;
 use super::*;
 use crate::messages::WatchTopics;
 
@@ -31,13 +31,13 @@ fn everything() -> WatchTopics {
     }
 }
 
-/// A topic of one partition; `Err`: what the brokers say instead.
-type Answer = (&'static str, Result<u128, ErrorCode>);
+/// The name of a topic with one partition, and its id or the error that the broker returns for it.
+type TopicResult = (&'static str, Result<u128, ErrorCode>);
 
-fn answer<const N: usize>(topics: [Answer; N]) -> View {
-    let mut answer = view(&[(1, 0)]);
-    let described = answer.topics.remove(0);
-    answer.topics = topics
+fn response<const N: usize>(topics: [TopicResult; N]) -> View {
+    let mut response = view(&[(1, 0)]);
+    let described = response.topics.remove(0);
+    response.topics = topics
         .into_iter()
         .map(|(name, found)| TopicView {
             name: name.to_owned(),
@@ -46,7 +46,7 @@ fn answer<const N: usize>(topics: [Answer; N]) -> View {
             ..described.clone()
         })
         .collect();
-    answer
+    response
 }
 
 impl World {
@@ -54,26 +54,26 @@ impl World {
         self.run(|machine, now, effects| machine.watch(now, topics, effects))
     }
 
-    /// What is asked for next, before `limit` is over.
-    fn next_question(&mut self, limit: Duration) -> Topics {
+    /// Advances the clock, by at most `limit` per step, and returns the topics of the next Metadata request.
+    fn next_request(&mut self, limit: Duration) -> Topics {
         loop {
             let effects = self.wait(limit);
-            if let Some(topics) = question(&effects) {
+            if let Some(topics) = requested_topics(&effects) {
                 return topics;
             }
         }
     }
 
-    /// The cluster as it was told of last.
+    /// Applies a response and returns the resulting snapshot.
     fn after(&mut self, view: View) -> Arc<ClusterSnapshot> {
-        self.answer(view);
+        self.respond(view);
         self.machine.snapshot()
     }
 }
 
-fn question(effects: &[Effect]) -> Option<Topics> {
+fn requested_topics(effects: &[Effect]) -> Option<Topics> {
     effects.iter().find_map(|effect| match effect {
-        Effect::AskMetadata { topics, .. } => Some(topics.clone()),
+        Effect::RequestMetadata { topics, .. } => Some(topics.clone()),
         _ => None,
     })
 }
@@ -99,33 +99,33 @@ const SOON: Duration = Duration::from_millis(1200);
 const MAX_AGE: Duration = Duration::from_secs(300);
 
 #[test]
-fn watched_topics_are_asked_for_at_once_and_with_every_refresh() {
+fn watched_topics_are_requested_at_once_and_with_every_refresh() {
     let mut world = World::new();
     assert_eq!(
-        question(&world.watch(names(["t", "u"]))),
+        requested_topics(&world.watch(names(["t", "u"]))),
         Some(named(["t", "u"]))
     );
-    let snapshot = world.after(answer([("t", Ok(7)), ("u", Ok(8))]));
+    let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8))]));
     assert_eq!(topics(&snapshot), ["t", "u"]);
     assert_eq!(missing(&snapshot), []);
-    // the same again, and less, need no question
-    assert_eq!(question(&world.watch(names(["u"]))), None);
-    assert_eq!(world.next_question(MAX_AGE), named(["u"]));
-    world.answer(answer([("u", Ok(8))]));
-    // beside what is assigned
+    // Watching a subset of the topics needs no request.
+    assert_eq!(requested_topics(&world.watch(names(["u"]))), None);
+    assert_eq!(world.next_request(MAX_AGE), named(["u"]));
+    world.respond(response([("u", Ok(8))]));
+    // A refresh covers both assigned and watched topics.
     world.assign(1);
     world.stale();
-    assert_eq!(world.next_question(SOON), named(["t", "u"]));
-    world.answer(answer([("t", Ok(7)), ("u", Ok(8))]));
-    // and not when nobody wants them any more
+    assert_eq!(world.next_request(SOON), named(["t", "u"]));
+    world.respond(response([("t", Ok(7)), ("u", Ok(8))]));
+    // A topic that is no longer watched is not requested.
     world.watch(WatchTopics::default());
     world.stale();
-    assert_eq!(world.next_question(SOON), named(["t"]));
+    assert_eq!(world.next_request(SOON), named(["t"]));
 }
 
 #[test]
-fn b041_a_watched_topic_that_is_not_there_is_asked_for_again_and_no_error_is_reported() {
-    // what the brokers say, and whether they are asked again soon
+fn b041_missing_watched_topic_is_retried_without_an_application_error() {
+    // Each row has the topic's error, and whether the request is retried before the regular refresh.
     let table = [
         (UNKNOWN, true),
         (ErrorCode::LEADER_NOT_AVAILABLE, true),
@@ -135,7 +135,7 @@ fn b041_a_watched_topic_that_is_not_there_is_asked_for_again_and_no_error_is_rep
     for (error, again) in table {
         let mut world = World::new();
         world.watch(names(["t", "u"]));
-        let mut effects = world.answer(answer([("t", Ok(7)), ("u", Err(error))]));
+        let mut effects = world.respond(response([("t", Ok(7)), ("u", Err(error))]));
         let snapshot = world.machine.snapshot();
         assert_eq!(
             (topics(&snapshot), missing(&snapshot)),
@@ -148,24 +148,24 @@ fn b041_a_watched_topic_that_is_not_there_is_asked_for_again_and_no_error_is_rep
             "it is logged"
         );
         let begin = world.now;
-        let mut asked = 0;
+        let mut requested = 0;
         while world.now < begin + Duration::from_secs(20) {
             for effect in effects.drain(..) {
                 assert!(!matches!(effect, Effect::Report(..)), "{effect:?}");
             }
             effects = world.wait(MAX_AGE);
-            if question(&effects).is_some() {
-                asked += 1;
-                effects.extend(world.answer(answer([("t", Ok(7)), ("u", Err(error))])));
+            if requested_topics(&effects).is_some() {
+                requested += 1;
+                effects.extend(world.respond(response([("t", Ok(7)), ("u", Err(error))])));
             }
         }
-        // growing pauses, up to a second
+        // The backoff grows to one second.
         let expected = if again { 18..35 } else { 1..2 };
-        assert!(expected.contains(&asked), "{error}: {asked}");
-        // there at last
+        assert!(expected.contains(&requested), "{error}: {requested}");
+        // The topic finally appears.
         world.stale();
-        world.next_question(SOON);
-        let snapshot = world.after(answer([("t", Ok(7)), ("u", Ok(8))]));
+        world.next_request(SOON);
+        let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8))]));
         assert_eq!(
             (topics(&snapshot), missing(&snapshot)),
             (vec!["t", "u"], vec![])
@@ -174,19 +174,19 @@ fn b041_a_watched_topic_that_is_not_there_is_asked_for_again_and_no_error_is_rep
 }
 
 #[test]
-fn f025_a_watched_topic_that_was_there_is_missing_only_when_that_lasts() {
-    for (error, lasts) in [(UNKNOWN, true), (ErrorCode::LEADER_NOT_AVAILABLE, false)] {
+fn f025_cached_watched_topic_becomes_missing_only_after_a_lasting_error() {
+    for (error, is_lasting) in [(UNKNOWN, true), (ErrorCode::LEADER_NOT_AVAILABLE, false)] {
         let mut world = World::new();
         world.watch(names(["t"]));
-        world.answer(answer([("t", Ok(7))]));
+        world.respond(response([("t", Ok(7))]));
         world.stale();
-        world.next_question(SOON);
+        world.next_request(SOON);
         let begin = world.now;
         let mut gone = None;
-        let mut snapshot = world.after(answer([("t", Err(error))]));
+        let mut snapshot = world.after(response([("t", Err(error))]));
         while world.now < begin + Duration::from_secs(10) {
-            if question(&world.wait(SOON)).is_some() {
-                world.answer(answer([("t", Err(error))]));
+            if requested_topics(&world.wait(SOON)).is_some() {
+                world.respond(response([("t", Err(error))]));
             }
             snapshot = world.machine.snapshot();
             if snapshot.topics.is_empty() {
@@ -195,176 +195,183 @@ fn f025_a_watched_topic_that_was_there_is_missing_only_when_that_lasts() {
                 assert_eq!(missing(&snapshot), []);
             }
         }
-        assert_eq!(gone, lasts.then_some(Duration::from_secs(4)));
+        assert_eq!(gone, is_lasting.then_some(Duration::from_secs(4)));
         assert_eq!(
             missing(&snapshot),
-            if lasts { vec![("t", error)] } else { vec![] }
+            if is_lasting {
+                vec![("t", error)]
+            } else {
+                vec![]
+            }
         );
-        // who stops watching hears no more of it
+        // A topic that is no longer watched is not listed as missing.
         world.watch(WatchTopics::default());
         assert_eq!(missing(&world.machine.snapshot()), []);
     }
 }
 
 #[test]
-fn b158_an_id_without_a_known_name_is_asked_for_by_id_until_the_name_arrives() {
+fn b158_topic_is_requested_by_id_until_its_name_is_known() {
     let mut world = World::new();
-    assert_eq!(question(&world.watch(ids([7]))), Some(with_id(7)));
-    // the brokers do not know it yet: such an answer has no name
-    assert_eq!(topics(&world.after(answer([]))), Vec::<&str>::new());
-    assert_eq!(world.next_question(SOON), with_id(7));
-    let snapshot = world.after(answer([("t", Ok(7))]));
+    assert_eq!(requested_topics(&world.watch(ids([7]))), Some(with_id(7)));
+    // The brokers do not know the id yet, so the response has no topic name.
+    assert_eq!(topics(&world.after(response([]))), Vec::<&str>::new());
+    assert_eq!(world.next_request(SOON), with_id(7));
+    let snapshot = world.after(response([("t", Ok(7))]));
     let found = snapshot.topic_with_id(Uuid::from_u128(7)).unwrap();
     assert_eq!(&*found.topic.name, "t");
-    // from then on by its name, which tells of its partitions
-    assert_eq!(world.next_question(MAX_AGE), named(["t"]));
+    // Later refreshes request the topic by name.
+    assert_eq!(world.next_request(MAX_AGE), named(["t"]));
 }
 
 #[test]
-fn names_and_ids_go_in_requests_of_their_own_and_neither_waits_for_the_other() {
+fn requests_by_name_and_by_id_are_separate_and_alternate() {
     let mut world = World::new();
     let both = WatchTopics {
         ids: ids([8]).ids,
         ..names(["t"])
     };
-    assert_eq!(question(&world.watch(both)), Some(named(["t"])));
-    world.answer(answer([("t", Err(UNKNOWN))]));
-    let mut asked = Vec::new();
+    assert_eq!(requested_topics(&world.watch(both)), Some(named(["t"])));
+    world.respond(response([("t", Err(UNKNOWN))]));
+    let mut requested = Vec::new();
     for _ in 0..4 {
-        let question = world.next_question(SOON);
-        world.answer(match question {
-            Topics::Names(_) => answer([("t", Err(UNKNOWN))]),
-            _ => answer([]),
+        let request = world.next_request(SOON);
+        world.respond(match request {
+            Topics::Names(_) => response([("t", Err(UNKNOWN))]),
+            _ => response([]),
         });
-        asked.push(question);
+        requested.push(request);
     }
     let turns = [with_id(8), named(["t"]), with_id(8), named(["t"])];
-    assert_eq!(asked, turns);
-    // a lost request is asked again before the others have their turn
-    assert_eq!(world.next_question(SOON), with_id(8));
-    assert_eq!(question(&world.fail(lost(1))), Some(with_id(8)));
+    assert_eq!(requested, turns);
+    // A failed request is retried before the other kinds have their turn.
+    assert_eq!(world.next_request(SOON), with_id(8));
+    assert_eq!(requested_topics(&world.fail(lost(1))), Some(with_id(8)));
 }
 
 #[test]
-fn f012_a_topic_made_anew_is_seen_by_name_and_by_id() {
+fn f012_recreated_topic_is_detected_by_name_and_by_id() {
     let mut world = World::new();
     let watch = |id| WatchTopics {
         ids: ids([id]).ids,
         ..names(["t"])
     };
     world.watch(watch(7));
-    world.answer(answer([("t", Ok(7))]));
-    // by name
+    world.respond(response([("t", Ok(7))]));
+    // A request by name reveals the first new id.
     world.stale();
-    world.next_question(SOON);
-    let snapshot = world.after(answer([("t", Ok(8))]));
+    world.next_request(SOON);
+    let snapshot = world.after(response([("t", Ok(8))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(8));
     assert!(snapshot.topic_with_id(Uuid::from_u128(7)).is_none());
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_some());
-    // by id: the group hears of another one before the names are asked for again
-    assert_eq!(world.next_question(SOON), with_id(7));
-    world.answer(answer([]));
+    // The group learns of a second new id before the next request by name.
+    assert_eq!(world.next_request(SOON), with_id(7));
+    world.respond(response([]));
     world.watch(watch(9));
-    assert_eq!(world.next_question(SOON), with_id(9));
-    let snapshot = world.after(answer([("t", Ok(9))]));
+    assert_eq!(world.next_request(SOON), with_id(9));
+    let snapshot = world.after(response([("t", Ok(9))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(9));
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_none());
-    // nothing is open, and nothing else is asked
-    assert_eq!(world.next_question(MAX_AGE), named(["t"]));
-    // a broker that has not heard of it changes nothing
-    let snapshot = world.after(answer([("t", Ok(8))]));
+    // Nothing is missing, so the next request is the regular refresh.
+    assert_eq!(world.next_request(MAX_AGE), named(["t"]));
+    // A stale response with the previous id changes nothing.
+    let snapshot = world.after(response([("t", Ok(8))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(9));
 }
 
 #[test]
 fn b153_all_topics_are_listed_at_once_and_every_metadata_max_age_ms() {
     let mut world = World::assigned(1);
-    world.answer(answer([("t", Ok(7))]));
+    world.respond(response([("t", Ok(7))]));
     world.watch(everything());
-    assert_eq!(world.next_question(SOON), Topics::All);
-    let snapshot = world.after(answer([("t", Ok(7)), ("u", Ok(8)), ("v", Ok(9))]));
+    assert_eq!(world.next_request(SOON), Topics::All);
+    let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8)), ("v", Ok(9))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
     let begin = world.now;
-    // a sign of change is no reason to list all of them, nor to put it off
+    // A refresh for stale metadata neither lists all topics nor postpones the next listing.
     world.stale();
-    assert_eq!(world.next_question(SOON), named(["t"]));
-    let snapshot = world.after(answer([("t", Ok(7))]));
+    assert_eq!(world.next_request(SOON), named(["t"]));
+    let snapshot = world.after(response([("t", Ok(7))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
-    assert_eq!(world.next_question(MAX_AGE), Topics::All);
+    assert_eq!(world.next_request(MAX_AGE), Topics::All);
     assert_eq!(world.now - begin, MAX_AGE);
-    // deleted, created, in an election
+    // Topic `u` was deleted, `v` is electing a leader, and `w` was created.
     let unled = Err(ErrorCode::LEADER_NOT_AVAILABLE);
-    let snapshot = world.after(answer([("t", Ok(7)), ("v", unled), ("w", Ok(10))]));
+    let snapshot = world.after(response([("t", Ok(7)), ("v", unled), ("w", Ok(10))]));
     assert_eq!(topics(&snapshot), ["t", "v", "w"]);
-    // nobody matches patterns any more
+    // The pattern subscription ends.
     let effects = world.watch(WatchTopics::default());
     assert_eq!(topics(published(&effects).unwrap()), ["t"]);
 }
 
 #[test]
-fn what_a_list_lacks_and_somebody_needs_is_asked_for_by_name() {
+fn needed_topic_missing_from_a_listing_is_requested_by_name() {
     let mut world = World::new();
     world.watch(WatchTopics {
         all: true,
         ..names(["secret"])
     });
-    // topics that may not be seen are not listed
-    let snapshot = world.after(answer([("t", Ok(7))]));
+    // A listing omits unauthorized topics.
+    let snapshot = world.after(response([("t", Ok(7))]));
     assert_eq!(missing(&snapshot), [("secret", UNKNOWN)]);
-    assert_eq!(world.next_question(SOON), named(["secret"]));
+    assert_eq!(world.next_request(SOON), named(["secret"]));
     let forbidden = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
-    let snapshot = world.after(answer([("secret", Err(forbidden))]));
+    let snapshot = world.after(response([("secret", Err(forbidden))]));
     assert_eq!(missing(&snapshot), [("secret", forbidden)]);
     assert_eq!(topics(&snapshot), ["t"]);
 }
 
 #[test]
-fn a_list_that_comes_when_nobody_wants_it_any_more_adds_nothing() {
+fn listing_that_arrives_after_the_pattern_watch_ends_adds_no_unneeded_topic() {
     let mut world = World::new();
-    assert_eq!(question(&world.watch(everything())), Some(Topics::All));
+    assert_eq!(
+        requested_topics(&world.watch(everything())),
+        Some(Topics::All)
+    );
     world.watch(names(["t"]));
-    let snapshot = world.after(answer([("t", Ok(7)), ("u", Ok(8))]));
+    let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8))]));
     assert_eq!(topics(&snapshot), ["t"]);
 }
 
 #[test]
-fn b120_an_assigned_topic_that_a_list_lacks_is_not_gone_at_once() {
+fn b120_assigned_topic_missing_from_a_listing_stays_cached_at_first() {
     let mut world = World::assigned(1);
-    world.answer(answer([("t", Ok(7))]));
+    world.respond(response([("t", Ok(7))]));
     world.watch(everything());
-    world.next_question(SOON);
-    let snapshot = world.after(answer([]));
+    world.next_request(SOON);
+    let snapshot = world.after(response([]));
     assert_eq!(topics(&snapshot), ["t"]);
-    assert_eq!(world.next_question(SOON), named(["t"]));
+    assert_eq!(world.next_request(SOON), named(["t"]));
 }
 
-/// Nobody named it: that it is gone is no error, and no question about it creates it anew.
+/// The application did not name the topic, so its deletion is no error and no Metadata request may recreate it.
 #[test]
-fn b153_a_topic_that_a_pattern_found_and_that_was_deleted_is_gone_without_an_error() {
+fn b153_deleted_topic_matched_by_a_pattern_is_dropped_without_an_error() {
     for (watched, may_create, reports) in [
         (everything(), false, 0),
-        // what the coordinator assigned by a pattern of its own (KIP-848)
+        // The coordinator assigned this id through a broker-side pattern (KIP-848).
         (ids([7]), false, 0),
         (names(["t"]), true, 1),
     ] {
         let mut world = World::assigned(1);
-        world.answer(answer([("t", Ok(7))]));
+        world.respond(response([("t", Ok(7))]));
         world.watch(watched.clone());
         let mut effects = world.stale();
-        let mut told = 0;
+        let mut reported = 0;
         for _ in 0..50 {
             for effect in std::mem::take(&mut effects) {
                 match effect {
-                    Effect::AskMetadata {
+                    Effect::RequestMetadata {
                         topics,
                         may_create: creates,
                         ..
                     } => {
                         let by_name = matches!(topics, Topics::Names(_));
                         assert_eq!(creates, may_create && by_name, "{watched:?}");
-                        effects.extend(world.answer(answer([("t", Err(UNKNOWN))])));
+                        effects.extend(world.respond(response([("t", Err(UNKNOWN))])));
                     }
-                    Effect::Report(..) => told += 1,
+                    Effect::Report(..) => reported += 1,
                     _ => {}
                 }
             }
@@ -373,7 +380,7 @@ fn b153_a_topic_that_a_pattern_found_and_that_was_deleted_is_gone_without_an_err
             }
             effects.extend(world.wait(SOON));
         }
-        assert_eq!(told, reports, "{watched:?}");
+        assert_eq!(reported, reports, "{watched:?}");
         assert!(
             !world.machine.snapshot().topics.contains_key("t"),
             "{watched:?}"
@@ -382,7 +389,7 @@ fn b153_a_topic_that_a_pattern_found_and_that_was_deleted_is_gone_without_an_err
 }
 
 #[test]
-fn racks_and_replicas_are_told_and_news_of_them_is_news() {
+fn racks_and_replicas_are_published_when_they_change() {
     let mut world = World::new();
     world.watch(names(["t"]));
     let described = |replicas: [&[i32]; 2], leader_epoch| {
@@ -394,9 +401,9 @@ fn racks_and_replicas_are_told_and_news_of_them_is_news() {
         view
     };
     let again = |world: &mut World, view: View| {
-        let effects = world.answer(view);
+        let effects = world.respond(view);
         world.stale();
-        world.next_question(SOON);
+        world.next_request(SOON);
         published(&effects).cloned()
     };
     let first = again(&mut world, described([&[1, 2], &[2]], 5)).unwrap();
@@ -408,7 +415,7 @@ fn racks_and_replicas_are_told_and_news_of_them_is_news() {
     assert_eq!(again(&mut world, described([&[1, 2], &[2]], 5)), None);
     let moved = again(&mut world, described([&[1, 2], &[1, 2]], 6)).unwrap();
     assert_eq!(moved.topics["t"].replicas.of(1), [NodeId(1), NodeId(2)]);
-    // a broker that lags behind brings nothing back
+    // Stale metadata from a lagging broker does not restore the old replicas.
     assert_eq!(again(&mut world, described([&[1, 2], &[2]], 5)), None);
 }
 
@@ -416,8 +423,8 @@ fn racks_and_replicas_are_told_and_news_of_them_is_news() {
 fn a_listing_with_a_transient_topic_error_is_repeated_after_the_backoff() {
     let mut world = World::new();
     world.watch(everything());
-    world.answer(answer([("t", Err(ErrorCode::LEADER_NOT_AVAILABLE))]));
-    assert_eq!(world.next_question(SOON), Topics::All);
-    assert_eq!(topics(&world.after(answer([("t", Ok(7))]))), ["t"]);
+    world.respond(response([("t", Err(ErrorCode::LEADER_NOT_AVAILABLE))]));
+    assert_eq!(world.next_request(SOON), Topics::All);
+    assert_eq!(topics(&world.after(response([("t", Ok(7))]))), ["t"]);
     assert_eq!(world.machine.poll_timeout(), Some(world.now + MAX_AGE));
 }

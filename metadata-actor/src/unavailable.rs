@@ -1,4 +1,4 @@
-//! Assigned partitions that metadata does not show: when the application hears of them.
+//! Tracks the assigned partitions that are missing from metadata or have no leader, and decides when to report them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,23 +11,23 @@ use super::failure::Stall;
 use super::machine::Effect;
 use super::view::missing_error;
 
-/// A partition that metadata does not show is reported to the application after this time, and again each time it passes.
+/// A partition that is missing from metadata is reported to the application after this time, and then at this interval.
 pub(super) const REPORT_AFTER: Duration = Duration::from_secs(4);
 
 #[derive(Debug, Clone, Copy)]
-struct Trouble {
+struct Entry {
     error: ErrorCode,
-    /// The brokers say it of the topic; else it is about the partition alone.
+    /// Whether the error concerns the whole topic rather than this partition alone.
     of_topic: bool,
     next_report: Instant,
-    /// For errors that usually resolve, such as an election.
+    /// The slower report timer for errors that usually resolve, such as a leader election.
     stall: Stall,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Troubles(BTreeMap<TopicPartition, Trouble>);
+pub(super) struct UnavailablePartitions(BTreeMap<TopicPartition, Entry>);
 
-impl Troubles {
+impl UnavailablePartitions {
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -35,24 +35,25 @@ impl Troubles {
     pub(super) fn errors(&self) -> impl Iterator<Item = (TopicPartition, ErrorCode)> {
         self.0
             .iter()
-            .map(|(name, trouble)| (name.clone(), trouble.error))
+            .map(|(name, entry)| (name.clone(), entry.error))
     }
 
-    /// The partition is not assigned any more.
+    /// Stops tracking a partition that was unassigned.
     pub(super) fn remove(&mut self, name: &TopicPartition) {
         self.0.remove(name);
     }
 
-    /// When the application is to hear of one.
+    /// Returns when the next report is due.
     pub(super) fn next_report(&self) -> Option<Instant> {
         self.0
             .values()
-            .map(|trouble| trouble.next_report.min(trouble.stall.next_report()))
+            .map(|entry| entry.next_report.min(entry.stall.next_report()))
             .min()
     }
 
-    /// An answer came. What is wrong for the first time is told at `first_report` if it lasts.
-    pub(super) fn note<'a>(
+    /// Records the errors of the assigned partitions in a Metadata response. A new error is reported at `first_report` if it
+    /// lasts.
+    pub(super) fn record_errors<'a>(
         &mut self,
         first_report: Instant,
         stall: Stall,
@@ -61,71 +62,71 @@ impl Troubles {
         snapshot: &ClusterSnapshot,
         effects: &mut Vec<Effect>,
     ) {
-        let mut said = BTreeSet::new();
+        let mut logged = BTreeSet::new();
         for name in assigned {
             let of_topic = errors.get(name.topic()).copied();
-            let Some(error) = of_topic.or_else(|| of_partition(name, snapshot)) else {
+            let Some(error) = of_topic.or_else(|| partition_error(name, snapshot)) else {
                 self.0.remove(name);
                 continue;
             };
             let of_topic = of_topic.is_some();
             match self.0.get_mut(name) {
-                Some(trouble) => {
-                    trouble.error = error;
-                    trouble.of_topic = of_topic;
+                Some(entry) => {
+                    entry.error = error;
+                    entry.of_topic = of_topic;
                 }
                 None => {
-                    // said once a topic, not once for each of its partitions
-                    if said.insert(name.topic()) {
+                    // The error is logged once per topic, not once per partition.
+                    if logged.insert(name.topic()) {
                         effects.push(Effect::Missing(name.topic().into(), error));
                     }
-                    let trouble = Trouble {
+                    let entry = Entry {
                         error,
                         of_topic,
                         next_report: first_report,
                         stall,
                     };
-                    self.0.insert(name.clone(), trouble);
+                    self.0.insert(name.clone(), entry);
                 }
             }
         }
     }
 
-    /// Tells the application what has lasted. Returns the topics that the brokers have not known all the while: that one which it did
-    /// not ask for by name was deleted is no error.
+    /// Reports the errors that are due, and returns the topics that are still unknown to the brokers. The deletion of a topic
+    /// that the application did not name is not reported.
     pub(super) fn report(
         &mut self,
         now: Instant,
         snapshot: &ClusterSnapshot,
-        is_asked_for: impl Fn(&str) -> bool,
+        is_named: impl Fn(&str) -> bool,
         effects: &mut Vec<Effect>,
     ) -> Vec<Arc<str>> {
         let mut unknown = Vec::new();
-        for (name, trouble) in &mut self.0 {
-            // a partition whose leader is still cached is fetched despite a topic error
-            if trouble.stall.take_due(now)
-                && missing_error(name, trouble.error).is_none()
-                && of_partition(name, snapshot).is_some()
+        for (name, entry) in &mut self.0 {
+            // A partition whose leader is still cached is fetched despite a topic error.
+            if entry.stall.take_due(now)
+                && missing_error(name, entry.error).is_none()
+                && partition_error(name, snapshot).is_some()
             {
                 let error = PartitionError::LeaderUnavailable {
                     partition: name.clone(),
-                    error_code: trouble.error.0,
-                    cause: trouble.error.to_string(),
+                    error_code: entry.error.0,
+                    cause: entry.error.to_string(),
                 };
                 effects.push(Effect::Report(name.clone(), error));
             }
-            if trouble.next_report > now {
+            if entry.next_report > now {
                 continue;
             }
-            trouble.next_report = now + REPORT_AFTER;
-            let Some(error) = missing_error(name, trouble.error) else {
+            entry.next_report = now + REPORT_AFTER;
+            let Some(error) = missing_error(name, entry.error) else {
                 continue;
             };
             let is_unknown = matches!(error, PartitionError::UnknownPartition { .. });
-            if trouble.of_topic && is_unknown {
+            if entry.of_topic && is_unknown {
                 unknown.push(name.topic().into());
             }
-            if is_unknown && !is_asked_for(name.topic()) {
+            if is_unknown && !is_named(name.topic()) {
                 continue;
             }
             effects.push(Effect::Report(name.clone(), error));
@@ -134,8 +135,11 @@ impl Troubles {
     }
 }
 
-/// What is wrong with a partition of a topic about which the brokers say nothing wrong.
-pub(super) fn of_partition(name: &TopicPartition, snapshot: &ClusterSnapshot) -> Option<ErrorCode> {
+/// Returns an error if the snapshot lacks the partition, its leader or the leader's address.
+pub(super) fn partition_error(
+    name: &TopicPartition,
+    snapshot: &ClusterSnapshot,
+) -> Option<ErrorCode> {
     let index = usize::try_from(name.partition()).ok();
     let topic = snapshot.topics.get(name.topic());
     let partition = topic.and_then(|topic| topic.partitions.get(index?));

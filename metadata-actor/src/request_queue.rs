@@ -1,0 +1,75 @@
+//! The queue of Metadata requests. The three kinds of request take turns, because they cannot be combined: a broker ignores the
+//! topic names in a request that has topic ids.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+/// How a Metadata request selects its topics.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// The request selects topics by name.
+    Names,
+    /// The request selects the topics that are known only by id (KIP-516).
+    Ids,
+    /// The request lists all topics.
+    All,
+}
+
+/// The topics of a Metadata request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Topics {
+    /// The topics with these names. An empty list requests only the brokers.
+    Names(Vec<Arc<str>>),
+    /// The topics with these ids.
+    Ids(Vec<Uuid>),
+    /// All topics of the cluster.
+    All,
+}
+
+/// The kinds of request that are due, and the kind that is in flight.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct RequestQueue {
+    due: VecDeque<Kind>,
+    in_flight: Option<Kind>,
+}
+
+impl RequestQueue {
+    /// Queues a request of this kind, even if one is in flight, because that one's response may be stale.
+    pub(super) fn want(&mut self, kind: Kind) {
+        if !self.due.contains(&kind) {
+            self.due.push_back(kind);
+        }
+    }
+
+    /// Removes a queued request that is no longer needed.
+    pub(super) fn drop(&mut self, kind: Kind) {
+        self.due.retain(|due| *due != kind);
+    }
+
+    /// Whether no request is due.
+    pub(super) fn is_empty(&self) -> bool {
+        self.due.is_empty()
+    }
+
+    /// Marks the next request as in flight and returns its kind.
+    pub(super) fn begin(&mut self) -> Kind {
+        let kind = self.due.pop_front().unwrap_or(Kind::Names);
+        self.in_flight = Some(kind);
+        kind
+    }
+
+    /// Completes the request in flight and returns its kind.
+    pub(super) fn succeeded(&mut self) -> Kind {
+        self.in_flight.take().unwrap_or(Kind::Names)
+    }
+
+    /// Puts the failed request back at the front of the queue.
+    pub(super) fn failed(&mut self) {
+        if let Some(kind) = self.in_flight.take() {
+            self.drop(kind);
+            self.due.push_front(kind);
+        }
+    }
+}
