@@ -1,7 +1,7 @@
-//! The shell of one lane: socket and mailbox in, calls of the machine, its effects out.
+//! The shell around [`SessionMachine`] for one lane. It passes socket and mailbox events to the machine and performs its effects.
 //!
-//! Reading and writing are futures of the actor. There is one read outstanding as long as there is a connection, so that a
-//! broker that closes an idle one is noticed; at most one write.
+//! Reads and writes are futures of the actor. A read is outstanding even on an idle connection, so that the lane notices when the
+//! broker closes it. At most one write is outstanding.
 
 mod authentication;
 mod link;
@@ -30,14 +30,14 @@ use crate::messages::{CloseLane, LaneIdle, LaneJob, LaneLost, LaneUnavailable, S
 use crate::stalls::Stalls;
 use crate::stats::FetchStats;
 
-/// How much longer than a long poll may take, behind which the request that ends the session waits, a lane that is closed waits
-/// for the broker to take note.
+/// How long a closing lane waits for the broker to confirm the end of the session. It is added to `fetch.max.wait.ms`, because
+/// the closing request may be queued behind a long poll.
 const CLOSE_GRACE: Duration = Duration::from_secs(1);
 
-/// What all lanes of a consumer have in common.
+/// The settings and resources that all lanes of a consumer share.
 #[derive(Clone)]
 pub struct LaneOptions {
-    /// Timing.
+    /// The timeouts and the reconnect backoff.
     pub config: SessionConfig,
     /// `client.id`.
     pub client_id: Arc<str>,
@@ -49,36 +49,37 @@ pub struct LaneOptions {
     pub isolation_level: IsolationLevel,
     /// `socket.connection.setup.timeout.ms`, for the connection and its first exchange.
     pub setup_timeout: Duration,
-    /// Makes connections.
+    /// Opens connections.
     pub connector: Arc<dyn Connect>,
-    /// Where answers are read into.
+    /// Provides the buffers that responses are read into.
     pub memory: Memory,
-    /// Counters.
+    /// The counters that the lanes update.
     pub stats: Arc<FetchStats>,
 }
 
-/// Whom a lane tells.
+/// The recipients of a lane's messages.
+#[doc(alias = "recipients")]
 #[derive(Debug, Clone)]
 pub struct LaneNeighbours {
-    /// Buffer: results.
+    /// The buffer, for the result of each granted request.
     pub done: Recipient<FetchDone>,
-    /// Buffer: replies that need memory.
+    /// The buffer, for responses that are larger than their reservation.
     pub need_memory: Recipient<NeedMemory>,
-    /// Fetch: idle.
+    /// The planner, when the lane can take its next request.
     pub idle: Recipient<LaneIdle>,
-    /// Fetch: unavailable.
+    /// The planner, when the lane backs off after a failure.
     pub unavailable: Recipient<LaneUnavailable>,
-    /// Fetch: ended unasked.
+    /// The planner, when the actor stops unexpectedly.
     pub lost: Recipient<LaneLost>,
-    /// Metadata: out of date.
+    /// The metadata actor, when metadata may be stale.
     pub refresh: Recipient<RefreshMetadata>,
-    /// Metadata: who leads.
+    /// The metadata actor, for the new leaders that a response reports (KIP-951).
     pub leaders: Recipient<LeadersTold>,
-    /// Metadata: whether nodes can be reached.
+    /// The metadata actor, for each new connection and each failure.
     pub reached: Recipient<NodeReached>,
 }
 
-/// The actor. See the [crate](crate) for what it is for.
+/// The actor that owns one fetch connection. See the [crate documentation](crate).
 pub struct SessionActor {
     node: NodeId,
     lane: Lane,
@@ -89,27 +90,27 @@ pub struct SessionActor {
     stalls: Option<(Stalls, Recipient<FetchStalled>)>,
     machine: SessionMachine,
     decoder: FetchDecoder,
-    /// The right to the request in flight.
+    /// The ticket of the granted request in flight. A touch has none.
     ticket: Option<Ticket>,
     link: Option<Link>,
     effects: Vec<Effect<FetchedRecords>>,
-    /// An answer that came with its length, to be dealt with when the event is over that asked for it.
-    at_hand: Option<Bytes>,
+    /// A response body that arrived together with its length. It is handled after the current effects have been performed.
+    ready_body: Option<Bytes>,
     alarm: Alarm,
-    /// What the event that is being handled failed with.
+    /// The error that caused the current event, if it is a failure.
     error: Option<WireError>,
-    /// A failure was logged and nothing succeeded since.
+    /// Whether a failure was logged since the last successful connection.
     warned: bool,
-    /// Tells Fetch when the actor ends in any way but by its own close.
+    /// Notifies the planner if the actor stops for any reason other than [`CloseLane`].
     watch: DeathWatch,
     closing: Option<Closing>,
 }
 
-/// The lane was told to close and waits for the broker to take note.
+/// The state of a closing lane that waits for the broker to confirm the end of the session.
 struct Closing {
-    /// Answers that are still to come.
-    answers: usize,
-    /// Dropped when the lane is closed: that is the message.
+    /// The number of responses that are still outstanding.
+    responses: usize,
+    /// Dropping this sender signals that the lane has closed.
     _done: oneshot::Sender<()>,
 }
 
@@ -132,7 +133,7 @@ impl Drop for DeathWatch {
 }
 
 impl SessionActor {
-    /// A lane of `peer`, which is idle and has no connection.
+    /// Creates an idle lane to `peer`. It connects for its first request.
     pub fn new(
         node: NodeId,
         lane: Lane,
@@ -164,7 +165,7 @@ impl SessionActor {
             ticket: None,
             link: None,
             effects: Vec::new(),
-            at_hand: None,
+            ready_body: None,
             alarm: Alarm::default(),
             error: None,
             warned: false,
@@ -180,8 +181,8 @@ impl SessionActor {
         self
     }
 
-    /// Reports to `recipient` when Fetch requests have failed for `interval`, and again after each further one. `max_backoff` is
-    /// the longest backoff before a retry, without jitter.
+    /// Reports to `recipient` when Fetch requests have failed for `interval`, and again after each further interval.
+    /// `max_backoff` is the longest backoff before a retry, without jitter.
     #[must_use]
     pub fn reporting_stalls(
         mut self,
@@ -245,13 +246,13 @@ impl SessionActor {
             .as_ref()
             .and_then(|(stalls, _)| stalls.poll_timeout());
         let next = self.machine.poll_timeout().into_iter().chain(stall).min();
-        self.alarm.set(next, ctx, Self::ring);
-        if let Some(body) = self.at_hand.take() {
-            self.answer(body, ctx);
+        self.alarm.set(next, ctx, Self::on_alarm);
+        if let Some(body) = self.ready_body.take() {
+            self.handle_response(body, ctx);
         }
     }
 
-    fn ring(&mut self, ctx: &mut Context<Self>) {
+    fn on_alarm(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
         self.detect_stall(Stalls::timeout);
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
@@ -287,7 +288,7 @@ impl SessionActor {
                 session,
             }),
             Effect::Unavailable => {
-                self.tell_of_failure();
+                self.report_failure();
                 self.neighbours.unavailable.do_send(LaneUnavailable {
                     node: self.node,
                     lane: self.lane,
@@ -297,9 +298,9 @@ impl SessionActor {
                 let node = self.node;
                 self.neighbours.refresh.do_send(RefreshMetadata { node });
             }
-            Effect::LeadersTold(told) => {
-                debug!(peer = %self.peer, ?told, "the broker reported new leaders");
-                self.neighbours.leaders.do_send(LeadersTold(told));
+            Effect::LeadersTold(leaders) => {
+                debug!(peer = %self.peer, ?leaders, "the broker reported new leaders");
+                self.neighbours.leaders.do_send(LeadersTold(leaders));
             }
             Effect::SessionTrouble(reason) => {
                 self.options.stats.session_lost();
@@ -308,7 +309,7 @@ impl SessionActor {
         }
     }
 
-    /// Whatever broke the connection.
+    /// Passes a connection failure to the machine.
     fn failed(&mut self, error: WireError, reason: &'static str, ctx: &mut Context<Self>) {
         debug!(peer = %self.peer, lane = %self.lane, %error, "{reason}");
         self.error = Some(error);
@@ -318,9 +319,9 @@ impl SessionActor {
         self.error = None;
     }
 
-    /// A request failed with its connection: said once, until something succeeds again.
-    fn tell_of_failure(&mut self) {
-        // the machine's own deadlines bring no error with them
+    /// Reports a failed request to the stall detector and the metadata actor. It logs one warning until the lane reconnects.
+    fn report_failure(&mut self) {
+        // A failure without an error is one of the machine's own timeouts.
         let error = self.error.take().unwrap_or_else(|| WireError::Timeout {
             peer: self.peer.clone(),
             what: "Fetch",
@@ -376,25 +377,25 @@ impl Handler<MemoryDecision> for SessionActor {
 impl Handler<CloseLane> for SessionActor {
     type Result = ();
 
-    /// Ends the session at the broker, best effort, then stops. What is in flight is given up.
+    /// Tries to end the fetch session at the broker, then stops. A request in flight is abandoned.
     fn handle(&mut self, message: CloseLane, ctx: &mut Context<Self>) {
         self.watch.armed = false;
         self.detect_stall(|stalls, _| stalls.succeeded());
         self.stalls = None;
         let mut plan = None;
         self.run(ctx, |machine, _, effects| plan = machine.close(effects));
-        let awaits = self.link.as_ref().is_some_and(|link| link.awaits_answer);
-        let answers = 1 + usize::from(awaits);
+        let awaits = self.link.as_ref().is_some_and(|link| link.awaits_response);
+        let responses = 1 + usize::from(awaits);
         let sent = plan.is_some_and(|plan| self.encode(&plan, Duration::ZERO, 1).is_ok());
         self.closing = Some(Closing {
-            answers,
+            responses,
             _done: message.done,
         });
         if !sent || self.link.is_none() {
             self.finish(ctx);
             return;
         }
-        // its answer is awaited, so that the broker has acted before the connection closes
+        // The lane waits for the response, so that the broker has ended the session before the connection closes.
         self.flush(ctx);
         let limit = self.options.config.fetch_max_wait + CLOSE_GRACE;
         ctx.run_later(limit, |actor, ctx| actor.finish(ctx));

@@ -1,4 +1,4 @@
-//! From the bytes of a Fetch response to an [`Answer`] that the machine can judge. A look at batch headers, no more.
+//! Decodes a Fetch response into an [`Answer`] for the machine. Of the records, it reads only the batch headers.
 
 use std::time::Duration;
 
@@ -13,10 +13,11 @@ use record_batch::AbortedTransaction;
 use crate::fetch_session::FetchSession;
 use crate::machine::{Answer, AnswerPartition};
 
-/// More partitions than were asked for can only come from a broken peer; a few more are tolerated and rejected one by one.
+/// Only a faulty broker returns more partitions than were requested. This many extra ones are still decoded, so that the session
+/// can reject the response.
 const SLACK: usize = 16;
 
-/// Decodes a response whose correlation id was taken off. Records stay slices of `body`.
+/// Decodes a response whose correlation id has been removed. The records remain slices of `body`.
 pub(crate) fn decode(
     decoder: &mut FetchDecoder,
     version: i16,
@@ -30,7 +31,7 @@ pub(crate) fn decode(
         let known = session.topic(topic.key());
         for part in topic.partitions() {
             let partition = known.and_then(|known| known.get(&part.partition)).copied();
-            let asked_for = partition.and_then(|partition| session.asked_offset(partition));
+            let requested_offset = partition.and_then(|partition| session.asked_offset(partition));
             leaders.extend(partition.and_then(|partition| new_leader(response, &part, partition)));
             partitions.push(AnswerPartition {
                 partition,
@@ -43,7 +44,7 @@ pub(crate) fn decode(
                     leader_epoch: end.epoch,
                     offset: end.end_offset,
                 }),
-                fetched: asked_for.and_then(|offset| fetched(&part, offset)),
+                fetched: requested_offset.and_then(|offset| fetched(&part, offset)),
             });
         }
     }
@@ -56,19 +57,19 @@ pub(crate) fn decode(
     })
 }
 
-/// Who leads a partition that the broker refuses, and where that node listens, as far as it says so (KIP-951).
+/// Returns the new leader of a rejected partition and its address, as far as the response includes them (KIP-951).
 fn new_leader(
     response: FetchResponse<'_>,
     part: &Partition<'_>,
     partition: PartitionId,
 ) -> Option<NewLeader> {
-    let refusals = [
+    let leader_errors = [
         ErrorCode::NOT_LEADER_OR_FOLLOWER,
         ErrorCode::FENCED_LEADER_EPOCH,
     ];
     let leader = part
         .current_leader
-        .filter(|_| refusals.contains(&part.error_code))?;
+        .filter(|_| leader_errors.contains(&part.error_code))?;
     let mut endpoints = response.node_endpoints();
     let endpoint = endpoints.find(|endpoint| endpoint.node_id == leader.leader_id);
     let address = endpoint.and_then(|endpoint| {

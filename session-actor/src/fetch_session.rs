@@ -1,8 +1,21 @@
-//! The client's half of an incremental fetch session (KIP-227): what a request must name so that the broker's cached
-//! partitions are the ones that were granted, and what an answer does to the session.
+//! The client side of an incremental fetch session (KIP-227), as a state machine without clock or I/O. It computes what each
+//! request must list so that the broker's cached partitions equal the granted ones.
 //!
-//! In an incremental request *omitted means fetched again at the offset last sent* (measured on 4.4). So whatever the grant
-//! does not name is forgotten, and whatever it names with other values than before is named again.
+//! The broker fetches a partition that an incremental request omits *at the offset last sent* (measured on Kafka 4.4). A request
+//! therefore forgets every partition that the grant lacks, and lists every partition whose values changed.
+//!
+//! # Inputs and outputs
+//!
+//! [`build`](FetchSession::build), [`touch`](FetchSession::touch) and [`close`](FetchSession::close) return the [`Plan`] of a
+//! request. [`receive`](FetchSession::receive) takes its response and returns a [`Verdict`].
+//!
+//! # The caller must
+//!
+//! - Send each plan, and report its outcome before planning the next request: with `receive`, [`lost`](FetchSession::lost) or
+//!   [`skipped`](FetchSession::skipped). Only `close` may be called at any time.
+//! - Use nothing of a rejected response.
+//! - After an accepted response, pass its watermarks to [`observe`](FetchSession::observe), then forward those from
+//!   [`untold`](FetchSession::untold) to the buffer.
 
 mod build;
 mod plan;
@@ -25,13 +38,13 @@ use kafka_wire::fetch::{IsolationLevel, TopicKey};
 
 use crate::table::{Located, PartitionTable};
 
-/// Epoch of a request that begins a session.
+/// The session epoch of a request that creates a session.
 const INITIAL_EPOCH: i32 = 0;
-/// Epoch of a request without a session, and of the one that ends one.
+/// The session epoch of a sessionless request, and of the request that closes a session.
 const FINAL_EPOCH: i32 = -1;
 
-/// A broker that refused a session (all slots taken) is asked again after a growing pause. Java asks with every fetch, which
-/// makes the broker look for a victim each time; franz-go never asks again.
+/// The backoff before a session is requested again from a broker that had no free slot. The Java client retries with every fetch,
+/// which makes the broker search for a session to evict each time; franz-go never retries.
 const REFUSED: Backoff = Backoff {
     base: Duration::from_secs(1),
     max: Duration::from_secs(60),
@@ -39,9 +52,9 @@ const REFUSED: Backoff = Backoff {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Next {
-    /// Name everything; closes session `closes` unless that is 0.
+    /// A full request, which lists every partition. It also closes session `closes`, unless that is 0.
     Full { closes: i32 },
-    /// Name what changed.
+    /// An incremental request, which lists only the changes.
     Incremental { id: i32, epoch: i32 },
 }
 
@@ -49,71 +62,72 @@ enum Next {
 struct Entry {
     located: Located,
     sent: Sent,
-    /// The offset that was granted; that of a parked partition may be less than what was sent.
+    /// The granted offset. A parked partition may be sent at a different one; see [`Entry::parking`].
     granted: i64,
-    /// Under which the current request asks for it.
+    /// The fetch epoch under which the current request fetches the partition.
     epoch: FetchEpoch,
-    /// The current request asks for it only so that it stays.
+    /// Whether the current request only keeps the partition in the session, without fetching it.
     parked: bool,
-    told: Watermarks,
+    watermarks: Watermarks,
     isolation: IsolationLevel,
-    /// The last request for which it was looked at, which tells whom a look at all did not meet.
+    /// The number of the last request whose grant had the partition. After a full comparison, an older number means that it has
+    /// left.
     request: Derived<u64>,
-    /// The answer that mentioned it.
-    answer: u64,
+    /// The number of the last response that included the partition.
+    response: u64,
 }
 
-/// See the [module's documentation](self).
+/// The state of one fetch session. The [module documentation](self) states its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct FetchSession {
     wants_session: bool,
     isolation: IsolationLevel,
     next: Next,
-    /// Whether the last full request asked for a session.
-    begins: bool,
-    /// Whether the session names topics by id; cannot change within a session.
+    /// Whether the last full request tried to create a session.
+    creates_session: bool,
+    /// Whether the session identifies topics by id. This cannot change within a session.
     topic_ids: bool,
-    /// By slot.
+    /// The partitions of the session, indexed by slot.
     entries: Vec<Option<Entry>>,
-    /// How many there are.
+    /// The number of occupied entries.
     len: usize,
-    /// Whom an answer means: topic id or name, then index.
+    /// Finds a response's partition: first by topic id or name, then by index.
     names: BTreeMap<Box<[u8]>, BTreeMap<i32, PartitionId>>,
     refusals: u32,
-    ask_again_at: Option<Instant>,
+    retry_session_at: Option<Instant>,
     /// A response was not read. The broker does not repeat its watermarks, and has counted its records as those partitions' turn.
     has_missed_response: bool,
-    /// Partitions whose watermarks the buffer may not have received under their current epoch.
+    /// The partitions whose watermarks the buffer may not have received under their current fetch epoch.
     renewed: Vec<PartitionId>,
-    /// Parked elsewhere than where an answer has told since that their records end.
+    /// The parked partitions whose offset must be sent again, because a response has since moved their watermarks.
     misparked: Derived<Vec<PartitionId>>,
-    /// What the entries are in line with.
+    /// The grant and table that the entries reflect, if they are known.
     base: Derived<Option<Base>>,
     requests: u64,
-    answers: u64,
-    /// A touch is not remembered: the next request names what it named before the touch, as far as the session knows (I5).
+    responses: u64,
+    /// An injected fault: the session does not record what a touch sent, so the next request omits changes that it needs (I5).
     #[cfg(feature = "mutants")]
     forgets_touches: bool,
 }
 
 impl FetchSession {
-    /// Makes the session have a fault. For the explorer of `fetch-actor` only.
+    /// Injects a fault that makes the session ignore its own touches. Only the explorer of `fetch-actor` uses it.
     #[cfg(feature = "mutants")]
     pub const fn forget_touches(&mut self) {
         self.forgets_touches = true;
     }
 
-    /// Lane 1: wants a session.
+    /// Creates the state for lane 1, which requests a session.
     pub const fn incremental() -> Self {
         Self::new(true)
     }
 
-    /// Lane 2: takes no slot of the broker's cache.
+    /// Creates the state for lane 2, which takes no slot in the broker's session cache.
     pub const fn sessionless() -> Self {
         Self::new(false)
     }
 
-    /// The same, for requests of this `isolation.level`.
+    /// Sets the `isolation.level` of the requests.
     #[must_use]
     pub const fn isolated(mut self, isolation: IsolationLevel) -> Self {
         self.isolation = isolation;
@@ -125,25 +139,25 @@ impl FetchSession {
             wants_session,
             isolation: IsolationLevel::ReadUncommitted,
             next: Next::Full { closes: 0 },
-            begins: false,
+            creates_session: false,
             topic_ids: false,
             entries: Vec::new(),
             len: 0,
             names: BTreeMap::new(),
             refusals: 0,
-            ask_again_at: None,
+            retry_session_at: None,
             has_missed_response: false,
             renewed: Vec::new(),
             misparked: Derived(Vec::new()),
             base: Derived(None),
             requests: 0,
-            answers: 0,
+            responses: 0,
             #[cfg(feature = "mutants")]
             forgets_touches: false,
         }
     }
 
-    /// The id of the live session.
+    /// Returns the id of the live session.
     pub const fn id(&self) -> Option<i32> {
         match self.next {
             Next::Incremental { id, .. } => Some(id),
@@ -158,28 +172,30 @@ impl FetchSession {
         }
     }
 
-    /// What there is at the broker.
+    /// Returns whether the broker has a session for this lane, or has refused one.
     pub const fn state(&self) -> SessionState {
-        match (self.next, self.ask_again_at) {
+        match (self.next, self.retry_session_at) {
             (Next::Incremental { .. }, _) => SessionState::Live,
             (Next::Full { .. }, Some(_)) => SessionState::Refused,
             (Next::Full { .. }, None) => SessionState::None,
         }
     }
 
-    /// When the broker is asked for a session again; `None` if it was not refused, or is asked by the request that was planned last.
+    /// Returns when a refused session is requested again. It is `None` if none was refused, or if the last planned request is
+    /// that retry.
+    #[doc(alias = "next_session_attempt")]
     pub fn asks_again_at(&self) -> Option<Instant> {
-        self.ask_again_at.filter(|_| !self.begins)
+        self.retry_session_at.filter(|_| !self.creates_session)
     }
 
-    /// Plans a request that only keeps the session alive: every partition at its high watermark with a limit of 0. The next
-    /// request names them all again. `None` without a session.
+    /// Plans a request that only keeps the session alive: every partition is at its high watermark, with a byte limit of 0. The
+    /// next request lists them all again. Returns `None` without a session.
     pub fn touch(&mut self) -> Option<Plan> {
         let Next::Incremental { id, epoch } = self.next else {
             return None;
         };
         self.requests += 1;
-        // without what the next request could be told apart from, it looks at every partition
+        // The entries no longer match any grant, so the next request must compare every partition.
         self.base.0 = None;
         self.misparked.clear();
         let mut named = Vec::new();
@@ -190,7 +206,7 @@ impl FetchSession {
             let before = entry.sent;
             entry.parked = true;
             let parked = Sent {
-                offset: entry.sent.offset.max(entry.told.high),
+                offset: entry.sent.offset.max(entry.watermarks.high),
                 max_bytes: 0,
                 ..entry.sent
             };
@@ -212,7 +228,7 @@ impl FetchSession {
         })
     }
 
-    /// Plans the request that ends the session; `None` if there is none. A second call gives nothing.
+    /// Plans the request that closes the session. Returns `None` if there is no session, which includes a second call.
     pub fn close(&mut self) -> Option<Plan> {
         let id = match self.next {
             Next::Incremental { id, .. } => id,
@@ -229,7 +245,7 @@ impl FetchSession {
         })
     }
 
-    /// The partitions of a topic that an answer may mention, by index.
+    /// Returns the partitions of a topic that a response may include, by index.
     pub fn topic(&self, key: TopicKey<'_>) -> Option<&BTreeMap<i32, PartitionId>> {
         match key {
             TopicKey::Name(name) => self.names.get(name),
@@ -237,34 +253,36 @@ impl FetchSession {
         }
     }
 
-    /// Under which epoch the current request asks for a partition; `None` if it does not or only parks it.
+    /// Returns the fetch epoch under which the current request fetches a partition; `None` if the partition is absent or parked.
+    #[doc(alias = "requested_epoch")]
     pub fn asked(&self, partition: PartitionId) -> Option<FetchEpoch> {
         self.entry(partition)
             .filter(|entry| !entry.parked)
             .map(|entry| entry.epoch)
     }
 
-    /// At which offset the current request asks for a partition; `None` as in [`asked`](Self::asked).
+    /// Returns the offset at which the current request fetches a partition; `None` as for [`asked`](Self::asked).
+    #[doc(alias = "fetch_offset")]
     pub fn asked_offset(&self, partition: PartitionId) -> Option<i64> {
         self.entry(partition)
             .filter(|entry| !entry.parked)
             .map(|entry| entry.sent.offset)
     }
 
-    /// How many partitions an answer may mention.
+    /// Returns how many partitions a response may include.
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether no partition was asked for yet.
+    /// Whether the session has no partitions.
     pub const fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// An answer told this.
-    pub fn observe(&mut self, partition: PartitionId, told: Watermarks) {
+    /// Records the watermarks that a response returned for a partition.
+    pub fn observe(&mut self, partition: PartitionId, watermarks: Watermarks) {
         if let Some(entry) = self.entry_mut(partition) {
-            let is_new = std::mem::replace(&mut entry.told, told) != told;
+            let is_new = std::mem::replace(&mut entry.watermarks, watermarks) != watermarks;
             let is_withheld = is_new && entry.parked;
             if entry.parked && entry.parking() != entry.sent.offset {
                 self.misparked.push(partition);
@@ -275,27 +293,29 @@ impl FetchSession {
         }
     }
 
-    /// What the last answer left out since it has not changed, of partitions that are asked for under a new epoch: whoever asks
-    /// under that one has not been told, and a broker does not repeat it.
+    /// Returns the cached watermarks of the partitions that have a new fetch epoch and that the last response omitted. The buffer
+    /// needs them under the new epoch, but a broker does not repeat unchanged values.
+    #[doc(alias = "unreported_watermarks")]
     pub fn untold(&mut self) -> Vec<(PartitionId, FetchEpoch, Watermarks)> {
         let mut renewed = std::mem::take(&mut self.renewed);
         renewed.sort_unstable();
         renewed.dedup();
-        let mut untold = Vec::new();
+        let mut unreported = Vec::new();
         for id in renewed {
             match self.entry(id) {
                 // The other lane's request may fail, so the watermarks are still due when this lane takes over.
                 Some(entry) if entry.parked => self.renewed.push(id),
-                Some(entry) if entry.answer != self.answers && entry.told.high >= 0 => {
-                    untold.push((id, entry.epoch, entry.told));
+                Some(entry) if entry.response != self.responses && entry.watermarks.high >= 0 => {
+                    unreported.push((id, entry.epoch, entry.watermarks));
                 }
                 _ => {}
             }
         }
-        untold
+        unreported
     }
 
-    /// Judges an answer to the last plan. `partitions`: whom it mentions, `None` for one that nobody asked for.
+    /// Validates the response to the last plan and advances the session. `partitions` are those in the response, with `None` for
+    /// any that was not requested.
     pub fn receive(
         &mut self,
         now: Instant,
@@ -325,38 +345,38 @@ impl FetchSession {
                 };
             }
         }
-        self.answers += 1;
-        let answer = self.answers;
-        let (mut mentioned, mut strangers) = (0, 0);
+        self.responses += 1;
+        let response = self.responses;
+        let (mut mentioned, mut unexpected) = (0, 0);
         for partition in partitions {
             match partition.and_then(|partition| self.entry_mut(partition)) {
-                Some(entry) if entry.answer != answer => {
-                    entry.answer = answer;
+                Some(entry) if entry.response != response => {
+                    entry.response = response;
                     mentioned += 1;
                 }
                 Some(_) => {}
-                None => strangers += 1,
+                None => unexpected += 1,
             }
         }
         match self.next {
             Next::Full { .. } => {
-                let asked = self.len;
+                let requested = self.len;
                 if mentioned == 0 && head.throttled {
                     self.next = Next::Full { closes: 0 };
                     return reject("throttled");
                 }
-                if mentioned != asked || strangers > 0 {
+                if mentioned != requested || unexpected > 0 {
                     self.next = Next::Full { closes: 0 };
                     return reject(
                         "the full Fetch response does not match the requested partitions",
                     );
                 }
-                // a session that nobody asked for is none: no broker keeps it
-                if head.session_id == 0 || !self.begins {
+                // A session id that the request did not try to create is ignored, because no broker keeps such a session.
+                if head.session_id == 0 || !self.creates_session {
                     self.refused(now);
                 } else {
                     self.refusals = 0;
-                    self.ask_again_at = None;
+                    self.retry_session_at = None;
                     self.next = Next::Incremental {
                         id: head.session_id,
                         epoch: 1,
@@ -364,7 +384,7 @@ impl FetchSession {
                 }
             }
             Next::Incremental { id, epoch } => {
-                if strangers > 0 {
+                if unexpected > 0 {
                     self.next = Next::Full { closes: id };
                     return reject("the response has a partition that is not in the session");
                 }
@@ -374,7 +394,7 @@ impl FetchSession {
                         epoch: next_epoch(epoch),
                     }
                 } else {
-                    // id 0: the broker closed it
+                    // The broker closed the session, which it signals with id 0.
                     Next::Full { closes: 0 }
                 };
             }
@@ -382,7 +402,8 @@ impl FetchSession {
         Verdict::Accepted
     }
 
-    /// The answer to the last plan never came, or was not read: what the broker did with it is unknown.
+    /// Records that the response to the last plan was lost or not read. The broker's state is unknown, so the next request is a
+    /// full one.
     pub fn lost(&mut self) {
         if let Some(id) = self.id() {
             self.next = Next::Full { closes: id };
@@ -406,9 +427,9 @@ impl FetchSession {
 
     fn refused(&mut self, now: Instant) {
         self.next = Next::Full { closes: 0 };
-        if self.begins {
-            // without jitter: brokers serve the requests of one consumer only
-            self.ask_again_at = Some(now + REFUSED.delay(self.refusals, 200));
+        if self.creates_session {
+            // The value 200 gives no jitter. None is needed, because the retry is part of a Fetch request that is sent anyway.
+            self.retry_session_at = Some(now + REFUSED.delay(self.refusals, 200));
             self.refusals = self.refusals.saturating_add(1);
         }
     }
@@ -435,10 +456,10 @@ impl FetchSession {
             granted: ask.offset,
             epoch: ask.epoch,
             parked: ask.parked,
-            told: Watermarks::UNKNOWN,
+            watermarks: Watermarks::UNKNOWN,
             isolation: self.isolation,
             request: Derived(self.requests),
-            answer: self.answers,
+            response: self.responses,
         };
         if ask.parked {
             self.renewed.push(ask.partition);
@@ -465,7 +486,7 @@ impl FetchSession {
         self.base.0 = None;
     }
 
-    /// Removes a former occupant of the partition's slot.
+    /// Removes the partition that previously occupied this partition's slot.
     fn evict_from_slot(&mut self, partition: PartitionId) -> Option<Forgotten> {
         let former = self.entries.get(partition.slot())?.as_ref()?;
         let former = former.located.partition;
@@ -474,12 +495,12 @@ impl FetchSession {
 
     fn remove(&mut self, partition: PartitionId) -> Option<Entry> {
         self.entry(partition)?;
-        self.unname(partition);
+        self.remove_name(partition);
         self.len -= 1;
         self.entries.get_mut(partition.slot())?.take()
     }
 
-    fn unname(&mut self, partition: PartitionId) {
+    fn remove_name(&mut self, partition: PartitionId) {
         let Some(entry) = self.entry(partition) else {
             return;
         };
@@ -512,13 +533,14 @@ impl Entry {
         }
     }
 
-    /// Where a parked partition is named. An answer may have told of records that the lane that holds it has not seen yet: named below
-    /// them, it would end every long poll at once. So it would above what may be read, that is behind the beginning of an open transaction
-    /// where only committed records are: a broker takes that for a log that was truncated.
+    /// Returns the fetch offset for a parked partition. It is at least the high watermark: the other lane may not have fetched
+    /// the latest records yet, and an offset below them would end every long poll at once. With `read_committed` and an open
+    /// transaction it is the last stable offset, because the broker treats a higher offset as a truncated log and also responds
+    /// at once.
     fn parking(&self) -> i64 {
         let Watermarks {
             high, last_stable, ..
-        } = self.told;
+        } = self.watermarks;
         let is_hidden = self.isolation == IsolationLevel::ReadCommitted;
         if is_hidden && (0..high).contains(&last_stable) {
             last_stable

@@ -1,8 +1,31 @@
-//! One lane of a node as a pure machine: connects when there is something to ask, asks, judges the answer, and says when it
-//! is idle again. `now` is an argument; what the shell must do is returned as [`Effect`]s, in order.
+//! The state machine of one lane. It connects when it has a request, sends the request, validates the response and reports when
+//! it is idle again. It has no clock and does no I/O.
 //!
-//! A lane has at most one request in flight. It is [idle](Effect::Idle) when it may be given the next one: after an answer,
-//! when a throttle ends, when a reconnect pause ends. It connects only for a request, so an idle lane may have no connection.
+//! A lane has at most one request in flight. It is [idle](Effect::Idle) when it can take the next one: after a response, a
+//! throttle time or a backoff. It connects only for a request, so an idle lane may have no connection.
+//!
+//! # Inputs
+//!
+//! Each input is a method of [`SessionMachine`] that appends to a list of effects.
+//!
+//! - From the planner: `start` and `close`.
+//! - From the connection: `connected`, `authenticated`, `length`, `answer`, `skipped` and `failed`.
+//! - From the buffer: `memory`.
+//! - From the timer: `timeout`.
+//!
+//! # Effects
+//!
+//! An [`Effect`] is an operation on the connection or a message for another actor. Every granted request ends in exactly one
+//! [`Effect::Done`], before the lane is idle again (I7).
+//!
+//! # The caller must
+//!
+//! - Call `start` only while the lane is idle (I2), and perform the effects in order.
+//! - Report the result of each operation: `connected` after `Connect`, `authenticated` after `Authenticate`, `length` after
+//!   `Send`, `answer` after `Read`, `skipped` after `Skip` and `memory` after `NeedMore`. Call `failed` instead if the connection
+//!   fails.
+//! - Limit the time for `Connect` and `NeedMore`, for which the machine sets no timer.
+//! - Read [`SessionMachine::poll_timeout`] after each input, and call [`SessionMachine::timeout`] at that time.
 
 mod io;
 #[cfg(test)]
@@ -19,17 +42,17 @@ use buffer_actor::{MaxWait, Outcome, PartitionReply, TicketId};
 use crate::fetch_session::{AnswerHead, FetchSession, Plan, Verdict, Watermarks};
 use crate::table::PartitionTable;
 
-/// What a lane needs to know of the configuration. Names are those of the Java client's keys.
+/// The settings of a lane, with the Java client's keys.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SessionConfig {
     /// `fetch.max.wait.ms`: how long a long poll may take.
     pub fetch_max_wait: Duration,
-    /// `request.timeout.ms`: from the request to the length of its answer, and again for the body.
+    /// `request.timeout.ms`: the limit from the request to the length of its response, and again for the body.
     pub request_timeout: Duration,
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
     pub reconnect: Backoff,
-    /// `connections.max.idle.ms`: a connection that carries nothing is closed after this time, before something on the way
-    /// drops it silently. The session at the broker outlives it. `None`: never.
+    /// `connections.max.idle.ms`: an unused connection is closed after this time, before a firewall or proxy drops it silently.
+    /// The fetch session outlives the connection. `None` keeps it open.
     pub max_idle: Option<Duration>,
 }
 
@@ -41,71 +64,72 @@ struct Work {
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum State {
-    /// May be given a request.
+    /// The lane can take a request.
     Idle,
-    /// Connecting for this request.
+    /// The lane is connecting in order to send this request.
     Connecting(Work),
-    /// Authenticating anew before this request.
+    /// The lane is re-authenticating before it sends this request.
     Authenticating { work: Work, deadline: Instant },
-    /// The request is out, its answer has not begun.
+    /// The request was sent, and no part of its response has arrived.
     Waiting {
         work: Work,
         deadline: Instant,
-        /// The answer is late from then on, though not given up: somebody else may lead the partitions by now. A second later it
-        /// is late again, since a cluster takes some seconds to notice that a broker is gone.
+        /// When the response counts as late, which triggers a metadata refresh because the leader may have changed. The refresh
+        /// repeats every second, since a cluster takes some seconds to notice that a broker is gone.
         late_at: Instant,
     },
-    /// The answer's length is known and waits for memory. Its deadline is the buffer's.
+    /// The response is larger than its reservation and waits for memory. The buffer enforces the deadline.
     WaitingForMemory { work: Work },
-    /// The answer's body is being read.
+    /// The response body is being read.
     Reading {
         work: Work,
         deadline: Instant,
-        /// As for an answer that has not begun.
+        /// When the body counts as late, which triggers a metadata refresh.
         late_at: Instant,
         kept: bool,
     },
-    /// Throttled, after a failure, or after answers that could not be used.
+    /// The lane waits out a throttle time, or the backoff after a failure or after rejected responses.
     Resting { until: Instant },
-    /// For good.
+    /// The lane is closed permanently.
     Closed,
 }
 
-/// See the [module's documentation](self).
+/// The state machine of one lane. The [module documentation](self) states its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct SessionMachine {
     config: SessionConfig,
     session: FetchSession,
     connection: Option<Opened>,
     state: State,
-    /// When it last carried something.
+    /// When the lane last sent a request or became idle.
     used: Option<Instant>,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     failures: u32,
-    /// Answers in a row that could not be used.
+    /// The number of consecutive rejected responses.
     rejections: u32,
     jitter: Jitter,
 }
 
-/// What becomes fetchable while a node's two lanes are out waits so long at most, and a node is asked 20 times a second at most
-/// for what its long poll does not name.
+/// The maximum wait of a short poll. It bounds the delay for a partition that becomes fetchable while both lanes are busy, and
+/// limits the empty polls for partitions outside the long poll to 20 per second.
 const SHORT_WAIT: Duration = Duration::from_millis(50);
 
-/// An answer that takes so much longer than the broker may wait is late.
+/// A response is late once it takes this much longer than the request's maximum wait.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A body that takes longer is late: a slow line needs some seconds for a large one.
+/// A response body is late after this time. A large one needs some seconds on a slow link.
 const BODY_GRACE: Duration = Duration::from_secs(5);
 
-/// How long a broker that refused a session may wait for data where nothing else depends on it. A twentieth of the requests at the
-/// default `fetch.max.wait.ms`, and a broker that hangs is still noticed well within `request.timeout.ms`.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The longest wait of a sessionless request to a broker that refused a session, when nothing else depends on that request. It
+/// cuts the requests to a twentieth at the default `fetch.max.wait.ms`, and a hung broker is still noticed well within
+/// `request.timeout.ms`.
+const MAX_SESSIONLESS_WAIT: Duration = Duration::from_secs(10);
 
-/// An answer to a touch that is longer than this is not even looked at.
-const LONGEST_TOUCH_ANSWER: u64 = 64 * 1024;
+/// A response to a touch that is longer than this is discarded unread.
+const MAX_TOUCH_RESPONSE: u64 = 64 * 1024;
 
 impl SessionMachine {
-    /// An idle lane without a connection. `seed` is for jitter.
+    /// Creates an idle lane without a connection. `seed` seeds the jitter.
     pub const fn new(config: SessionConfig, session: FetchSession, seed: u64) -> Self {
         Self {
             config,
@@ -119,17 +143,17 @@ impl SessionMachine {
         }
     }
 
-    /// The session, for resolving an answer.
+    /// Returns the fetch session, which the decoder needs to identify a response's partitions.
     pub const fn session(&self) -> &FetchSession {
         &self.session
     }
 
-    /// How often a request came to nothing since the last answer of use.
+    /// Returns the number of failures since the last response was decoded.
     pub const fn failures(&self) -> u32 {
         self.failures
     }
 
-    /// The end of the throttle time or backoff.
+    /// Returns the end of the throttle time or backoff.
     pub(crate) const fn resting_until(&self) -> Option<Instant> {
         match self.state {
             State::Resting { until } => Some(until),
@@ -137,7 +161,7 @@ impl SessionMachine {
         }
     }
 
-    /// The planner gives an idle lane something to do.
+    /// Starts a job from the planner. The lane must be idle.
     pub fn start<D>(
         &mut self,
         now: Instant,
@@ -147,7 +171,7 @@ impl SessionMachine {
     ) {
         let work = Work { job, table };
         if self.state != State::Idle {
-            // I2 makes this impossible; custody must not be lost all the same
+            // I2 rules this out. If it happens anyway, the grant's partitions must still return to the buffer.
             debug_assert!(false, "a Fetch request was submitted on a busy connection");
             if let Job::Fetch(grant) = work.job {
                 effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
@@ -155,7 +179,8 @@ impl SessionMachine {
             return;
         }
         match self.connection {
-            // also long after the time was over: a broker closes a connection for what else is asked on it then, not before
+            // This works even long after the SASL session expired: the broker closes the connection only when another kind of
+            // request arrives.
             Some(open) if open.authenticate_at.is_some_and(|at| at <= now) => {
                 let deadline = now + self.config.request_timeout;
                 self.state = State::Authenticating { work, deadline };
@@ -169,7 +194,7 @@ impl SessionMachine {
         }
     }
 
-    /// The connection is open.
+    /// Handles a new connection, and sends the request that waited for it.
     pub fn connected<D>(&mut self, now: Instant, open: Opened, effects: &mut Vec<Effect<D>>) {
         self.connection = Some(open);
         match std::mem::replace(&mut self.state, State::Idle) {
@@ -178,7 +203,7 @@ impl SessionMachine {
         }
     }
 
-    /// The broker knows who we are, `until` it is to be told again.
+    /// Handles a successful re-authentication, and sends the request that waited for it. The next one is due at `until`.
     pub fn authenticated<D>(
         &mut self,
         now: Instant,
@@ -212,7 +237,7 @@ impl SessionMachine {
             }
             Job::Touch => {
                 let Some(plan) = self.session.touch() else {
-                    self.rest(now, effects);
+                    self.become_idle(now, effects);
                     return;
                 };
                 (plan, Duration::ZERO, 1)
@@ -223,7 +248,7 @@ impl SessionMachine {
             max_wait,
             max_bytes,
         }));
-        // Java's deadline is request.timeout.ms alone; a longer fetch.max.wait.ms would then end every quiet long poll
+        // The Java client uses `request.timeout.ms` alone, which fails every empty long poll if `fetch.max.wait.ms` is longer.
         self.state = State::Waiting {
             work,
             deadline: now + self.config.request_timeout.max(max_wait + max_wait / 4),
@@ -232,23 +257,23 @@ impl SessionMachine {
         self.used = Some(now);
     }
 
-    /// Of the request that was planned last.
+    /// Returns the maximum wait of the request that was just planned.
     fn max_wait(&self, now: Instant, granted: MaxWait) -> Duration {
         let usual = self.config.fetch_max_wait;
         match (granted, self.session.asks_again_at()) {
             (MaxWait::Zero, _) => Duration::ZERO,
             (MaxWait::Short, _) => usual.min(SHORT_WAIT),
-            // up to the next attempt at a session, which is then not put off
+            // The wait ends by the next attempt to create a session, so that it does not delay that attempt.
             (MaxWait::Patient, Some(next_attempt)) => next_attempt
                 .saturating_duration_since(now)
-                .min(PATIENCE)
+                .min(MAX_SESSIONLESS_WAIT)
                 .min(self.config.request_timeout / 2)
                 .max(usual),
             (MaxWait::Full | MaxWait::Patient, _) => usual,
         }
     }
 
-    /// The length of the answer came. Its deadline is over; the body has one of its own.
+    /// Handles the length prefix of a response. The request's deadline ends here, and the body gets its own.
     pub fn length<D>(&mut self, now: Instant, length: u64, effects: &mut Vec<Effect<D>>) {
         match std::mem::replace(&mut self.state, State::Idle) {
             State::Waiting { work, .. } => match &work.job {
@@ -256,7 +281,7 @@ impl SessionMachine {
                     effects.push(Effect::NeedMore(grant.ticket, length - grant.reserved));
                     self.state = State::WaitingForMemory { work };
                 }
-                Job::Touch if length > LONGEST_TOUCH_ANSWER => {
+                Job::Touch if length > MAX_TOUCH_RESPONSE => {
                     self.read(now, work, false, effects);
                 }
                 Job::Fetch(_) | Job::Touch => self.read(now, work, true, effects),
@@ -278,7 +303,7 @@ impl SessionMachine {
         };
     }
 
-    /// The buffer has memory for the answer that waits, or (`kept` false) wants it thrown away.
+    /// Handles the buffer's decision on a response that waits for memory: it is read if `kept` is true, and discarded otherwise.
     pub fn memory<D>(
         &mut self,
         now: Instant,
@@ -291,12 +316,12 @@ impl SessionMachine {
             {
                 self.read(now, work, kept, effects);
             }
-            // the connection was lost meanwhile; the buffer has heard of it
+            // The connection was lost in the meantime, and that failure was already reported to the buffer.
             other => self.state = other,
         }
     }
 
-    /// The body was read without being kept.
+    /// Handles the end of a response body that was discarded.
     pub fn skipped<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
         match std::mem::replace(&mut self.state, State::Idle) {
             State::Reading { work, .. } => {
@@ -307,7 +332,7 @@ impl SessionMachine {
                     }
                     Job::Touch => self.session.skipped(),
                 }
-                self.rest(now, effects);
+                self.become_idle(now, effects);
             }
             other => {
                 self.state = other;
@@ -316,11 +341,12 @@ impl SessionMachine {
         }
     }
 
-    /// The answer was read and decoded; `received` bytes of it are alive.
+    /// Handles a decoded response, which holds `received` bytes of memory.
+    #[doc(alias = "response")]
     pub fn answer<D>(
         &mut self,
         now: Instant,
-        answer: Answer<D>,
+        response: Answer<D>,
         received: u64,
         effects: &mut Vec<Effect<D>>,
     ) {
@@ -334,35 +360,35 @@ impl SessionMachine {
         };
         self.failures = 0;
         let head = AnswerHead {
-            error_code: answer.error_code,
-            session_id: answer.session_id,
-            throttled: !answer.throttle.is_zero(),
+            error_code: response.error_code,
+            session_id: response.session_id,
+            throttled: !response.throttle.is_zero(),
         };
-        let mentioned = answer.partitions.iter().map(|part| part.partition);
+        let mentioned = response.partitions.iter().map(|part| part.partition);
         let verdict = self.session.receive(now, head, mentioned);
-        let mut pause = answer.throttle;
+        let mut delay = response.throttle;
         let outcome = match verdict {
             Verdict::Accepted => {
                 self.rejections = 0;
-                // before the buffer hears of it, which asks metadata to look around
-                if !answer.leaders.is_empty() {
-                    effects.push(Effect::LeadersTold(answer.leaders));
+                // The new leaders go first, because the buffer requests a metadata refresh when it sees the errors.
+                if !response.leaders.is_empty() {
+                    effects.push(Effect::LeadersTold(response.leaders));
                 }
                 // An empty throttled response does not confirm that the watermarks are unchanged (KIP-219).
-                if answer.partitions.is_empty() && !answer.throttle.is_zero() {
+                if response.partitions.is_empty() && !response.throttle.is_zero() {
                     Outcome::Reply(Vec::new())
                 } else {
-                    Outcome::Reply(self.replies(answer.partitions))
+                    Outcome::Reply(self.replies(response.partitions))
                 }
             }
             Verdict::Rejected {
                 reason,
                 refresh_metadata,
             } => {
-                // an evicted session is begun anew at once; a broker that refuses that too would be asked without end
+                // An evicted session is recreated at once. Further rejections back off, to avoid a tight loop.
                 if let Some(before) = self.rejections.checked_sub(1) {
                     let random = self.jitter.next();
-                    pause = pause.max(self.config.reconnect.delay(before, random));
+                    delay = delay.max(self.config.reconnect.delay(before, random));
                 }
                 self.rejections = self.rejections.saturating_add(1);
                 effects.push(Effect::SessionTrouble(reason));
@@ -375,10 +401,10 @@ impl SessionMachine {
         if let Job::Fetch(grant) = work.job {
             effects.push(Effect::Done(grant.ticket, outcome, received));
         }
-        if pause.is_zero() {
-            self.rest(now, effects);
+        if delay.is_zero() {
+            self.become_idle(now, effects);
         } else {
-            self.state = State::Resting { until: now + pause };
+            self.state = State::Resting { until: now + delay };
         }
     }
 
@@ -389,14 +415,14 @@ impl SessionMachine {
                 continue;
             };
             if part.error_code == 0 && part.high_watermark >= 0 {
-                let told = Watermarks {
+                let watermarks = Watermarks {
                     high: part.high_watermark,
                     last_stable: part.last_stable_offset,
                     log_start: part.log_start_offset,
                 };
-                self.session.observe(partition, told);
+                self.session.observe(partition, watermarks);
             }
-            // what comes for a parked partition is the other lane's affair
+            // The other lane is responsible for a parked partition, so its result here is ignored.
             let Some(epoch) = self.session.asked(partition) else {
                 continue;
             };
@@ -412,14 +438,14 @@ impl SessionMachine {
                 fetched: part.fetched,
             });
         }
-        for (partition, epoch, told) in self.session.untold() {
+        for (partition, epoch, watermarks) in self.session.untold() {
             replies.push(PartitionReply {
                 partition,
                 epoch,
                 error_code: 0,
-                high_watermark: told.high,
-                last_stable_offset: told.last_stable,
-                log_start_offset: told.log_start,
+                high_watermark: watermarks.high,
+                last_stable_offset: watermarks.last_stable,
+                log_start_offset: watermarks.log_start,
                 preferred_replica: None,
                 diverging: None,
                 fetched: None,
@@ -428,14 +454,14 @@ impl SessionMachine {
         replies
     }
 
-    /// The connection could not be made, was lost, or is of no use any more.
+    /// Handles a connection that could not be opened, was lost or became unusable.
     pub fn failed<D>(&mut self, now: Instant, reason: &'static str, effects: &mut Vec<Effect<D>>) {
         let was_connected = self.connection.take().is_some();
         if was_connected {
             effects.push(Effect::Disconnect);
         }
         let work = match std::mem::replace(&mut self.state, State::Idle) {
-            // a broker closes idle connections, and nothing is lost by it
+            // Brokers close idle connections routinely, and no request is affected.
             State::Idle => return,
             resting @ (State::Resting { .. } | State::Closed) => {
                 self.state = resting;
@@ -463,7 +489,7 @@ impl SessionMachine {
         self.state = State::Resting { until: now + delay };
     }
 
-    /// The next moment at which [`timeout`](Self::timeout) has something to do.
+    /// Returns when [`timeout`](Self::timeout) must be called next.
     pub fn poll_timeout(&self) -> Option<Instant> {
         match &self.state {
             State::Waiting {
@@ -479,13 +505,13 @@ impl SessionMachine {
         }
     }
 
-    /// When an idle connection is closed.
+    /// Returns when an idle connection is due to be closed.
     fn idle_until(&self) -> Option<Instant> {
         self.connection?;
         self.used?.checked_add(self.config.max_idle?)
     }
 
-    /// Time has passed.
+    /// Handles a deadline that has passed.
     pub fn timeout<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
         let idle_until = self.idle_until();
         match &mut self.state {
@@ -506,7 +532,7 @@ impl SessionMachine {
                 *late_at = now + BODY_GRACE;
                 effects.push(Effect::RefreshMetadata);
             }
-            State::Resting { until } if *until <= now => self.rest(now, effects),
+            State::Resting { until } if *until <= now => self.become_idle(now, effects),
             State::Idle if idle_until.is_some_and(|until| until <= now) => {
                 self.connection = None;
                 effects.push(Effect::Disconnect);
@@ -515,10 +541,11 @@ impl SessionMachine {
         }
     }
 
-    /// The lane will not be used again. The plan that ends the session, if there is one and a connection to send it on.
+    /// Closes the lane permanently. Returns the plan that closes the fetch session, if there is one and the connection can carry
+    /// it.
     pub fn close<D>(&mut self, effects: &mut Vec<Effect<D>>) -> Option<Plan> {
         let state = std::mem::replace(&mut self.state, State::Closed);
-        let mid_answer = matches!(
+        let mid_exchange = matches!(
             state,
             State::WaitingForMemory { .. } | State::Reading { .. } | State::Authenticating { .. }
         );
@@ -535,12 +562,13 @@ impl SessionMachine {
             State::Idle | State::Resting { .. } | State::Closed => {}
         }
         let plan = self.session.close();
-        // behind a request in flight it is answered in turn; in the middle of an answer it would wait for the body
-        self.connection.take().filter(|_| !mid_answer)?;
+        // The closing request can follow a request in flight. It is not sent in the middle of a response body or an
+        // authentication, which would have to finish first.
+        self.connection.take().filter(|_| !mid_exchange)?;
         plan
     }
 
-    fn rest<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
+    fn become_idle<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
         self.state = State::Idle;
         self.used = Some(now);
         effects.push(Effect::Idle(self.session.state()));

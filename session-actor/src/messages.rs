@@ -1,4 +1,4 @@
-//! What is sent to a session, and what it sends. All are tells.
+//! The messages that a session actor receives and sends. All are one-way.
 
 use std::sync::Arc;
 
@@ -11,59 +11,60 @@ use tokio::sync::oneshot;
 use crate::fetch_session::SessionState;
 use crate::table::PartitionTable;
 
-/// Fetch -> Session: ask for this. Only to an idle lane (I2).
+/// Fetch -> Session: send a request. The lane must be idle (I2).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct StartJob {
-    /// What to do.
+    /// The request to send.
     pub job: LaneJob,
-    /// The names of what the grant speaks of.
+    /// The topic and index of each partition in the grant.
     pub table: Arc<PartitionTable>,
 }
 
-/// What a lane may be told to do.
+/// The kinds of request that a lane sends.
 #[derive(Debug)]
 pub enum LaneJob {
     /// Send a granted request.
     Fetch {
-        /// What to ask for.
+        /// The partitions, offsets and limits of the request.
         grant: Grant,
-        /// The right to ask for it.
+        /// The guard that gives this lane the exclusive right to fetch those partitions.
         ticket: Ticket,
     },
     /// Keep the session alive.
     Touch,
 }
 
-/// Session -> Fetch: the lane may be given a request. After [`FetchDone`](buffer_actor::messages::FetchDone) (I7).
+/// Session -> Fetch: the lane can take a request. It is sent after [`FetchDone`](buffer_actor::messages::FetchDone) (I7).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneIdle {
-    /// The node.
+    /// The broker.
     pub node: NodeId,
-    /// Its lane.
+    /// The lane of that broker.
     pub lane: Lane,
-    /// What the lane has at its broker: a session that a long rest would cost, or one that was refused.
+    /// The state of the lane's fetch session. The planner keeps a live session from being evicted, and passes a refusal on to the
+    /// buffer.
     pub session: SessionState,
 }
 
-/// Session -> Fetch: the lane cannot be used until it says that it is idle.
+/// Session -> Fetch: the lane cannot be used until it sends [`LaneIdle`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneUnavailable {
-    /// The node.
+    /// The broker.
     pub node: NodeId,
-    /// Its lane.
+    /// The lane of that broker.
     pub lane: Lane,
 }
 
-/// Session -> Fetch: the actor ended without having been told to.
+/// Session -> Fetch: the actor stopped without a [`CloseLane`], for example after a panic.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneLost {
-    /// The node.
+    /// The broker.
     pub node: NodeId,
-    /// Its lane.
+    /// The lane of that broker.
     pub lane: Lane,
 }
 
@@ -71,6 +72,6 @@ pub struct LaneLost {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CloseLane {
-    /// Dropped when it is done.
+    /// The lane drops this sender when it has closed.
     pub done: oneshot::Sender<()>,
 }

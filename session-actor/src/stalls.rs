@@ -1,4 +1,4 @@
-//! Decides when Fetch retries have failed for so long that the application must learn the cause. No clock, no I/O.
+//! Decides when Fetch retries have failed for so long that the application must learn the cause. It has no clock and does no I/O.
 
 #[cfg(test)]
 mod tests;
@@ -15,10 +15,10 @@ use metadata_actor::messages::FetchStalled;
 /// The time that a healthy broker may need to connect, or to respond after its maximum wait.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// Failures without a success between them.
+/// A series of failures without a success between them.
 #[derive(Debug)]
 struct Streak<T> {
-    /// The first failure, or the last report.
+    /// The time of the first failure, or of the last report.
     since: Instant,
     last_failure: Instant,
     detail: T,
@@ -81,7 +81,7 @@ impl Stalls {
         }
     }
 
-    /// The lane begins to connect or sends a request, and the broker may wait for `max_wait`.
+    /// Records that the lane begins to connect, or sends a request for which the broker may wait `max_wait`.
     pub(crate) fn waiting(&mut self, now: Instant, max_wait: Duration) {
         if self.attempt.is_none() {
             self.forget_abandoned(now);
@@ -92,12 +92,13 @@ impl Stalls {
         });
     }
 
-    /// A response has begun to arrive, or the lane is idle. Waiting for memory or reading a large body is not a stall.
+    /// Records that a response has begun to arrive, or that the lane is idle. Waiting for memory or reading a large body is not a
+    /// stall.
     pub(crate) const fn stop_waiting(&mut self) {
         self.attempt = None;
     }
 
-    /// The connection or the whole request failed.
+    /// Records that the connection or the whole request failed.
     pub(crate) fn failed(&mut self, now: Instant, cause: WireError) -> Option<FetchStalled> {
         let attempt = self.attempt.take();
         // The session lane takes over the partitions of a failed quick lane.
@@ -126,14 +127,14 @@ impl Stalls {
             .then(|| FetchStalled::Broker(streak.detail.clone()))
     }
 
-    /// A response was accepted, which ends the broker's streak.
+    /// Records an accepted response, which ends the broker's streak.
     pub(crate) fn succeeded(&mut self) -> Option<FetchStalled> {
         self.broker
             .take()
             .map(|_| FetchStalled::Recovered(self.peer.clone()))
     }
 
-    /// The partitions of an accepted response. A requested partition that it omits has no error (KIP-227).
+    /// Records the partition errors of an accepted response. A requested partition that it omits has no error (KIP-227).
     pub(crate) fn responded<D>(
         &mut self,
         now: Instant,
@@ -151,7 +152,7 @@ impl Stalls {
             if !is_retried_silently(code) {
                 continue;
             }
-            // An offset out of range is a stall only if resets, which change the epoch, do not help.
+            // OFFSET_OUT_OF_RANGE is a stall only if it persists across offset resets, which change the fetch epoch.
             let earlier = before.remove(&reply.partition).filter(|streak| {
                 if streak.detail.0 == reply.epoch {
                     code != ErrorCode::OFFSET_OUT_OF_RANGE
@@ -176,7 +177,7 @@ impl Stalls {
         (!stalled.is_empty()).then_some(FetchStalled::Partitions(stalled))
     }
 
-    /// Why the broker fails, and for how long it has. An overdue response counts before its timeout.
+    /// Returns why the broker fails, and for how long it has. An overdue response counts even before its timeout.
     pub(crate) fn failure(&self, now: Instant) -> Option<(WireError, Duration)> {
         if let Some(streak) = &self.broker {
             return Some((streak.detail.clone(), now - self.broker_began?));
@@ -199,7 +200,8 @@ impl Stalls {
             .collect()
     }
 
-    /// A report that falls due during a late attempt does not wait for that attempt to time out.
+    /// Returns when `timeout` must be called next. A report that falls due during a late attempt does not wait for that attempt
+    /// to time out.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let Some(Attempt { began, late_at }) = self.attempt.filter(|_| self.lane == Lane::Session)
         else {
@@ -212,7 +214,7 @@ impl Stalls {
     pub(crate) fn timeout(&mut self, now: Instant) -> Option<FetchStalled> {
         self.poll_timeout().filter(|due| *due <= now)?;
         if self.attempt.is_none() {
-            // Nothing is fetched from this broker any more.
+            // The lane has stopped fetching from this broker, so the streak ends.
             return self.succeeded();
         }
         if self.broker.is_none() {
@@ -244,7 +246,7 @@ impl<T> Streak<T> {
     }
 }
 
-/// The buffer reports the other codes at once.
+/// Whether the buffer retries this error without reporting it. It reports the other codes at once.
 const fn is_retried_silently(code: ErrorCode) -> bool {
     match code {
         ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::OFFSET_OUT_OF_RANGE => true,

@@ -1,4 +1,4 @@
-//! What the sessions of a consumer did, countable at any time.
+//! Counters and samples of a consumer's Fetch requests, readable at any time.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Sampled, Samples};
 
-/// Counters that only ever rise, shared by all lanes of a consumer.
+/// Monotonic counters that all lanes of a consumer share.
 #[derive(Debug, Default)]
 pub struct FetchStats {
     requests: AtomicU64,
@@ -17,7 +17,7 @@ pub struct FetchStats {
     sessions_lost: AtomicU64,
     connections: AtomicU64,
     messages: AtomicU64,
-    /// Locked once per response.
+    /// The samples of the last minute. A lane takes the lock once per response.
     recent: Mutex<Recent>,
 }
 
@@ -39,14 +39,14 @@ pub struct FetchSamples {
     pub throttle: Sampled,
 }
 
-/// A response that was read, in figures.
+/// The measurements of one response.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ResponseFacts {
-    /// Since its request was written.
+    /// The time since the request was written.
     pub(crate) latency: Duration,
-    /// Its length.
+    /// The size of the response, including its length prefix.
     pub(crate) bytes: u64,
-    /// Of records.
+    /// The size of the records in the response.
     pub(crate) records_bytes: u64,
     pub(crate) throttle: Duration,
 }
@@ -64,7 +64,7 @@ pub struct FetchCounts {
     pub responses_with_data: u64,
     /// Bytes of all fetch responses, their length fields included.
     pub bytes_received: u64,
-    /// Sessions that a broker evicted or refused to go on with.
+    /// Session resets, after a rejected response or a connection failure during a request.
     pub sessions_lost: u64,
     /// Connections made for fetching.
     pub connections: u64,
@@ -73,7 +73,7 @@ pub struct FetchCounts {
 }
 
 impl FetchStats {
-    /// All counters.
+    /// Returns the current value of every counter.
     pub fn counts(&self) -> FetchCounts {
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         FetchCounts {
@@ -93,7 +93,7 @@ impl FetchStats {
         self.touches.fetch_add(u64::from(touch), Ordering::Relaxed);
     }
 
-    /// The responses of the last minute.
+    /// Returns the statistics of the last minute's responses.
     pub fn recent(&self, now: Instant) -> FetchSamples {
         let recent = self.lock();
         FetchSamples {

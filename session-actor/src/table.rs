@@ -1,29 +1,30 @@
-//! The names of the assigned partitions.
+//! Maps each assigned partition's id to its topic and index.
 
 use std::sync::Arc;
 
 use buffer_actor::PartitionId;
 use kafka_types::Topic;
 
-/// An assigned partition as requests and responses name it.
+/// An assigned partition with the topic and index that identify it on the wire.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Located {
-    /// Which partition.
+    /// The partition's id within this consumer.
     pub partition: PartitionId,
-    /// Its topic.
+    /// The partition's topic.
     pub topic: Arc<Topic>,
-    /// Its index in the topic.
+    /// The partition's index in the topic.
     pub index: i32,
 }
 
-/// The names of all assigned partitions, by slot. Shared by planner and sessions; replaced when it changes.
+/// The topic and index of every assigned partition, by slot. The planner shares it with the sessions, and replaces it when it
+/// changes.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct PartitionTable {
     slots: Vec<Option<Located>>,
 }
 
 impl PartitionTable {
-    /// The name of a partition, if it is (still) this one that has the slot.
+    /// Returns a partition's entry, unless another partition has taken its slot.
     pub fn get(&self, partition: PartitionId) -> Option<&Located> {
         self.slots
             .get(partition.slot())?
@@ -31,7 +32,7 @@ impl PartitionTable {
             .filter(|located| located.partition == partition)
     }
 
-    /// Enters a partition; a former occupant of its slot is gone.
+    /// Inserts a partition, replacing the previous occupant of its slot.
     pub fn insert(&mut self, located: Located) {
         let slot = located.partition.slot();
         if self.slots.len() <= slot {

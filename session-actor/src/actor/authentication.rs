@@ -1,4 +1,4 @@
-//! Authentication anew on the connection of a lane, between two of its requests (KIP-368).
+//! Re-authenticates a lane's connection between two requests (KIP-368).
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{AsyncContext, Context};
@@ -7,7 +7,8 @@ use tokio::time::Instant;
 use super::SessionActor;
 
 impl SessionActor {
-    /// Begins. The reader is away, as always between two requests: the answer gives it back.
+    /// Sends the first SASL request. The read that is outstanding between requests holds the reader, and returns it when the
+    /// response arrives.
     pub(super) fn authenticate(&mut self, ctx: &mut Context<Self>) {
         if let Some(link) = &mut self.link
             && let (Some(authenticator), Some(writer)) = (&link.authenticator, &mut link.writer)
@@ -22,7 +23,7 @@ impl SessionActor {
         self.link.as_ref().is_some_and(|link| link.authenticating)
     }
 
-    /// The answer has come, so that both halves are there. The machine watches how long the rest takes.
+    /// Runs the rest of the exchange, now that the first response has returned the reader. The machine enforces the timeout.
     pub(super) fn finish_authentication(&mut self, ctx: &mut Context<Self>) {
         let Some(link) = &mut self.link else {
             return;
@@ -32,7 +33,8 @@ impl SessionActor {
             link.reader.take(),
             link.writer.take(),
         ) else {
-            // it answers what it was not asked yet: the connection stays as it is until the machine has waited enough
+            // The broker responded before the request was fully written. The connection is left alone until the machine's
+            // timeout.
             return;
         };
         let finishing = async move {
@@ -41,7 +43,7 @@ impl SessionActor {
         };
         let handle = ctx.spawn(wrap_future::<_, Self>(finishing).map(
             |(reader, writer, finished), actor, ctx| {
-                actor.returned(reader);
+                actor.restore_reader(reader);
                 if let Some(link) = &mut actor.link {
                     link.writer = Some(writer);
                     link.authenticating = false;

@@ -24,26 +24,27 @@ use crate::fetch_session::Plan;
 use crate::machine::{Opened, Request};
 use crate::stats::ResponseFacts;
 
-/// A buffer for an answer begins with this much at most; a longer answer makes it grow as its bytes come, never by its claim.
+/// The largest initial capacity of a response buffer. Beyond it, the buffer grows with the bytes that arrive, not with the
+/// declared length.
 const FIRST_CAPACITY: usize = 64 << 20;
 
-/// A connection. Its halves are away while a future uses them.
+/// An open connection. The reader or the writer is `None` while a future uses it.
 pub(super) struct Link {
     pub(super) reader: Option<Reader>,
     pub(super) writer: Option<Writer>,
-    /// The broker's newest Fetch that we speak.
+    /// The newest Fetch version that both the broker and this client support.
     pub(super) newest: i16,
-    /// In which the request in flight was sent.
+    /// The Fetch version of the request in flight.
     pub(super) version: i16,
     /// When the last request was written.
     pub(super) sent_at: Instant,
     pub(super) next_correlation_id: i32,
-    pub(super) awaits_answer: bool,
+    pub(super) awaits_response: bool,
     pub(super) reading: Option<SpawnHandle>,
     pub(super) writing: Option<SpawnHandle>,
-    /// Where the broker wants to know who we are.
+    /// The SASL authenticator, if the connection uses SASL.
     pub(super) authenticator: Option<Arc<Authenticator>>,
-    /// The next frame is an answer to it.
+    /// Whether the next frame is a SASL response.
     pub(super) authenticating: bool,
 }
 
@@ -53,7 +54,7 @@ impl SessionActor {
         let peer = self.peer.clone();
         let opening = async move {
             let (connector, limit) = (options.connector.as_ref(), options.setup_timeout);
-            // every length is judged before memory is used for it
+            // The connection needs no frame limit, because every length is checked before memory is allocated for it.
             let longest = i32::MAX as usize;
             Connection::open(connector, peer, &options.client_id, longest, limit).await
         };
@@ -70,7 +71,7 @@ impl SessionActor {
         }));
     }
 
-    /// Takes an open connection over.
+    /// Chooses the Fetch version for a new connection and makes it the lane's connection.
     fn adopt(&mut self, opened: Connection) -> Result<Opened, WireError> {
         let newest = opened.versions.choose(ApiKey::Fetch, fetch::VERSIONS)?;
         self.options.stats.connection();
@@ -91,7 +92,7 @@ impl SessionActor {
             version: newest,
             sent_at: tokio::time::Instant::now().into_std(),
             next_correlation_id: opened.next_correlation_id,
-            awaits_answer: false,
+            awaits_response: false,
             reading: None,
             writing: None,
             authenticator: opened.authenticator.map(Arc::new),
@@ -131,7 +132,7 @@ impl SessionActor {
         let Some(writer) = &mut link.writer else {
             return Ok(());
         };
-        link.awaits_answer = true;
+        link.awaits_response = true;
         link.sent_at = tokio::time::Instant::now().into_std();
         link.version = if plan.topic_ids {
             link.newest
@@ -171,7 +172,7 @@ impl SessionActor {
         request.encode(link.version, header, named, forgotten, writer.queue())
     }
 
-    /// Writes what is queued, at once if the socket takes it.
+    /// Writes the queued bytes, synchronously if the socket accepts them all.
     pub(super) fn flush(&mut self, ctx: &mut Context<Self>) {
         let Some(link) = &mut self.link else {
             return;
@@ -187,7 +188,7 @@ impl SessionActor {
             Poll::Ready(Ok(())) => link.writer = Some(writer),
             Poll::Ready(Err(error)) => {
                 link.writer = Some(writer);
-                // not from within an event of the machine: its effects are being performed
+                // The failure is deferred, because the machine must not be re-entered while its effects are being performed.
                 ctx.run_later(Duration::ZERO, move |actor, ctx| {
                     actor.failed(error, "connection lost", ctx);
                 });
@@ -226,7 +227,7 @@ impl SessionActor {
         };
         let handle = ctx.spawn(wrap_future::<_, Self>(reading).map(
             |(reader, length), actor, ctx| {
-                actor.returned(reader);
+                actor.restore_reader(reader);
                 match length {
                     Ok(_) if actor.closing.is_some() => actor.read_while_closing(ctx),
                     Err(_) if actor.closing.is_some() => actor.finish(ctx),
@@ -241,24 +242,25 @@ impl SessionActor {
         link.reading = Some(handle);
     }
 
-    pub(super) fn returned(&mut self, reader: Reader) {
+    pub(super) fn restore_reader(&mut self, reader: Reader) {
         if let Some(link) = &mut self.link {
             link.reader = Some(reader);
             link.reading = None;
         }
     }
 
-    /// Reads the answer whose length came. One that came whole with its length is [at hand](SessionActor::at_hand) at once.
+    /// Reads the body of the response whose length has arrived. A body that is already buffered needs no future, and goes to
+    /// [`ready_body`](SessionActor::ready_body).
     pub(super) fn read_body(&mut self, ctx: &mut Context<Self>) {
         let memory = self.options.memory.clone();
         let Some(link) = &mut self.link else {
             return;
         };
-        let at_hand = link.reader.as_mut().and_then(Reader::take_body_at_hand);
-        if let Some(body) = at_hand {
+        let buffered = link.reader.as_mut().and_then(Reader::take_body_at_hand);
+        if let Some(body) = buffered {
             let mut buffer = memory.reply(body.len());
             buffer.extend_from_slice(body);
-            self.at_hand = Some(buffer.seal());
+            self.ready_body = Some(buffer.seal());
             return;
         }
         let Some(mut reader) = link.reader.take() else {
@@ -273,8 +275,8 @@ impl SessionActor {
         let handle = ctx.spawn(wrap_future::<_, Self>(reading).map(
             |read, actor, ctx| match read {
                 Ok((reader, body)) => {
-                    actor.returned(reader);
-                    actor.answer(body, ctx);
+                    actor.restore_reader(reader);
+                    actor.handle_response(body, ctx);
                 }
                 Err(error) => actor.failed(error, "connection lost", ctx),
             },
@@ -282,14 +284,14 @@ impl SessionActor {
         link.reading = Some(handle);
     }
 
-    pub(super) fn answer(&mut self, mut body: Bytes, ctx: &mut Context<Self>) {
+    pub(super) fn handle_response(&mut self, mut body: Bytes, ctx: &mut Context<Self>) {
         let received = body.len() as u64;
         let Some(link) = &mut self.link else {
             return;
         };
         let expected = link.next_correlation_id;
         link.next_correlation_id = expected.wrapping_add(1);
-        link.awaits_answer = false;
+        link.awaits_response = false;
         let (version, sent_at) = (link.version, link.sent_at);
         let got = take_correlation_id(&mut body);
         if got != Some(expected) {
@@ -305,12 +307,12 @@ impl SessionActor {
         let decoded = decode(&mut self.decoder, version, &body, self.machine.session());
         drop(body);
         match decoded {
-            Ok(answer) => {
-                // to a touch, which has no ticket
+            Ok(response) => {
+                // A touch has no ticket that would account for the response's memory.
                 if self.ticket.is_none() {
                     self.options.memory.charge(received);
                 }
-                let fetched = answer.partitions.iter();
+                let fetched = response.partitions.iter();
                 let fetched = fetched.filter_map(|part| part.fetched.as_ref());
                 let now = tokio::time::Instant::now().into_std();
                 self.options.stats.response(
@@ -319,18 +321,18 @@ impl SessionActor {
                         latency: now.saturating_duration_since(sent_at),
                         bytes: received + 4,
                         records_bytes: fetched.map(|data| u64::from(data.bytes)).sum(),
-                        throttle: answer.throttle,
+                        throttle: response.throttle,
                     },
                 );
-                if !answer.throttle.is_zero()
+                if !response.throttle.is_zero()
                     && let Some(recipient) = &self.throttles
                 {
-                    recipient.do_send(Throttled::new(self.node, now + answer.throttle));
+                    recipient.do_send(Throttled::new(self.node, now + response.throttle));
                 }
                 if let Some((stalls, _)) = &mut self.stalls {
-                    stalls.is_throttled = !answer.throttle.is_zero();
+                    stalls.is_throttled = !response.throttle.is_zero();
                 }
-                let code = ErrorCode(answer.error_code);
+                let code = ErrorCode(response.error_code);
                 if !code.is_ok() {
                     let (peer, api) = (self.peer.clone(), ApiKey::Fetch);
                     let cause = WireError::Rejected { peer, api, code };
@@ -338,7 +340,7 @@ impl SessionActor {
                 }
                 self.read_length(ctx);
                 self.run(ctx, |machine, now, effects| {
-                    machine.answer(now, answer, received, effects);
+                    machine.answer(now, response, received, effects);
                 });
             }
             Err(error) => {
@@ -360,14 +362,14 @@ impl SessionActor {
             return;
         };
         link.next_correlation_id = link.next_correlation_id.wrapping_add(1);
-        link.awaits_answer = false;
+        link.awaits_response = false;
         let reading = async move {
             let skipped = reader.discard_body().await;
             (reader, skipped)
         };
         let handle = ctx.spawn(wrap_future::<_, Self>(reading).map(
             |(reader, skipped), actor, ctx| {
-                actor.returned(reader);
+                actor.restore_reader(reader);
                 match skipped {
                     Ok(()) => {
                         actor.read_length(ctx);
@@ -380,7 +382,7 @@ impl SessionActor {
         link.reading = Some(handle);
     }
 
-    /// An answer that comes while the lane closes is read and thrown away.
+    /// Reads and discards a response that arrives while the lane is closing.
     fn read_while_closing(&mut self, ctx: &mut Context<Self>) {
         let Some(mut reader) = self.link.as_mut().and_then(|link| link.reader.take()) else {
             self.finish(ctx);
@@ -392,12 +394,12 @@ impl SessionActor {
         };
         ctx.spawn(
             wrap_future::<_, Self>(reading).map(|(reader, skipped), actor, ctx| {
-                actor.returned(reader);
+                actor.restore_reader(reader);
                 let Some(closing) = &mut actor.closing else {
                     return;
                 };
-                closing.answers -= 1;
-                if closing.answers == 0 || skipped.is_err() {
+                closing.responses -= 1;
+                if closing.responses == 0 || skipped.is_err() {
                     actor.finish(ctx);
                 } else {
                     actor.read_length(ctx);

@@ -19,7 +19,7 @@ use crate::stalls::Stalls;
 pub struct LaneReport {
     /// The broker.
     pub node: NodeId,
-    /// Which of its lanes.
+    /// The lane of that broker.
     pub lane: Lane,
     /// Whether a connection is open.
     pub is_connected: bool,
@@ -31,7 +31,7 @@ pub struct LaneReport {
     pub partitions: usize,
     /// The broker had no free slot for a session.
     pub is_session_refused: bool,
-    /// The rest of the throttle time.
+    /// The remaining throttle time.
     pub throttle: Option<Duration>,
     /// Why requests fail, and for how long they have.
     pub failure: Option<(WireError, Duration)>,

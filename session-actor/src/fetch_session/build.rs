@@ -1,4 +1,4 @@
-//! What a request must name so that the broker asks for what was granted.
+//! Builds the request that makes the broker's cached partitions equal a grant.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,15 +9,15 @@ use super::{
     FINAL_EPOCH, FetchSession, Forgotten, INITIAL_EPOCH, Named, Next, PartitionTable, Plan, sent,
 };
 
-/// What the entries of a session are in line with: who differs from it only in what is known to have changed need not look at the
-/// others.
+/// The grant and table that a session's entries reflect. If the next grant lists its changes since this one, only the changed
+/// partitions need to be compared.
 #[derive(Debug, Clone)]
 pub(super) struct Base {
     grant: TicketId,
     table: Arc<PartitionTable>,
 }
 
-/// What an incremental request is to say.
+/// The changes that an incremental request must carry.
 #[derive(Default)]
 struct Difference {
     added: Vec<Named>,
@@ -27,7 +27,7 @@ struct Difference {
 }
 
 impl FetchSession {
-    /// Plans the request for a grant. `ids_allowed`: the broker speaks Fetch v13.
+    /// Plans the request for a grant. `ids_allowed` is true if the broker supports Fetch v13.
     pub fn build(
         &mut self,
         now: Instant,
@@ -43,7 +43,7 @@ impl FetchSession {
             grant: grant.ticket,
             table: Arc::clone(table),
         });
-        // a session of which the table has changed is looked at as a whole: topics may have been created anew
+        // A new table forces a full comparison, because topics may have been recreated.
         let base = base.filter(|base| Arc::ptr_eq(&base.table, table));
         if let Next::Incremental { id, epoch } = self.next
             && let Some(changes) = &*grant.changes
@@ -53,7 +53,7 @@ impl FetchSession {
         {
             let difference = self.difference_of(changes, table);
             let plan = self.plan_of(id, epoch, difference);
-            debug_assert!(self.is_in_line_with(&grant.asks, table));
+            debug_assert!(self.matches_grant(&grant.asks, table));
             return plan;
         }
         let topic_ids = ids_allowed && has_ids(&grant.asks, table);
@@ -82,7 +82,8 @@ impl FetchSession {
         let base = self.base.0.take();
         self.clear();
         self.base.0 = base;
-        self.begins = self.wants_session && self.ask_again_at.is_none_or(|at| at <= now);
+        self.creates_session =
+            self.wants_session && self.retry_session_at.is_none_or(|at| at <= now);
         let mut order: Vec<&Ask> = asks.iter().collect();
         // A broker rotates partitions only within a session (KAFKA-12330), and sends an oversized batch only for the first with records.
         order.sort_by_key(|ask| ask.served);
@@ -94,7 +95,7 @@ impl FetchSession {
         }
         Plan {
             session_id: closes,
-            session_epoch: if self.begins {
+            session_epoch: if self.creates_session {
                 INITIAL_EPOCH
             } else {
                 FINAL_EPOCH
@@ -105,7 +106,7 @@ impl FetchSession {
         }
     }
 
-    /// Where the entries differ from all that was granted.
+    /// Compares the entries with the whole grant, updates them and returns the changes.
     fn difference(&mut self, asks: &[Ask], table: &PartitionTable) -> Difference {
         let mut difference = Difference::default();
         self.misparked.clear();
@@ -119,7 +120,7 @@ impl FetchSession {
         difference
     }
 
-    /// The same, where it is known what may be new.
+    /// Like [`difference`](Self::difference), but compares only the partitions that may have changed.
     fn difference_of(&mut self, changes: &Changes, table: &PartitionTable) -> Difference {
         let mut difference = Difference::default();
         for ask in &changes.asks {
@@ -162,7 +163,7 @@ impl FetchSession {
                 }
             }
             Some(entry) => {
-                // the topic was created anew: the broker knows the partition under its old id (KIP-516)
+                // The topic was recreated, and the broker's session has the partition under the old topic id (KIP-516).
                 difference.forgotten.push(entry.forgotten());
                 self.remove(ask.partition);
                 difference.added.push(self.enter(ask, located));
@@ -190,7 +191,8 @@ impl FetchSession {
             renewed,
         } = difference;
         self.renewed.extend(renewed);
-        // The broker adds first and forgets then: a partition that came back under another id of ours must not be forgotten.
+        // The broker applies additions before removals, so a partition that returned under a new `PartitionId` must not be
+        // forgotten.
         forgotten.retain(|gone| {
             let indices = self.names.get(&self.key(&gone.topic));
             indices.is_none_or(|indices| !indices.contains_key(&gone.index))
@@ -205,8 +207,8 @@ impl FetchSession {
         }
     }
 
-    /// Whether a look at everything would find nothing to say.
-    fn is_in_line_with(&self, asks: &[Ask], table: &Arc<PartitionTable>) -> bool {
+    /// Whether a full comparison would find no further changes.
+    fn matches_grant(&self, asks: &[Ask], table: &Arc<PartitionTable>) -> bool {
         let mut whole = self.clone();
         whole.requests += 1;
         let found = whole.difference(asks, table);

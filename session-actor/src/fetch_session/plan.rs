@@ -1,100 +1,101 @@
-//! What goes between a session and those who write its requests and read its answers.
+//! The types that a fetch session exchanges with the code that encodes its requests and decodes its responses.
 
 use std::sync::Arc;
 
 use kafka_types::Topic;
 
-/// What a request must say.
+/// The session fields and partitions of a Fetch request.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Plan {
-    /// 0 for none.
+    /// The session id, or 0 for none.
     pub session_id: i32,
-    /// 0 begins a session, -1 goes without or ends it, else the number of this request in it.
+    /// The session epoch: 0 creates a session, -1 closes it or uses none, and any other value numbers the request within it.
     pub session_epoch: i32,
-    /// Topics go by id, which needs Fetch v13; else by name, up to v12.
+    /// Whether topics are identified by id, which needs Fetch v13. Up to v12 they are identified by name.
     pub topic_ids: bool,
-    /// Partitions to name, in this order.
+    /// The partitions to list, in this order.
     pub named: Vec<Named>,
-    /// Partitions that leave the session.
+    /// The partitions that leave the session.
     pub forgotten: Vec<Forgotten>,
 }
 
-/// A partition that a request names.
+/// A partition that a request lists.
+#[doc(alias = "FetchPartition")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Named {
-    /// Its topic.
+    /// The partition's topic.
     pub topic: Arc<Topic>,
-    /// Its index.
+    /// The partition's index in the topic.
     pub index: i32,
-    /// What is said of it.
+    /// The values that the request carries for the partition.
     pub sent: Sent,
 }
 
-/// What a session keeps of a partition at the broker.
+/// The values that the broker's session caches for a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Sent {
-    /// Fetch offset.
+    /// The fetch offset.
     pub offset: i64,
-    /// Current leader epoch.
+    /// The current leader epoch.
     pub leader_epoch: i32,
-    /// The partition's limit, bytes.
+    /// The byte limit for the partition.
     pub max_bytes: i32,
 }
 
 /// A partition that a request drops from the session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Forgotten {
-    /// Its topic, by the id under which it was named.
+    /// The partition's topic, with the id under which it joined the session.
     pub topic: Arc<Topic>,
-    /// Its index.
+    /// The partition's index in the topic.
     pub index: i32,
 }
 
-/// What the head of an answer says, and whom its partitions belong to.
+/// The top-level fields of a Fetch response.
+#[doc(alias = "ResponseHead")]
 #[derive(Debug, Clone, Copy)]
 pub struct AnswerHead {
-    /// Top-level error code, 0 for none.
+    /// The top-level error code, or 0 for none.
     pub error_code: i16,
-    /// 0 for none.
+    /// The session id, or 0 for none.
     pub session_id: i32,
-    /// The broker asks to be left alone for a while (KIP-219).
+    /// Whether the response has a throttle time (KIP-219).
     pub throttled: bool,
 }
 
-/// What a lane has at its broker.
+/// The state of a lane's fetch session at the broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum SessionState {
-    /// No session, and nothing that speaks against one.
+    /// There is no session, and the broker has not refused one.
     None,
-    /// A session, which a long rest would cost.
+    /// There is a session, which the broker may evict if it stays unused.
     Live,
-    /// No session: the broker had no slot for it. It is asked again after a pause, and names every partition in each request until
-    /// then.
+    /// The broker had no free slot for a session. The lane retries after a backoff, and sends full requests until then.
     Refused,
 }
 
-/// What to do with an answer.
+/// The result of validating a response against the session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// Use it.
+    /// The response may be used.
     Accepted,
-    /// It does not fit what was asked: use nothing of it.
+    /// The response has a top-level error or does not match the request. None of it may be used.
     Rejected {
-        /// For the log.
+        /// The reason, for the log.
         reason: &'static str,
         /// Whether metadata may be out of date.
         refresh_metadata: bool,
     },
 }
 
-/// What an answer told of a partition's log.
+/// The offsets of a partition's log, as a response returned them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Watermarks {
-    /// -1 if unknown.
+    /// The high watermark, or -1 if unknown.
     pub high: i64,
-    /// -1 if unknown.
+    /// The last stable offset, or -1 if unknown.
     pub last_stable: i64,
-    /// -1 if unknown.
+    /// The log start offset, or -1 if unknown.
     pub log_start: i64,
 }
 
@@ -106,7 +107,7 @@ impl Watermarks {
     };
 }
 
-/// After 2^31 - 1 comes 1.
+/// Returns the next session epoch, which wraps from 2^31 - 1 to 1.
 pub(super) const fn next_epoch(epoch: i32) -> i32 {
     if epoch == i32::MAX { 1 } else { epoch + 1 }
 }

@@ -1,4 +1,4 @@
-//! What the Java client's `FetchSessionHandlerTest` checks, and what ours adds: parked partitions, touches, slots reused.
+//! The cases of the Java client's `FetchSessionHandlerTest`, plus parked partitions, touches and reused slots.
 
 mod changes;
 
@@ -72,12 +72,12 @@ impl World {
         world
     }
 
-    /// With a live session 123 of partitions 0..n at offset 0.
+    /// Creates a live session with id 123, which has the first `partitions` partitions at offset 0.
     fn live(partitions: i32) -> Self {
         let mut world = Self::new(FetchSession::incremental());
         let asks: Vec<Ask> = (0..partitions).map(|partition| ask(partition, 0)).collect();
         world.build(&asks);
-        assert_eq!(world.full_answer(123, partitions), Verdict::Accepted);
+        assert_eq!(world.respond_in_full(123, partitions), Verdict::Accepted);
         world
     }
 
@@ -109,14 +109,14 @@ impl World {
         }
     }
 
-    fn answer(&mut self, head: AnswerHead, partitions: &[i32]) -> Verdict {
+    fn respond(&mut self, head: AnswerHead, partitions: &[i32]) -> Verdict {
         let partitions = partitions.iter().map(|&partition| Some(id(partition)));
         self.session.receive(self.now, head, partitions)
     }
 
-    fn full_answer(&mut self, session_id: i32, partitions: i32) -> Verdict {
+    fn respond_in_full(&mut self, session_id: i32, partitions: i32) -> Verdict {
         let partitions: Vec<i32> = (0..partitions).collect();
-        self.answer(head(session_id), &partitions)
+        self.respond(head(session_id), &partitions)
     }
 }
 
@@ -130,7 +130,7 @@ fn start() -> Instant {
 
 use uuid::Uuid;
 
-/// (index, offset) of what is named.
+/// Returns the index and offset of each partition that the plan lists.
 fn named(plan: &Plan) -> Vec<(i32, i64)> {
     plan.named
         .iter()
@@ -147,41 +147,41 @@ const fn session(plan: &Plan) -> (i32, i32) {
 }
 
 #[test]
-fn b040_a_broker_that_refuses_a_session_is_asked_again_after_a_growing_pause() {
+fn b040_refused_session_is_retried_with_exponential_backoff() {
     let mut world = World::new(FetchSession::incremental());
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
-    assert_eq!(world.full_answer(0, 1), Verdict::Accepted);
-    // ours: in between every request is full and sessionless, and asks for no slot
+    assert_eq!(world.respond_in_full(0, 1), Verdict::Accepted);
+    // Unlike in the Java client, the requests during the backoff are sessionless and do not try to create a session.
     for _ in 0..3 {
         let plan = world.build(&[ask(0, 5)]);
         assert_eq!((session(&plan), named(&plan)), ((0, -1), vec![(0, 5)]));
-        assert_eq!(world.full_answer(0, 1), Verdict::Accepted);
+        assert_eq!(world.respond_in_full(0, 1), Verdict::Accepted);
     }
-    for pause in [1, 2, 4, 8, 16, 32, 60, 60] {
-        world.now += Duration::from_secs(pause) - Duration::from_millis(1);
+    for backoff in [1, 2, 4, 8, 16, 32, 60, 60] {
+        world.now += Duration::from_secs(backoff) - Duration::from_millis(1);
         assert_eq!(session(&world.build(&[ask(0, 5)])), (0, -1));
-        world.full_answer(0, 1);
+        world.respond_in_full(0, 1);
         world.now += Duration::from_millis(1);
         assert_eq!(session(&world.build(&[ask(0, 5)])), (0, 0));
-        world.full_answer(0, 1);
+        world.respond_in_full(0, 1);
     }
 }
 
 #[test]
-fn b041_b042_b053_an_increment_names_what_changed_new_ones_first() {
+fn b041_b042_b053_incremental_request_lists_added_then_changed_partitions() {
     let mut world = World::new(FetchSession::incremental());
     let plan = world.build(&[ask(0, 3), ask(1, 10)]);
     assert_eq!(
         (session(&plan), named(&plan)),
         ((0, 0), vec![(0, 3), (1, 10)])
     );
-    world.full_answer(123, 2);
+    world.respond_in_full(123, 2);
     let plan = world.build(&[ask(0, 4), ask(1, 10), ask(2, 1)]);
     assert_eq!(session(&plan), (123, 1));
     assert_eq!(named(&plan), [(2, 1), (0, 4)]);
     assert!(plan.forgotten.is_empty());
-    // an answer that mentions nobody
-    assert_eq!(world.answer(head(123), &[]), Verdict::Accepted);
+    // The response has no partitions.
+    assert_eq!(world.respond(head(123), &[]), Verdict::Accepted);
     let plan = world.build(&[ask(0, 6), ask(1, 10), ask(2, 1)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 2), vec![(0, 6)]));
 }
@@ -191,7 +191,7 @@ fn b043_f010_each_top_level_error_leads_to_a_full_request() {
     for (code, closes, refresh) in [(70, 0, false), (71, 123, false), (106, 123, true)] {
         let mut world = World::live(1);
         world.build(&[ask(0, 1)]);
-        let verdict = world.answer(failed(code), &[]);
+        let verdict = world.respond(failed(code), &[]);
         assert!(
             matches!(verdict, Verdict::Rejected { refresh_metadata, .. } if refresh_metadata == refresh),
             "{code}"
@@ -206,23 +206,23 @@ fn b043_f010_each_top_level_error_leads_to_a_full_request() {
 }
 
 #[test]
-fn b044_a_lost_answer_leads_to_a_full_request_that_closes_the_session() {
+fn b044_lost_response_leads_to_a_full_request_that_closes_the_session() {
     let mut world = World::live(1);
     world.build(&[ask(0, 1)]);
     world.session.lost();
     assert_eq!(session(&world.build(&[ask(0, 1)])), (123, 0));
-    // lost again: still the same session to close
+    // After a second lost response, the request still closes the same session.
     world.session.lost();
     assert_eq!(session(&world.build(&[ask(0, 1)])), (123, 0));
 }
 
 #[test]
-fn b045_f008_what_is_not_asked_for_is_forgotten() {
+fn b045_f008_partitions_missing_from_the_grant_are_forgotten() {
     let mut world = World::live(3);
     let plan = world.build(&[ask(1, 0)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 1), vec![]));
     assert_eq!(forgotten(&plan), [0, 2]);
-    // and nobody knows it any more
+    // The session no longer resolves the forgotten partitions.
     assert_eq!(world.session.asked(id(0)), None);
     let key = TopicKey::Id(Uuid::from_bytes(T));
     assert_eq!(
@@ -232,16 +232,16 @@ fn b045_f008_what_is_not_asked_for_is_forgotten() {
 }
 
 #[test]
-fn b046_all_forgotten_ends_the_session() {
+fn b046_forgetting_all_partitions_ends_the_session() {
     let mut world = World::live(1);
     let plan = world.build(&[]);
     assert_eq!((session(&plan), forgotten(&plan)), ((123, 1), vec![0]));
-    assert_eq!(world.answer(head(0), &[]), Verdict::Accepted);
+    assert_eq!(world.respond(head(0), &[]), Verdict::Accepted);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
 }
 
 #[test]
-fn b047_f009_a_new_topic_id_is_sent_and_the_old_one_forgotten_by_its_own() {
+fn b047_f009_new_topic_id_is_added_and_the_old_id_is_forgotten() {
     let mut world = World::live(1);
     world.locate(id(0), 9, 0);
     let plan = world.build(&[ask(0, 0)]);
@@ -255,7 +255,7 @@ fn b047_f009_a_new_topic_id_is_sent_and_the_old_one_forgotten_by_its_own() {
             .is_none()
     );
 
-    // a partition that leaves is forgotten by the id it was named by, whatever the table says now
+    // A partition is forgotten under the topic id that it joined with, even if the table has changed.
     let mut world = World::live(1);
     world.locate(PartitionId::new(0, 2), 0, 0);
     let plan = world.build(&[ask(1, 0)]);
@@ -263,49 +263,49 @@ fn b047_f009_a_new_topic_id_is_sent_and_the_old_one_forgotten_by_its_own() {
 }
 
 #[test]
-fn b048_a_change_between_ids_and_names_starts_over() {
+fn b048_switch_between_topic_ids_and_names_recreates_the_session() {
     let mut world = World::live(1);
     world.locate(id(1), 0, 1);
     let plan = world.build(&[ask(0, 0), ask(1, 0)]);
     assert_eq!((session(&plan), forgotten(&plan)), ((123, 0), vec![]));
     assert!(!plan.topic_ids);
     assert!(world.session.topic(TopicKey::Name(b"t")).is_some());
-    assert_eq!(world.full_answer(124, 2), Verdict::Accepted);
+    assert_eq!(world.respond_in_full(124, 2), Verdict::Accepted);
     world.locate(id(1), T[0], 1);
     let plan = world.build(&[ask(0, 0), ask(1, 0)]);
     assert_eq!((session(&plan), plan.topic_ids), ((124, 0), true));
 }
 
 #[test]
-fn b049_answers_about_other_partitions_are_rejected() {
+fn b049_responses_that_do_not_match_the_requested_partitions_are_rejected() {
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0), ask(1, 0)]);
-    assert_ne!(world.answer(head(123), &[0]), Verdict::Accepted);
+    assert_ne!(world.respond(head(123), &[0]), Verdict::Accepted);
     assert_eq!(session(&world.build(&[ask(0, 0), ask(1, 0)])), (0, 0));
-    assert_ne!(world.answer(head(123), &[0, 1, 2]), Verdict::Accepted);
+    assert_ne!(world.respond(head(123), &[0, 1, 2]), Verdict::Accepted);
 
     let mut world = World::live(2);
     world.build(&[ask(0, 0), ask(1, 0)]);
-    assert_ne!(world.answer(head(123), &[2]), Verdict::Accepted);
+    assert_ne!(world.respond(head(123), &[2]), Verdict::Accepted);
     assert_eq!(session(&world.build(&[ask(0, 0), ask(1, 0)])), (123, 0));
-    // twice the same counts once (hostile, but harmless)
-    assert_eq!(world.answer(head(5), &[0, 1, 1]), Verdict::Accepted);
+    // A duplicate partition is invalid but harmless, and counts once.
+    assert_eq!(world.respond(head(5), &[0, 1, 1]), Verdict::Accepted);
 }
 
 #[test]
-fn b050_an_empty_answer_of_a_muted_channel_is_rejected_quietly() {
+fn b050_empty_throttled_response_to_a_full_request_is_rejected() {
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0)]);
     let throttled = AnswerHead {
         throttled: true,
         ..head(0)
     };
-    assert_ne!(world.answer(throttled, &[]), Verdict::Accepted);
+    assert_ne!(world.respond(throttled, &[]), Verdict::Accepted);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
 }
 
 #[test]
-fn b051_b202_closing_names_the_session_once() {
+fn b051_b202_close_sends_the_session_id_only_once() {
     let mut world = World::live(1);
     let plan = world.session.close().unwrap();
     assert_eq!((session(&plan), named(&plan)), ((123, -1), vec![]));
@@ -314,32 +314,32 @@ fn b051_b202_closing_names_the_session_once() {
 }
 
 #[test]
-fn b052_the_epoch_rises_by_one_and_wraps_to_one() {
+fn b052_session_epoch_increments_and_wraps_to_one() {
     let mut world = World::live(1);
     for epoch in 1..=1000 {
         assert_eq!(session(&world.build(&[ask(0, 0)])), (123, epoch));
-        world.answer(head(123), &[]);
+        world.respond(head(123), &[]);
     }
     world.session.next = Next::Incremental {
         id: 123,
         epoch: i32::MAX,
     };
     world.build(&[ask(0, 0)]);
-    world.answer(head(123), &[]);
+    world.respond(head(123), &[]);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (123, 1));
 }
 
 #[test]
-fn b054_forgotten_and_added_again_it_is_named_again() {
+fn b054_forgotten_partition_is_listed_again_when_it_returns() {
     let mut world = World::live(2);
     world.build(&[ask(0, 0)]);
-    world.answer(head(123), &[]);
+    world.respond(head(123), &[]);
     let plan = world.build(&[ask(0, 0), ask(1, 0)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 2), vec![(1, 0)]));
 }
 
 #[test]
-fn f011_b056_a_slow_application_changes_nothing_about_the_session() {
+fn f011_b056_advancing_offsets_keep_every_partition_in_the_session() {
     let mut world = World::live(3);
     for request in 1..=1000 {
         let asks: Vec<Ask> = (0..3)
@@ -348,12 +348,12 @@ fn f011_b056_a_slow_application_changes_nothing_about_the_session() {
         let plan = world.build(&asks);
         assert_eq!((session(&plan), plan.named.len()), ((123, request), 3));
         assert!(plan.forgotten.is_empty());
-        world.answer(head(123), &[0, 1, 2]);
+        world.respond(head(123), &[0, 1, 2]);
     }
 }
 
 #[test]
-fn a_parked_partition_stays_in_the_session_and_nobody_asks_for_it() {
+fn parked_partition_stays_in_the_session_with_a_byte_limit_of_zero() {
     let mut world = World::live(2);
     let parked = Ask {
         offset: 50,
@@ -369,7 +369,7 @@ fn a_parked_partition_stays_in_the_session_and_nobody_asks_for_it() {
 }
 
 #[test]
-fn a_parked_partition_is_named_at_the_newest_high_watermark_that_an_answer_told() {
+fn parked_partition_is_sent_at_the_latest_high_watermark() {
     let mut world = World::live(2);
     let parked = Ask {
         offset: 50,
@@ -378,9 +378,9 @@ fn a_parked_partition_is_named_at_the_newest_high_watermark_that_an_answer_told(
         ..ask(1, 0)
     };
     world.build(&[ask(0, 0), parked]);
-    // records came, and their first batch was sent with this answer: at 50 the next one would come back at once, with it again
-    world.session.observe(id(1), told(60));
-    world.answer(head(123), &[1]);
+    // This response carries new records. At offset 50, the next request would return the same batch at once.
+    world.session.observe(id(1), watermarks(60));
+    world.respond(head(123), &[1]);
     let plan = world.build(&[ask(0, 0), parked]);
     assert_eq!(named(&plan), [(1, 60)]);
     let later = Ask {
@@ -390,16 +390,16 @@ fn a_parked_partition_is_named_at_the_newest_high_watermark_that_an_answer_told(
     assert_eq!(named(&world.build(&[ask(0, 0), later])), [(1, 70)]);
 }
 
-/// Behind it there is nothing for who reads committed records only, and a broker answers at once whoever asks there.
+/// With `read_committed`, nothing after the last stable offset is readable, and a broker responds at once to a fetch beyond it.
 #[test]
-fn a_parked_partition_is_named_where_an_open_transaction_begins() {
+fn parked_partition_is_sent_at_the_last_stable_offset_with_read_committed() {
     for (isolation, expected) in [
         (IsolationLevel::ReadCommitted, 40),
         (IsolationLevel::ReadUncommitted, 60),
     ] {
         let mut world = World::new(FetchSession::incremental().isolated(isolation));
         world.build(&[ask(0, 0), ask(1, 0)]);
-        world.answer(head(123), &[0, 1]);
+        world.respond(head(123), &[0, 1]);
         let parked = Ask {
             offset: 50,
             max_bytes: 0,
@@ -409,14 +409,14 @@ fn a_parked_partition_is_named_where_an_open_transaction_begins() {
         world.build(&[ask(0, 0), parked]);
         let open = Watermarks {
             last_stable: 40,
-            ..told(60)
+            ..watermarks(60)
         };
         world.session.observe(id(1), open);
-        world.answer(head(123), &[1]);
+        world.respond(head(123), &[1]);
         assert_eq!(named(&world.build(&[ask(0, 0), parked])), [(1, expected)]);
-        // it was committed
-        world.session.observe(id(1), told(60));
-        world.answer(head(123), &[1]);
+        // The transaction commits.
+        world.session.observe(id(1), watermarks(60));
+        world.respond(head(123), &[1]);
         let plan = world.build(&[ask(0, 0), parked]);
         let moved = if expected == 40 {
             vec![(1, 60)]
@@ -427,7 +427,7 @@ fn a_parked_partition_is_named_where_an_open_transaction_begins() {
     }
 }
 
-fn told(high: i64) -> Watermarks {
+fn watermarks(high: i64) -> Watermarks {
     Watermarks {
         high,
         last_stable: high,
@@ -436,51 +436,54 @@ fn told(high: i64) -> Watermarks {
 }
 
 #[test]
-fn what_a_broker_does_not_repeat_is_told_again_under_a_new_epoch() {
+fn unchanged_watermarks_are_reported_again_under_a_new_fetch_epoch() {
     let mut world = World::live(2);
-    world.session.observe(id(0), told(30));
-    world.session.observe(id(1), told(60));
+    world.session.observe(id(0), watermarks(30));
+    world.session.observe(id(1), watermarks(60));
     world.build(&[ask(0, 10), ask(1, 10)]);
-    world.answer(head(123), &[]);
+    world.respond(head(123), &[]);
     assert_eq!(world.session.untold(), []);
-    // a seek: the answer leaves both out, and told of partition 0 only under the epoch that is over
+    // After a seek, the response omits both partitions. The watermarks of partition 0 were reported only under the old epoch.
     let sought = |partition| Ask {
         epoch: FetchEpoch(9),
         ..ask(partition, 20)
     };
     world.build(&[sought(0), ask(1, 10)]);
-    world.answer(head(123), &[]);
-    assert_eq!(world.session.untold(), [(id(0), FetchEpoch(9), told(30))]);
+    world.respond(head(123), &[]);
+    assert_eq!(
+        world.session.untold(),
+        [(id(0), FetchEpoch(9), watermarks(30))]
+    );
     world.build(&[sought(0), ask(1, 10)]);
-    world.answer(head(123), &[]);
+    world.respond(head(123), &[]);
     assert_eq!(world.session.untold(), []);
-    // what the answer mentions is not told twice
+    // Watermarks that the response includes are not reported a second time.
     world.build(&[sought(0), sought(1)]);
-    world.answer(head(123), &[1]);
+    world.respond(head(123), &[1]);
     assert_eq!(world.session.untold(), []);
 }
 
 #[test]
-fn lane_2_takes_no_session_from_a_broker_that_gives_one_unasked() {
+fn session_id_that_was_not_requested_is_ignored() {
     let mut world = World::new(FetchSession::sessionless());
     world.build(&[ask(0, 0)]);
-    assert_eq!(world.full_answer(9, 1), Verdict::Accepted);
+    assert_eq!(world.respond_in_full(9, 1), Verdict::Accepted);
     assert_eq!(world.session.id(), None);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
 
-    // nor does lane 1 while it waits to ask again
+    // Lane 1 also ignores a session id during its backoff.
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0)]);
-    world.full_answer(0, 1);
+    world.respond_in_full(0, 1);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
-    world.full_answer(9, 1);
+    world.respond_in_full(9, 1);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
 }
 
 #[test]
-fn a_touch_parks_everything_and_the_next_request_names_everything_again() {
+fn keep_alive_touch_parks_all_partitions_and_the_next_request_restores_them() {
     let mut world = World::live(2);
-    world.session.observe(id(0), told(30));
+    world.session.observe(id(0), watermarks(30));
     let plan = world.session.touch().unwrap();
     assert_eq!(
         (session(&plan), named(&plan)),
@@ -488,7 +491,7 @@ fn a_touch_parks_everything_and_the_next_request_names_everything_again() {
     );
     assert!(plan.named.iter().all(|named| named.sent.max_bytes == 0));
     assert_eq!(world.session.asked(id(0)), None);
-    world.answer(head(123), &[]);
+    world.respond(head(123), &[]);
     let plan = world.build(&[ask(0, 0), ask(1, 0)]);
     assert_eq!(
         (session(&plan), named(&plan)),
@@ -512,9 +515,9 @@ fn after_an_unread_response_touches_continue_and_the_next_fetch_is_full() {
 }
 
 #[test]
-fn a_partition_that_comes_back_under_another_id_is_not_forgotten() {
+fn partition_reassigned_to_another_slot_is_not_forgotten() {
     let mut world = World::live(1);
-    // unassigned, its slot taken by partition 5, assigned again in another slot
+    // Partition 0 is unassigned, partition 5 takes its slot, and partition 0 is assigned again in another slot.
     let (other, back) = (PartitionId::new(0, 2), PartitionId::new(1, 2));
     world.locate(other, T[0], 5);
     world.locate(back, T[0], 0);
@@ -534,7 +537,7 @@ fn a_partition_that_comes_back_under_another_id_is_not_forgotten() {
 }
 
 #[test]
-fn lane_2_asks_without_a_session_the_one_served_longest_ago_first() {
+fn sessionless_request_lists_the_least_recently_served_partition_first() {
     let mut world = World::new(FetchSession::sessionless());
     let served = |partition, served| Ask {
         served,
@@ -543,19 +546,19 @@ fn lane_2_asks_without_a_session_the_one_served_longest_ago_first() {
     let plan = world.build(&[served(0, 9), served(1, 2), served(2, 5)]);
     assert_eq!(session(&plan), (0, -1));
     assert_eq!(named(&plan), [(1, 0), (2, 0), (0, 0)]);
-    assert_eq!(world.full_answer(0, 3), Verdict::Accepted);
+    assert_eq!(world.respond_in_full(0, 3), Verdict::Accepted);
     world.now += Duration::from_secs(600);
     assert_eq!(session(&world.build(&[ask(0, 1)])), (0, -1));
 }
 
-/// A lane that rests is touched time and again while producers go on.
+/// An idle lane is touched repeatedly while producers keep writing.
 #[test]
-fn what_touches_are_told_does_not_pile_up() {
+fn repeated_keep_alive_touches_do_not_grow_the_list_of_parked_offsets_to_resend() {
     let mut world = World::live(1);
     for high in 1..100 {
         world.session.touch().unwrap();
-        world.answer(head(123), &[0]);
-        world.session.observe(id(0), told(high));
+        world.respond(head(123), &[0]);
+        world.session.observe(id(0), watermarks(high));
     }
     assert!(world.session.misparked.len() <= 1);
 }

@@ -1,4 +1,4 @@
-//! What the machine is told, and what it answers.
+//! The inputs and effects of a lane's state machine.
 
 use std::time::{Duration, Instant};
 
@@ -9,98 +9,100 @@ use buffer_actor::{EpochEnd, Fetched, Grant, Outcome, PartitionId, TicketId};
 use kafka_types::NodeId;
 use metadata_actor::messages::NewLeader;
 
-/// What the lane is to ask.
+/// The request that a lane is to send.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Job {
-    /// A granted request.
+    /// A Fetch request that the buffer granted.
     Fetch(Grant),
-    /// Keep the session alive; what comes is thrown away.
+    /// A request that only keeps the session alive. Any records in its response are discarded.
     Touch,
 }
 
-/// A request to write.
+/// A Fetch request for the shell to encode and write.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Request {
-    /// Session and partitions.
+    /// The session fields and the partitions.
     pub plan: Plan,
     /// How long the broker may wait for data.
     pub max_wait: Duration,
-    /// The request's limit, bytes.
+    /// The byte limit for the whole response.
     pub max_bytes: u32,
 }
 
-/// An answer after decoding, its partitions resolved by [`FetchSession::topic`].
+/// A decoded Fetch response, whose partitions were identified with [`FetchSession::topic`].
+#[doc(alias = "FetchResponse")]
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Answer<D> {
-    /// Top-level error code, 0 for none.
+    /// The top-level error code, or 0 for none.
     pub error_code: i16,
-    /// 0 for none.
+    /// The session id, or 0 for none.
     pub session_id: i32,
-    /// The broker wants to be left alone for so long (KIP-219).
+    /// The throttle time, during which the lane must send no request (KIP-219).
     pub throttle: Duration,
-    /// What it says of each partition.
+    /// The result for each partition.
     pub partitions: Vec<AnswerPartition<D>>,
-    /// Who leads partitions that it refuses, if it knows (KIP-951).
+    /// The new leaders of rejected partitions, if the broker knows them (KIP-951).
     pub leaders: Vec<NewLeader>,
 }
 
 /// One partition of an [`Answer`].
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AnswerPartition<D> {
-    /// Which; `None` for one that nobody asked for.
+    /// The partition, or `None` if it was not requested.
     pub partition: Option<PartitionId>,
-    /// Its error code, 0 for none.
+    /// The partition's error code, or 0 for none.
     pub error_code: i16,
-    /// -1 if unknown.
+    /// The high watermark, or -1 if unknown.
     pub high_watermark: i64,
-    /// -1 if unknown.
+    /// The last stable offset, or -1 if unknown.
     pub last_stable_offset: i64,
-    /// -1 if unknown.
+    /// The log start offset, or -1 if unknown.
     pub log_start_offset: i64,
-    /// The replica to read from, if it names one (KIP-392).
+    /// The replica that the broker redirects the consumer to, if any (KIP-392).
     pub preferred_replica: Option<NodeId>,
-    /// Where its log and ours part, if it says so.
+    /// The epoch and offset at which the broker's log diverges from the records already read, if the response reports one.
     pub diverging: Option<EpochEnd>,
-    /// Its records.
+    /// The partition's records, if any.
     pub fetched: Option<Fetched<D>>,
 }
 
-/// What the shell must do or tell.
+/// An action that the shell must perform for the machine.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Effect<D> {
-    /// Open a connection and agree on versions.
+    /// Open a connection and negotiate API versions.
     Connect,
-    /// Say anew who we are on the connection that is open (KIP-368).
+    /// Re-authenticate on the open connection (KIP-368).
     Authenticate,
-    /// Write this; the next frame is its answer.
+    /// Write this request. The next frame is its response.
     Send(Request),
-    /// Read the body of the answer whose length came.
+    /// Read the body of the response whose length has arrived.
     Read,
-    /// Read the body of the answer without keeping it.
+    /// Read and discard the body of that response.
     Skip,
     /// Drop the connection.
     Disconnect,
-    /// To the buffer: the answer of this ticket is so many bytes longer than what is reserved.
+    /// Request memory from the buffer: this ticket's response exceeds its reservation by this many bytes.
     NeedMore(TicketId, u64),
-    /// To the buffer: a granted request ended. Always before [`Effect::Idle`] (I7).
+    /// Send the buffer the outcome of a granted request and the bytes received. This always precedes [`Effect::Idle`] (I7).
     Done(TicketId, Outcome<D>, u64),
-    /// To the planner: the lane may be given a request. What it has at its broker.
+    /// Notify the planner that the lane can take a request, and report the state of its session.
     Idle(SessionState),
-    /// To the planner: the lane cannot be used for a while.
+    /// Notify the planner that the lane is backing off after a failure.
     Unavailable,
-    /// To metadata: leaders or topic ids may have changed.
+    /// Request a metadata refresh, because leaders or topic ids may have changed.
     RefreshMetadata,
-    /// To metadata: these leaders have.
+    /// Send the metadata actor the new leaders that a response reported.
+    #[doc(alias = "NewLeaders")]
     LeadersTold(Vec<NewLeader>),
-    /// For the log: the session was lost or refused; the reason.
+    /// Log and count that the fetch session was reset, for this reason.
     SessionTrouble(&'static str),
 }
 
 /// An open connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Opened {
-    /// The broker speaks Fetch v13 or newer, so topics may go by id.
+    /// Whether the broker supports Fetch v13 or later, which identifies topics by id.
     pub ids_allowed: bool,
-    /// From then on nothing may be asked before the broker was told anew who we are.
+    /// The time from which the lane must re-authenticate before it sends a request.
     pub authenticate_at: Option<Instant>,
 }

@@ -1,4 +1,4 @@
-//! Scripts: what happens to a lane, and what it makes of it.
+//! Tests of a lane's state machine, with scripted events and a simulated clock.
 
 use actor_kit::Derived;
 use buffer_actor::{Ask, FetchEpoch, Grant, Lane, MaxWait, PartitionId};
@@ -70,7 +70,7 @@ impl World {
         self.run(|machine, now, effects| machine.start(now, job, table, effects))
     }
 
-    /// Connected and in the middle of a request.
+    /// Creates a connected lane with a request in flight.
     fn busy() -> Self {
         let mut world = Self::new();
         assert_eq!(world.start(Job::Fetch(grant(1))), [Effect::Connect]);
@@ -81,10 +81,10 @@ impl World {
         world
     }
 
-    /// Answers the request with one record's worth of data.
-    fn answered(&mut self) -> Effects {
+    /// Completes the request with a response of 100 bytes in session 9.
+    fn respond(&mut self) -> Effects {
         assert_eq!(self.length(100), [Effect::Read]);
-        self.run(|machine, now, effects| machine.answer(now, answer(9, 0), 100, effects))
+        self.run(|machine, now, effects| machine.answer(now, response(9, 0), 100, effects))
     }
 
     fn length(&mut self, length: u64) -> Effects {
@@ -123,7 +123,7 @@ fn grant(ticket: u64) -> Grant {
     }
 }
 
-fn answer(session_id: i32, throttle_ms: u64) -> Answer<u32> {
+fn response(session_id: i32, throttle_ms: u64) -> Answer<u32> {
     Answer {
         error_code: 0,
         session_id,
@@ -145,16 +145,16 @@ fn answer(session_id: i32, throttle_ms: u64) -> Answer<u32> {
 const IDLE: Effect<u32> = Effect::Idle(SessionState::Live);
 
 #[test]
-fn i7_the_buffer_hears_of_an_answer_before_the_planner_hears_of_the_idle_lane() {
+fn i7_response_reaches_the_buffer_before_the_lane_is_reported_idle() {
     let mut world = World::busy();
-    let effects = world.answered();
+    let effects = world.respond();
     let [Effect::Done(ticket, Outcome::Reply(replies), 100), idle] = &effects[..] else {
         panic!("{effects:?}");
     };
     assert_eq!((*ticket, idle), (TicketId(1), &IDLE));
     assert_eq!(replies[0].epoch, FetchEpoch(4));
     assert_eq!(replies[0].high_watermark, 5);
-    // the connection stays: the next request is an increment
+    // The connection stays open, and the next request is incremental.
     let effects = world.start(Job::Fetch(grant(2)));
     let [Effect::Send(request)] = &effects[..] else {
         panic!("{effects:?}");
@@ -166,16 +166,16 @@ fn i7_the_buffer_hears_of_an_answer_before_the_planner_hears_of_the_idle_lane() 
 }
 
 #[test]
-fn after_a_seek_the_buffer_is_told_of_watermarks_that_the_broker_does_not_repeat() {
+fn unchanged_watermarks_reach_the_buffer_again_after_a_seek() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     let mut sought = grant(2);
     Arc::make_mut(&mut sought.asks)[0].epoch = FetchEpoch(9);
     world.start(Job::Fetch(sought));
     world.length(50);
     let nothing = Answer {
         partitions: Vec::new(),
-        ..answer(9, 0)
+        ..response(9, 0)
     };
     let effects = world.run(|machine, now, effects| machine.answer(now, nothing, 0, effects));
     let [Effect::Done(_, Outcome::Reply(replies), 0), _] = &effects[..] else {
@@ -189,10 +189,10 @@ fn after_a_seek_the_buffer_is_told_of_watermarks_that_the_broker_does_not_repeat
 }
 
 #[test]
-fn b002_after_a_failure_the_lane_rests_for_the_reconnect_backoff() {
+fn b002_failed_lane_waits_for_the_reconnect_backoff() {
     let mut world = World::new();
     world.start(Job::Fetch(grant(1)));
-    for (attempt, pause) in [(1, 50), (2, 100), (3, 200)] {
+    for (attempt, backoff) in [(1, 50), (2, 100), (3, 200)] {
         let effects = world.fail();
         assert_eq!(
             effects,
@@ -202,14 +202,14 @@ fn b002_after_a_failure_the_lane_rests_for_the_reconnect_backoff() {
                 Effect::Unavailable
             ]
         );
-        let rested = world.machine.poll_timeout().expect("a pause") - world.now;
+        let waited = world.machine.poll_timeout().expect("a pause") - world.now;
         assert!(
-            rested >= Duration::from_millis(pause * 8 / 10),
-            "{rested:?}"
+            waited >= Duration::from_millis(backoff * 8 / 10),
+            "{waited:?}"
         );
         assert!(
-            rested <= Duration::from_millis(pause * 12 / 10),
-            "{rested:?}"
+            waited <= Duration::from_millis(backoff * 12 / 10),
+            "{waited:?}"
         );
         assert_eq!(world.wait(), [Effect::Idle(SessionState::None)]);
         assert_eq!(
@@ -220,9 +220,9 @@ fn b002_after_a_failure_the_lane_rests_for_the_reconnect_backoff() {
 }
 
 #[test]
-fn f042_a_connection_closed_while_idle_is_opened_again_without_pause_and_the_session_goes_on() {
+fn f042_connection_lost_while_idle_reopens_without_backoff_and_keeps_the_session() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     assert_eq!(world.fail(), [Effect::Disconnect]);
     assert_eq!(world.start(Job::Fetch(grant(2))), [Effect::Connect]);
     let effects = world.run(|machine, now, effects| machine.connected(now, OPENED, effects));
@@ -236,9 +236,9 @@ fn f042_a_connection_closed_while_idle_is_opened_again_without_pause_and_the_ses
 }
 
 #[test]
-fn f042_b195_an_idle_connection_is_closed_before_others_cut_it_and_the_session_goes_on() {
+fn f042_b195_idle_connection_is_closed_after_max_idle_and_keeps_the_session() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     let begin = world.now;
     assert_eq!(world.wait(), [Effect::Disconnect]);
     assert_eq!(world.now - begin, Duration::from_secs(540));
@@ -247,8 +247,8 @@ fn f042_b195_an_idle_connection_is_closed_before_others_cut_it_and_the_session_g
     assert_eq!(world.start(Job::Fetch(grant(2))), [Effect::Connect]);
 }
 
-/// An idle lane whose broker wants to know anew who we are, a minute after it was told.
-fn doubted() -> World {
+/// Creates an idle lane that must re-authenticate after one minute.
+fn with_sasl_expiry() -> World {
     let mut world = World::new();
     world.start(Job::Fetch(grant(1)));
     let open = Opened {
@@ -256,18 +256,18 @@ fn doubted() -> World {
         ..OPENED
     };
     world.run(|machine, now, effects| machine.connected(now, open, effects));
-    world.answered();
+    world.respond();
     world
 }
 
-/// KIP-368
+/// Re-authentication follows KIP-368.
 #[test]
-fn a_lane_authenticates_anew_before_the_first_request_that_would_come_too_late_and_sends_it_then() {
-    let mut world = doubted();
+fn lane_reauthenticates_before_the_first_request_after_it_is_due() {
+    let mut world = with_sasl_expiry();
     world.now += Duration::from_secs(59);
     let sent = world.start(Job::Fetch(grant(2)));
     assert!(matches!(&sent[..], [Effect::Send(_)]), "{sent:?}");
-    world.answered();
+    world.respond();
     world.now += Duration::from_secs(1);
     assert_eq!(world.start(Job::Fetch(grant(3))), [Effect::Authenticate]);
     let until = Some(world.now + Duration::from_secs(60));
@@ -275,19 +275,19 @@ fn a_lane_authenticates_anew_before_the_first_request_that_would_come_too_late_a
     let [Effect::Send(request)] = &sent[..] else {
         panic!("{sent:?}");
     };
-    // the session goes on
+    // The fetch session continues.
     assert_eq!(
         (request.plan.session_id, request.plan.session_epoch),
         (9, 2)
     );
-    world.answered();
+    world.respond();
     let sent = world.start(Job::Fetch(grant(4)));
     assert!(matches!(&sent[..], [Effect::Send(_)]), "{sent:?}");
 }
 
 #[test]
-fn a_request_that_waits_for_an_authentication_without_end_is_given_back() {
-    let mut world = doubted();
+fn reauthentication_timeout_fails_the_waiting_request() {
+    let mut world = with_sasl_expiry();
     world.now += Duration::from_secs(3600);
     assert_eq!(world.start(Job::Fetch(grant(2))), [Effect::Authenticate]);
     assert_eq!(
@@ -299,13 +299,13 @@ fn a_request_that_waits_for_an_authentication_without_end_is_given_back() {
             Effect::Unavailable
         ]
     );
-    // nothing was asked, so the broker has the session as it was
+    // No Fetch request was sent, so the broker's session is unchanged.
     assert_eq!(world.machine.session().id(), Some(9));
 }
 
 #[test]
-fn a_lane_that_is_closed_in_the_middle_of_an_authentication_says_nothing_in_between() {
-    let mut world = doubted();
+fn close_during_reauthentication_sends_no_fetch_request() {
+    let mut world = with_sasl_expiry();
     world.now += Duration::from_secs(60);
     world.start(Job::Fetch(grant(2)));
     let mut plan = None;
@@ -315,9 +315,9 @@ fn a_lane_that_is_closed_in_the_middle_of_an_authentication_says_nothing_in_betw
 }
 
 #[test]
-fn b044_a_connection_lost_in_flight_frees_custody_and_starts_the_session_over() {
+fn b044_connection_lost_in_flight_fails_the_request_and_recreates_the_session() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     world.start(Job::Fetch(grant(2)));
     let effects = world.fail();
     assert_eq!(effects[0], Effect::Disconnect);
@@ -335,10 +335,10 @@ fn b044_a_connection_lost_in_flight_frees_custody_and_starts_the_session_over() 
 }
 
 #[test]
-fn f038_no_answer_in_time_is_a_failure() {
+fn f038_response_timeout_fails_the_request() {
     let mut world = World::busy();
     let begin = world.now;
-    // late by a second, and by another one: somebody else may lead the partitions by now, or by then
+    // The late response triggers a refresh every second, because the leader may change at any time.
     for late in 0..29 {
         assert_eq!(world.wait(), [Effect::RefreshMetadata]);
         assert_eq!(world.now - begin, Duration::from_millis(1500 + 1000 * late));
@@ -347,12 +347,12 @@ fn f038_no_answer_in_time_is_a_failure() {
     assert_eq!(world.now - begin, Duration::from_secs(30));
     assert!(effects.contains(&Effect::Unavailable));
 
-    // a body has a deadline of its own
+    // The response body has its own deadline.
     let mut world = World::busy();
     world.now += Duration::from_secs(29);
     world.length(100);
     let begin = world.now;
-    // and is late after five seconds: its broker may have stopped in the middle of it
+    // The body is late after five seconds, because the broker may have stopped while sending it.
     for late in 1..6 {
         assert_eq!(world.wait(), [Effect::RefreshMetadata]);
         assert_eq!(world.now - begin, Duration::from_secs(5 * late));
@@ -362,40 +362,40 @@ fn f038_no_answer_in_time_is_a_failure() {
 }
 
 #[test]
-fn answers_that_cannot_be_used_in_a_row_make_the_lane_rest() {
+fn consecutive_rejected_responses_cause_a_backoff() {
     let mut world = World::busy();
-    let refused = |world: &mut World, ticket| {
+    let reject = |world: &mut World, ticket| {
         if world.machine.state == State::Idle {
             world.start(Job::Fetch(grant(ticket)));
         }
         world.length(50);
-        let answer = Answer {
+        let response = Answer {
             error_code: 70,
-            ..answer(0, 0)
+            ..response(0, 0)
         };
-        world.run(|machine, now, effects| machine.answer(now, answer, 0, effects))
+        world.run(|machine, now, effects| machine.answer(now, response, 0, effects))
     };
     for _ in 0..2 {
-        // an evicted session is begun anew at once
-        let effects = refused(&mut world, 1);
+        // An evicted session is recreated at once.
+        let effects = reject(&mut world, 1);
         assert_eq!(effects.last(), Some(&Effect::Idle(SessionState::None)));
-        for pause in [50, 100, 200] {
-            let effects = refused(&mut world, 2);
+        for backoff in [50, 100, 200] {
+            let effects = reject(&mut world, 2);
             let done = Effect::Done(TicketId(2), Outcome::Failed, 0);
             assert_eq!(effects.last(), Some(&done), "{effects:?}");
             let begin = world.now;
             assert_eq!(world.wait(), [Effect::Idle(SessionState::None)]);
-            let pause = Duration::from_millis(pause);
-            let rested = world.now - begin;
-            assert!(rested >= pause * 8 / 10 && rested <= pause * 12 / 10);
+            let backoff = Duration::from_millis(backoff);
+            let waited = world.now - begin;
+            assert!(waited >= backoff * 8 / 10 && waited <= backoff * 12 / 10);
         }
         world.start(Job::Fetch(grant(3)));
-        assert_eq!(world.answered().last(), Some(&IDLE));
+        assert_eq!(world.respond().last(), Some(&IDLE));
     }
 }
 
 #[test]
-fn an_answer_larger_than_reserved_waits_without_a_deadline_of_its_own() {
+fn response_larger_than_its_reservation_waits_for_the_buffers_decision() {
     let mut world = World::busy();
     assert_eq!(world.length(1500), [Effect::NeedMore(TicketId(1), 300)]);
     assert_eq!(world.machine.poll_timeout(), None);
@@ -410,17 +410,17 @@ fn an_answer_larger_than_reserved_waits_without_a_deadline_of_its_own() {
     assert_eq!(skip, [Effect::Skip]);
     let effects = world.run(|machine, now, effects| machine.skipped(now, effects));
     assert_eq!(effects[0], Effect::Done(TicketId(1), Outcome::Discarded, 0));
-    // too late, nobody minds
+    // A memory decision that arrives too late is ignored.
     let late = world.run(|machine, now, effects| machine.memory(now, TicketId(1), true, effects));
     assert_eq!(late, []);
 }
 
 #[test]
-fn b196_a_throttled_lane_is_left_alone_for_so_long() {
+fn b196_throttled_lane_becomes_idle_only_after_the_throttle_time() {
     let mut world = World::busy();
     world.length(100);
     let effects =
-        world.run(|machine, now, effects| machine.answer(now, answer(9, 400), 0, effects));
+        world.run(|machine, now, effects| machine.answer(now, response(9, 400), 0, effects));
     assert!(matches!(&effects[..], [Effect::Done(..)]), "{effects:?}");
     let begin = world.now;
     assert_eq!(world.wait(), [IDLE]);
@@ -428,9 +428,9 @@ fn b196_a_throttled_lane_is_left_alone_for_so_long() {
 }
 
 #[test]
-fn a_touch_waits_for_nothing_takes_nothing_and_keeps_the_session() {
+fn keep_alive_touch_has_no_wait_and_fetches_no_records() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     let effects = world.start(Job::Touch);
     let [Effect::Send(request)] = &effects[..] else {
         panic!("{effects:?}");
@@ -438,10 +438,11 @@ fn a_touch_waits_for_nothing_takes_nothing_and_keeps_the_session() {
     assert_eq!(request.max_wait, Duration::ZERO);
     assert_eq!(request.plan.named[0].sent.max_bytes, 0);
     assert_eq!(world.length(50), [Effect::Read]);
-    let effects = world.run(|machine, now, effects| machine.answer(now, answer(9, 0), 50, effects));
+    let effects =
+        world.run(|machine, now, effects| machine.answer(now, response(9, 0), 50, effects));
     assert_eq!(effects, [IDLE]);
 
-    // a long answer is not even read, and the session goes on
+    // A long response is discarded unread, and the session continues.
     world.start(Job::Touch);
     assert_eq!(world.length(1 << 20), [Effect::Skip]);
     let effects = world.run(|machine, now, effects| machine.skipped(now, effects));
@@ -450,16 +451,16 @@ fn a_touch_waits_for_nothing_takes_nothing_and_keeps_the_session() {
 }
 
 #[test]
-fn a_touch_without_a_session_does_nothing() {
+fn keep_alive_touch_without_a_session_sends_nothing() {
     let mut world = World::new();
     world.machine.connection = Some(OPENED);
     assert_eq!(world.start(Job::Touch), [Effect::Idle(SessionState::None)]);
 }
 
 #[test]
-fn b202_closing_ends_the_session_unless_an_answer_is_half_read() {
+fn b202_close_ends_the_session_unless_a_response_is_partly_read() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     let mut effects = Effects::new();
     let plan = world.machine.close(&mut effects).expect("a session to end");
     assert_eq!((plan.session_id, plan.session_epoch), (9, -1));
@@ -467,7 +468,7 @@ fn b202_closing_ends_the_session_unless_an_answer_is_half_read() {
     assert_eq!(effects, []);
 
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     world.start(Job::Fetch(grant(2)));
     world.length(100);
     assert_eq!(world.machine.close(&mut effects), None);
@@ -475,13 +476,13 @@ fn b202_closing_ends_the_session_unless_an_answer_is_half_read() {
 }
 
 #[test]
-fn an_answer_out_of_turn_costs_the_connection() {
+fn unsolicited_response_closes_the_connection() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     assert_eq!(world.length(10), [Effect::Disconnect]);
 }
 
-/// How long the broker may wait with what it is asked now.
+/// Returns the maximum wait of the request that is being sent.
 fn max_wait(effects: &Effects) -> Duration {
     let [Effect::Send(request)] = &effects[..] else {
         panic!("{effects:?}");
@@ -497,19 +498,20 @@ fn patient(ticket: u64) -> Grant {
 }
 
 #[test]
-fn a_broker_that_refused_a_session_may_wait_until_it_is_asked_for_one_again() {
+fn requests_after_a_refused_session_wait_until_the_next_session_attempt() {
     let mut world = World::busy();
     let mut waits = Vec::new();
     for ticket in 2..40 {
-        // the answer says 0: no session
+        // Session id 0 means that the broker refused a session.
         world.length(100);
-        let idle = world.run(|machine, now, effects| machine.answer(now, answer(0, 0), 0, effects));
+        let idle =
+            world.run(|machine, now, effects| machine.answer(now, response(0, 0), 0, effects));
         assert_eq!(idle.last(), Some(&Effect::Idle(SessionState::Refused)));
         let wait = max_wait(&world.start(Job::Fetch(patient(ticket))));
         waits.push(wait.as_millis());
         world.now += wait;
     }
-    // attempts have the usual wait; the pauses between them grow, and what is asked meanwhile waits as long, but no longer than 10 s
+    // Attempts to create a session use the normal wait. The requests between them wait for the growing backoff, but at most 10 s.
     let expected = [
         1000, 500, 2000, 500, 4000, 500, 8000, 500, 10_000, 6000, 500,
     ];
@@ -519,25 +521,25 @@ fn a_broker_that_refused_a_session_may_wait_until_it_is_asked_for_one_again() {
 }
 
 #[test]
-fn patience_is_for_requests_without_a_session_and_ends_with_its_grant() {
+fn extended_wait_needs_a_refused_session_and_a_grant_that_allows_it() {
     let mut world = World::busy();
-    world.answered();
+    world.respond();
     let in_session = world.start(Job::Fetch(patient(2)));
     assert_eq!(max_wait(&in_session).as_millis(), 500);
     world.length(100);
-    // the broker ends it, and refuses the next
+    // The broker closes the session, then refuses a new one.
     for _ in 0..2 {
-        world.run(|machine, now, effects| machine.answer(now, answer(0, 0), 0, effects));
+        world.run(|machine, now, effects| machine.answer(now, response(0, 0), 0, effects));
         world.start(Job::Fetch(grant(3)));
         world.length(100);
     }
-    world.run(|machine, now, effects| machine.answer(now, answer(0, 0), 0, effects));
+    world.run(|machine, now, effects| machine.answer(now, response(0, 0), 0, effects));
     assert_eq!(
         max_wait(&world.start(Job::Fetch(grant(4)))).as_millis(),
         500
     );
     world.length(100);
-    world.run(|machine, now, effects| machine.answer(now, answer(0, 0), 0, effects));
+    world.run(|machine, now, effects| machine.answer(now, response(0, 0), 0, effects));
     let at_once = Grant {
         max_wait: MaxWait::Zero,
         ..grant(5)

@@ -14,7 +14,8 @@ fn stalls(lane: Lane) -> Stalls {
 
 /// Plays one event per second, and returns the seconds at which a stall is reported.
 ///
-/// `x`: disconnect; `e`: retriable partition error; `o`: out of range; `r`: the same after a reset; `.`: success; blank: no request.
+/// The events are `x` for a disconnect, `e` for a retriable partition error, `o` for OFFSET_OUT_OF_RANGE, `r` for that error
+/// after an offset reset, `.` for a success, and a blank for no request.
 fn reports(lane: Lane, events: &str) -> Vec<u32> {
     let (mut stalls, start) = (stalls(lane), tokio::time::Instant::now().into_std());
     let events = (0..).zip(events.chars()).filter(|(_, event)| *event != ' ');

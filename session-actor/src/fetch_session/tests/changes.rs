@@ -1,4 +1,4 @@
-//! A session that is told what changed says what one says that looks at everything.
+//! A property test: requests built from a grant's list of changes equal those built by comparing every partition.
 
 use std::collections::BTreeMap;
 
@@ -10,23 +10,23 @@ const PARTITIONS: i32 = 4;
 
 #[derive(Debug, Clone, Copy)]
 enum Step {
-    /// The buffer sees to it that the next request asks for the partition at this offset, ...
+    /// The next grant fetches the partition at this offset.
     Ask(i32, i64),
-    /// ... under a new epoch, ...
+    /// The next grant fetches the partition under a new fetch epoch.
     Renew(i32),
-    /// ... only parks it, ...
+    /// The next grant parks the partition.
     Park(i32),
-    /// ... or does without it.
+    /// The next grant omits the partition.
     Leave(i32),
-    /// Its topic is created anew.
+    /// The partition's topic is recreated.
     Recreate(i32),
-    /// A request is built, and an answer tells of records up to here.
+    /// A request is built, and its response reports this high watermark for the partition.
     Fetch(i32, i64),
-    /// A grant does not come to the session.
+    /// A grant never reaches the session.
     Abandon,
-    /// The session is kept alive between two grants.
+    /// A touch keeps the session alive between two grants.
     Touch,
-    /// The answer does not come.
+    /// A response is lost.
     Lose,
 }
 
@@ -45,7 +45,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// The buffer's end: what is to be asked for, and what may have changed of it.
+/// A model of the buffer: the partitions of the next grant, and those that may have changed since the last one.
 struct Buffer {
     asks: BTreeMap<i32, Ask>,
     visited: BTreeSet<i32>,
@@ -77,8 +77,8 @@ impl Buffer {
     }
 }
 
-/// What a plan says, whatever the order.
-fn said(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
+/// Returns the contents of a plan, regardless of order.
+fn contents(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
     let named = plan.named.iter();
     let named: BTreeMap<_, _> = named
         .map(|named| ((named.topic.id, named.index), named.sent))
@@ -93,14 +93,14 @@ fn said(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
 
 proptest! {
     #[test]
-    fn who_is_told_what_changed_says_what_one_says_who_looks_at_everything(
+    fn plans_built_from_changes_equal_plans_built_from_a_full_comparison(
         steps in proptest::collection::vec(step(), 1..60)
     ) {
-        let mut told = World::new(FetchSession::incremental());
+        let mut world = World::new(FetchSession::incremental());
         for partition in 0..PARTITIONS {
-            told.locate(id(partition), T[0], partition);
+            world.locate(id(partition), T[0], partition);
         }
-        let mut looks = FetchSession::incremental();
+        let mut oracle = FetchSession::incremental();
         let mut buffer = Buffer {
             asks: (0..PARTITIONS).map(|partition| (partition, ask(partition, 0))).collect(),
             visited: BTreeSet::new(),
@@ -123,37 +123,37 @@ proptest! {
                     buffer.asks.remove(&partition);
                 }
                 Step::Recreate(partition) => {
-                    told.locate(id(partition), T[0] + buffer.epoch as u8, partition);
+                    world.locate(id(partition), T[0] + buffer.epoch as u8, partition);
                 }
                 Step::Fetch(partition, high) => {
-                    let grant = buffer.grant(&mut told);
-                    let plan = told.session.build(told.now, &grant, &told.table, true);
+                    let grant = buffer.grant(&mut world);
+                    let plan = world.session.build(world.now, &grant, &world.table, true);
                     let whole = Grant { changes: Derived(None), ..grant };
-                    let expected = looks.build(told.now, &whole, &told.table, true);
-                    prop_assert_eq!(said(&plan), said(&expected));
+                    let expected = oracle.build(world.now, &whole, &world.table, true);
+                    prop_assert_eq!(contents(&plan), contents(&expected));
                     let all: Vec<_> = plan.named.iter().map(|named| Some(id(named.index))).collect();
-                    for session in [&mut told.session, &mut looks] {
-                        session.receive(told.now, head(123), all.clone());
-                        session.observe(id(partition), super::told(high));
+                    for session in [&mut world.session, &mut oracle] {
+                        session.receive(world.now, head(123), all.clone());
+                        session.observe(id(partition), watermarks(high));
                     }
-                    prop_assert_eq!(told.session.untold(), looks.untold());
-                    prop_assert_eq!(told.session.len(), looks.len());
+                    prop_assert_eq!(world.session.untold(), oracle.untold());
+                    prop_assert_eq!(world.session.len(), oracle.len());
                 }
                 Step::Abandon => {
-                    buffer.grant(&mut told);
+                    buffer.grant(&mut world);
                 }
                 Step::Touch => {
-                    let plans = [told.session.touch(), looks.touch()];
+                    let plans = [world.session.touch(), oracle.touch()];
                     prop_assert_eq!(&plans[0], &plans[1]);
                     if plans[0].is_some() {
-                        for session in [&mut told.session, &mut looks] {
-                            session.receive(told.now, head(123), []);
+                        for session in [&mut world.session, &mut oracle] {
+                            session.receive(world.now, head(123), []);
                         }
                     }
                 }
                 Step::Lose => {
-                    told.session.lost();
-                    looks.lost();
+                    world.session.lost();
+                    oracle.lost();
                 }
             }
         }
