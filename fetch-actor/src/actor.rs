@@ -1,4 +1,4 @@
-//! The shell of the planner: a message in, a call of the machine, its effects out as tells.
+//! The shell around [`PlannerMachine`]. It passes each message to the machine and sends the effects as one-way messages.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,51 +22,53 @@ use tracing::debug;
 use crate::machine::{Effect, PlannerMachine};
 use crate::messages::CloseAll;
 
-/// How to talk to a lane that was opened.
+/// The addresses of an open lane.
 #[derive(Debug, Clone)]
 pub struct LaneHandle {
-    /// Gives it something to do.
+    /// Receives the lane's requests.
     pub start: Recipient<StartJob>,
-    /// Ends it.
+    /// Receives the command to close the lane.
     pub close: Recipient<CloseLane>,
 }
 
-/// Opens lanes: starts a session actor, or in a test a probe.
+/// Opens a lane. It starts a session actor, or a probe in tests.
 pub type OpenLane = Box<dyn FnMut(NodeId, Lane, Address, LaneReports) -> LaneHandle>;
 
-/// Whom a lane tells of itself.
+/// The planner's addresses for the state changes of a lane.
 #[derive(Debug, Clone)]
 pub struct LaneReports {
-    /// It is idle.
+    /// Notified when the lane can take its next request.
     pub idle: Recipient<LaneIdle>,
-    /// It cannot be used for a while.
+    /// Notified when the lane backs off after a failure.
     pub unavailable: Recipient<LaneUnavailable>,
-    /// It ended unasked.
+    /// Notified when the lane's actor stops unexpectedly.
     pub lost: Recipient<LaneLost>,
 }
 
-/// Whom the planner tells.
+/// The recipients of the planner's messages.
+#[doc(alias = "recipients")]
 #[derive(Debug, Clone)]
 pub struct Neighbours {
-    /// Buffer: offers.
+    /// The buffer, for offers of idle lanes.
     pub reserve: Recipient<Reserve>,
-    /// Buffer: offers taken back.
+    /// The buffer, for withdrawn offers.
     pub withdraw: Recipient<Withdraw>,
-    /// Buffer: leaders that moved.
+    /// The buffer, for partitions whose leader changed.
     pub leaders_changed: Recipient<LeadersChanged>,
-    /// Metadata: partitions without a leader.
+    /// The metadata actor, when a partition has no known leader.
     pub leader_unknown: Recipient<LeaderUnknown>,
 }
 
-/// The actor. See the [crate](crate) for what it is for.
+/// The planner's actor. See the [crate documentation](crate).
 pub struct FetchActor {
     machine: PlannerMachine,
     neighbours: Neighbours,
     open: OpenLane,
     lanes: BTreeMap<(NodeId, Lane), LaneHandle>,
-    /// Lanes without partitions that end their sessions. A member that leaves its group has only such when it closes.
+    /// The lanes that are still closing their fetch sessions. [`CloseAll`] waits for them too: a member that leaves its group
+    /// loses its partitions first, so all its lanes are here by then.
     closing: Vec<oneshot::Receiver<()>>,
-    /// The ticket of the grant that the machine is looking at or holds back for the end of a touch.
+    /// The tickets of the grant being handled, and of grants that wait for a touch to end.
     tickets: Vec<Ticket>,
     effects: Vec<Effect>,
     alarm: Alarm,
@@ -75,7 +77,7 @@ pub struct FetchActor {
 }
 
 impl FetchActor {
-    /// A planner that knows nothing yet. `uses_quick_lane`: see [`Policy`](buffer_actor::Policy).
+    /// Creates a planner with no assignment and no metadata. For `uses_quick_lane`, see [`Policy`](buffer_actor::Policy).
     pub fn new(uses_quick_lane: bool, neighbours: Neighbours, open: OpenLane) -> Self {
         Self {
             machine: PlannerMachine::new(uses_quick_lane),
@@ -91,7 +93,7 @@ impl FetchActor {
         }
     }
 
-    /// The same, and whom `vital` tells hears if it ends unasked.
+    /// Makes the actor report a panic through `vital`.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -111,10 +113,11 @@ impl FetchActor {
             self.perform(effect, ctx);
         }
         self.effects = effects;
-        self.alarm.set(self.machine.poll_timeout(), ctx, Self::ring);
+        self.alarm
+            .set(self.machine.poll_timeout(), ctx, Self::on_alarm);
     }
 
-    fn ring(&mut self, ctx: &mut Context<Self>) {
+    fn on_alarm(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
     }
@@ -142,7 +145,7 @@ impl FetchActor {
                     .leaders_changed
                     .do_send(LeadersChanged(moved));
             }
-            // dropped, a ticket tells the buffer by itself (I4)
+            // Dropping a ticket returns its partitions to the buffer (I4).
             Effect::Abandon(id) => self.tickets.retain(|ticket| ticket.id() != id),
             Effect::Open(node, lane, address) => {
                 debug!(%node, %lane, %address, "starting a session actor");
@@ -288,7 +291,7 @@ impl Handler<CloseAll> for FetchActor {
             .collect();
         let all = async move {
             for lane in closed {
-                // a lane that is closed drops its sender
+                // A lane drops its sender when it has closed.
                 let _ = lane.await;
             }
             drop(message.done);
@@ -297,7 +300,7 @@ impl Handler<CloseAll> for FetchActor {
     }
 }
 
-/// Anyone -> Fetch, *ask*: messages delivered to its mailbox so far.
+/// Requests the number of messages that the planner has handled so far.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "u64")]
 pub struct CountMessages;

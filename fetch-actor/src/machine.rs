@@ -1,6 +1,31 @@
-//! The planner as a pure machine: which partitions each node is asked for, which of its lanes are free, and what is offered to the
-//! buffer. It never decides what goes into a request: it offers an idle lane with the node's partitions, and sends exactly what
-//! the buffer grants.
+//! The planner's state machine. It decides which node each partition is fetched from, and tracks which lanes are idle. It has no
+//! clock and does no I/O.
+//!
+//! The planner never decides what goes into a request. It *offers* an idle lane to the buffer together with the node's
+//! partitions, and sends exactly what the buffer *grants*. Each list of partitions has a *plan* number, which identifies grants
+//! for an outdated list.
+//!
+//! # Inputs
+//!
+//! Each input is a method of [`PlannerMachine`] that appends to a list of effects.
+//!
+//! - From the buffer: `assignment`, `read_from` and `granted`.
+//! - From the metadata actor: `snapshot`.
+//! - From the lanes: `idle`, `unavailable` and `lost`.
+//! - From the timer: `timeout`.
+//!
+//! # Effects
+//!
+//! An [`Effect`] opens, closes or starts a lane, or is a message for the buffer or the metadata actor. Every grant ends in either
+//! [`Effect::Start`] or [`Effect::Abandon`]. A grant that arrives during a touch is held until the touch ends.
+//!
+//! # The caller must
+//!
+//! - Perform the effects in order. For example, the buffer must learn of a leader change before the new leader is offered (I3).
+//! - Hold each grant's ticket until its `Start` or `Abandon`, then pass it to the lane or drop it (I4).
+//! - Report the end of every `Start` with `idle`, with `unavailable` and later `idle`, or with `lost`, unless the lane was
+//!   closed.
+//! - Read [`PlannerMachine::poll_timeout`] after each input, and call [`PlannerMachine::timeout`] at that time.
 
 #[cfg(test)]
 mod tests;
@@ -15,39 +40,38 @@ use session_actor::fetch_session::SessionState;
 use session_actor::machine::Job;
 use session_actor::{Located, PartitionTable};
 
-/// A broker may give away the slot of a session that was not used for 120 s (KIP-227). One untouched for half of that is
-/// touched.
+/// A broker may evict a session that has been unused for 120 s (KIP-227), so a session is touched after half that time.
 const TOUCH_AFTER: Duration = Duration::from_secs(60);
 
-/// What the planner tells others, in order.
+/// An action that the shell must perform for the machine, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// To the buffer: this idle lane may be used for these partitions.
+    /// Offer the buffer this idle lane for these partitions.
     Reserve {
-        /// The node.
+        /// The broker.
         node: NodeId,
-        /// Its lane.
+        /// The lane of that broker.
         lane: Lane,
-        /// Names this list of candidates.
+        /// The number that identifies this list of candidates.
         plan: u64,
-        /// What the node leads.
+        /// The partitions that are fetched from this broker, as leader or as preferred replica.
         candidates: Candidates,
-        /// The node has refused a session.
+        /// Whether the broker has refused a fetch session.
         refused: bool,
     },
-    /// To the buffer: the offer does not hold any more.
+    /// Withdraw the offer of this lane from the buffer.
     Withdraw(NodeId, Lane),
-    /// To the buffer: these have a new leader; what is in flight to the old one is void.
+    /// Notify the buffer that these partitions have a new leader, so that requests in flight to the old one are stale.
     LeadersChanged(Vec<PartitionId>),
-    /// To the buffer: a grant is not used.
+    /// Return an unused grant to the buffer.
     Abandon(TicketId),
-    /// Begin a lane; it is idle.
+    /// Open a lane, which starts out idle.
     Open(NodeId, Lane, Address),
-    /// End a lane, and its session at the broker.
+    /// Close a lane and its fetch session.
     Close(NodeId, Lane),
-    /// To the lane: do this. The table has the names of what the grant speaks of.
+    /// Pass this job to the lane. The table has the topic and index of each partition in the grant.
     Start(NodeId, Lane, Job, Arc<PartitionTable>),
-    /// To metadata: an assigned partition has no leader, or its leader no address.
+    /// Request a metadata refresh, because an assigned partition has no leader or the address of its broker is unknown.
     RefreshMetadata,
 }
 
@@ -55,10 +79,10 @@ pub enum Effect {
 struct Assigned {
     name: TopicPartition,
     leader: Option<(NodeId, i32)>,
-    /// The follower that is to be read from (KIP-392), if metadata has it.
+    /// The preferred read replica (KIP-392). It is used only while the snapshot has its address.
     replica: Option<NodeId>,
-    /// The buffer waits for the node that is asked for it to be offered anew.
-    anew: bool,
+    /// Whether the buffer waits for a new offer that includes this partition, even if its node's candidates are unchanged.
+    needs_offer: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -69,7 +93,7 @@ struct Node {
     lanes: [LaneState; 2],
     /// When lane 1 was last used.
     used: Instant,
-    /// What lane 1 has at the broker.
+    /// The state of lane 1's fetch session.
     session: SessionState,
 }
 
@@ -77,27 +101,27 @@ struct Node {
 struct LaneState {
     opened: bool,
     phase: Phase,
-    /// The plan that is offered to the buffer now, if any.
+    /// The plan that is currently offered to the buffer, if any.
     offered: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Phase {
     Idle,
-    /// A request is out.
+    /// A request is in flight.
     Busy,
-    /// A touch is out; a grant that came meanwhile.
+    /// A touch is in flight. A grant that arrives meanwhile is held here.
     Touching(Option<Grant>),
-    /// In a reconnect pause.
+    /// The lane is in its reconnect backoff.
     Unavailable,
 }
 
-/// See the [module's documentation](self).
+/// The planner's state machine. The [module documentation](self) states its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PlannerMachine {
     uses_quick_lane: bool,
     snapshot: Arc<ClusterSnapshot>,
-    /// By slot.
+    /// The assigned partitions, ordered by slot.
     assigned: BTreeMap<PartitionId, Assigned>,
     table: Arc<PartitionTable>,
     nodes: BTreeMap<NodeId, Node>,
@@ -105,7 +129,7 @@ pub struct PlannerMachine {
 }
 
 impl PlannerMachine {
-    /// Nothing assigned, nothing known of the cluster. `uses_quick_lane`: see [`Policy`](buffer_actor::Policy).
+    /// Creates a planner with no assignment and no metadata. For `uses_quick_lane`, see [`Policy`](buffer_actor::Policy).
     pub fn new(uses_quick_lane: bool) -> Self {
         Self {
             uses_quick_lane,
@@ -117,7 +141,7 @@ impl PlannerMachine {
         }
     }
 
-    /// The buffer tells what is assigned.
+    /// Applies a change of the assignment.
     pub fn assignment(
         &mut self,
         now: Instant,
@@ -133,16 +157,18 @@ impl PlannerMachine {
                 name,
                 leader: None,
                 replica: None,
-                anew: false,
+                needs_offer: false,
             };
             self.assigned.insert(id, assigned);
         }
         self.replan(now, effects);
     }
 
-    /// The buffer tells from which replica partitions are to be read; `None`: from the leader. It asks nobody for them until they are
-    /// offered anew, by whatever node. One answer may redirect thousands of partitions: they come together, since each plan looks at all
-    /// that is assigned.
+    /// Applies the buffer's choice of replica for these partitions; `None` means the leader. The buffer does not grant them again
+    /// until they appear in a new offer, for any node.
+    ///
+    /// One response may redirect thousands of partitions. They arrive in one call, because each replanning scans the whole
+    /// assignment.
     pub fn read_from(
         &mut self,
         now: Instant,
@@ -153,7 +179,7 @@ impl PlannerMachine {
         for &(id, replica) in redirected {
             if let Some(assigned) = self.assigned.get_mut(&id) {
                 assigned.replica = replica;
-                assigned.anew = true;
+                assigned.needs_offer = true;
                 any = true;
             }
         }
@@ -162,7 +188,7 @@ impl PlannerMachine {
         }
     }
 
-    /// Metadata tells what the cluster looks like.
+    /// Applies a new cluster snapshot.
     pub fn snapshot(
         &mut self,
         now: Instant,
@@ -173,7 +199,7 @@ impl PlannerMachine {
         self.replan(now, effects);
     }
 
-    /// Brings leaders, candidates, lanes and offers in line with assignment and snapshot.
+    /// Recomputes the leaders, candidates, lanes and offers from the assignment and the snapshot.
     fn replan(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut moved = Vec::new();
         let mut leaderless = false;
@@ -183,7 +209,7 @@ impl PlannerMachine {
         for (&id, assigned) in &mut self.assigned {
             let name = &assigned.name;
             let known = self.snapshot.leader(name.topic(), name.partition());
-            // a partition in the middle of an election keeps its last leader: it is asked until the new one is known
+            // During an election, a partition is fetched from its last leader until the new one is known.
             if let Some((node, epoch)) = known {
                 if assigned.leader.is_some_and(|(former, _)| former != node) {
                     moved.push(id);
@@ -193,7 +219,7 @@ impl PlannerMachine {
             } else {
                 leaderless = true;
             }
-            // without the topic's id no request can name it
+            // A request needs the topic's id, so a topic that is missing from the snapshot cannot be fetched.
             let Some(topic) = self.snapshot.topics.get(name.topic()) else {
                 continue;
             };
@@ -205,10 +231,10 @@ impl PlannerMachine {
             if let Some((leader, leader_epoch)) = assigned.leader {
                 let brokers = &self.snapshot.brokers;
                 let replica = assigned.replica.filter(|node| brokers.contains_key(node));
-                // the replica that was named may be one that came since
+                // The replica may have joined the cluster after this snapshot, so an unknown one triggers a refresh.
                 leaderless |= replica != assigned.replica;
                 let node = replica.unwrap_or(leader);
-                if std::mem::take(&mut assigned.anew) {
+                if std::mem::take(&mut assigned.needs_offer) {
                     renewed.insert(node);
                 }
                 by_node.entry(node).or_default().push(Candidate {
@@ -233,21 +259,21 @@ impl PlannerMachine {
             self.remove_node(node, effects);
         }
         for (id, candidates) in by_node {
-            let anew = renewed.contains(&id);
-            leaderless |= !self.plan_node(now, id, candidates, anew, effects);
+            let needs_offer = renewed.contains(&id);
+            leaderless |= !self.plan_node(now, id, candidates, needs_offer, effects);
         }
         if leaderless {
             effects.push(Effect::RefreshMetadata);
         }
     }
 
-    /// Returns whether the node can be asked, as far as its address goes.
+    /// Updates a node's candidates and offers. Returns whether its address is known.
     fn plan_node(
         &mut self,
         now: Instant,
         id: NodeId,
         candidates: Vec<Candidate>,
-        anew: bool,
+        needs_offer: bool,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let address = self.snapshot.brokers.get(&id).cloned();
@@ -269,7 +295,7 @@ impl PlannerMachine {
         if address.is_some() {
             node.address = address;
         }
-        if anew || *node.candidates != *candidates {
+        if needs_offer || *node.candidates != *candidates {
             self.plans += 1;
             node.plan = self.plans;
             node.candidates = candidates.into();
@@ -296,7 +322,7 @@ impl PlannerMachine {
         }
     }
 
-    /// Offers what is idle, with the newest plan; takes back what is not.
+    /// Offers the node's idle lanes with its latest plan, and withdraws the offers of the other lanes.
     fn offer(&mut self, id: NodeId, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -304,7 +330,7 @@ impl PlannerMachine {
         let lane_1_usable = node.lanes[0].phase != Phase::Unavailable && node.address.is_some();
         for lane in Lane::ALL {
             let state = &mut node.lanes[lane as usize];
-            // a node that cannot be reached on lane 1 is not tried on lane 2
+            // A node that is unreachable on lane 1 is not tried on lane 2.
             let usable = match lane {
                 Lane::Session => lane_1_usable,
                 Lane::Quick => lane_1_usable && self.uses_quick_lane,
@@ -330,7 +356,7 @@ impl PlannerMachine {
         }
     }
 
-    /// The buffer granted a request. One for an offer that does not hold any more is given back.
+    /// Starts the request that the buffer granted. A grant for a withdrawn or outdated offer is abandoned.
     pub fn granted(&mut self, now: Instant, grant: Grant, effects: &mut Vec<Effect>) {
         let (id, lane) = (grant.node, grant.lane);
         let Some(node) = self.nodes.get_mut(&id) else {
@@ -340,7 +366,7 @@ impl PlannerMachine {
         let state = &mut node.lanes[lane as usize];
         let current = state.offered.is_some() && grant.plan == node.plan;
         if !current {
-            // the offer that replaced it stands at the buffer, and is looked at when the ticket is back
+            // Any newer offer remains at the buffer, which considers it once this ticket has returned.
             effects.push(Effect::Abandon(grant.ticket));
             return;
         }
@@ -374,7 +400,7 @@ impl PlannerMachine {
         }
     }
 
-    /// A lane may be given its next request.
+    /// Handles a lane's report that it can take its next request.
     pub fn idle(
         &mut self,
         now: Instant,
@@ -386,7 +412,7 @@ impl PlannerMachine {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        // of a lane that was closed, before it heard of it: the one that takes its place has said nothing yet
+        // The report comes from a closed lane, which sent it before it received the close. Its replacement is not open yet.
         if !node.lanes[lane as usize].opened {
             return;
         }
@@ -407,27 +433,27 @@ impl PlannerMachine {
         self.offer(id, effects);
     }
 
-    /// A lane cannot be used until it says that it is idle.
+    /// Handles a lane's report that it failed. The lane is not used until it reports that it is idle.
     pub fn unavailable(&mut self, id: NodeId, lane: Lane, effects: &mut Vec<Effect>) {
-        // Only what was given something to do can fail. A lane that was closed may have failed before it heard of it, and the
-        // one that took its place has not: it would never say that it is idle.
+        // Only a lane with a job can fail, so a report about an idle lane comes from its closed predecessor. Applying it would
+        // block the new lane permanently, because that lane would never report that it is idle.
         let is_idle = |node: &Node| node.lanes[lane as usize].phase == Phase::Idle;
         if self.nodes.get(&id).is_none_or(is_idle) {
             return;
         }
-        self.end(id, lane, Phase::Unavailable, effects);
+        self.end_job(id, lane, Phase::Unavailable, effects);
     }
 
-    /// A lane ended that was not closed: its actor failed. A fresh one is opened with the next request.
+    /// Handles a lane whose actor stopped unexpectedly. The next grant opens a new lane.
     pub fn lost(&mut self, id: NodeId, lane: Lane, effects: &mut Vec<Effect>) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.lanes[lane as usize].opened = false;
         }
-        self.end(id, lane, Phase::Idle, effects);
+        self.end_job(id, lane, Phase::Idle, effects);
     }
 
-    /// What a lane had in hand is over, and its session with it.
-    fn end(&mut self, id: NodeId, lane: Lane, phase: Phase, effects: &mut Vec<Effect>) {
+    /// Ends a lane's job after a failure, and regards its fetch session as lost.
+    fn end_job(&mut self, id: NodeId, lane: Lane, phase: Phase, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
@@ -441,7 +467,7 @@ impl PlannerMachine {
         self.offer(id, effects);
     }
 
-    /// The next moment at which [`timeout`](Self::timeout) has something to do.
+    /// Returns when [`timeout`](Self::timeout) must be called next.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.nodes
             .values()
@@ -450,7 +476,7 @@ impl PlannerMachine {
             .min()
     }
 
-    /// Time has passed: sessions that rested too long are touched. Their offers stand meanwhile.
+    /// Touches the sessions that have been unused for too long. Their lanes remain offered meanwhile.
     pub fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         for (&id, node) in &mut self.nodes {
             let state = &mut node.lanes[Lane::Session as usize];
@@ -468,7 +494,7 @@ impl PlannerMachine {
         }
     }
 
-    /// Whether a lane has a request or a touch out.
+    /// Whether a lane has a request or a touch in flight.
     pub fn is_busy(&self, id: NodeId, lane: Lane) -> bool {
         self.nodes.get(&id).is_some_and(|node| {
             matches!(

@@ -1,13 +1,13 @@
-//! What is sent to the planner from above. What buffer and sessions send is defined where they are.
+//! The messages that the facade sends to the planner. Those from the buffer and the sessions are defined in their own crates.
 
 use actix::Message;
 pub use metadata_actor::messages::LeaderUnknown;
 use tokio::sync::oneshot;
 
-/// Facade -> Fetch: close all lanes, end their sessions at the brokers, then stop. `done` is dropped when that is done.
+/// Facade -> Fetch: close all lanes and their fetch sessions. The planner itself keeps running until it is stopped.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CloseAll {
-    /// Dropped when every lane has closed.
+    /// The planner drops this sender when every lane has closed.
     pub done: oneshot::Sender<()>,
 }

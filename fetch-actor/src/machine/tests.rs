@@ -1,4 +1,4 @@
-//! Tables and scripts: what the planner is told, and what it makes of it.
+//! Tests of the planner's state machine, with scripted inputs and a simulated clock.
 
 mod lanes;
 mod offers;
@@ -15,7 +15,7 @@ use super::*;
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
-/// The planner, a clock, and how the cluster looks.
+/// The planner under test, with a clock and the cluster's metadata.
 struct World {
     machine: PlannerMachine,
     now: Instant,
@@ -44,7 +44,7 @@ fn address(port: u16) -> Address {
 }
 
 impl World {
-    /// Two nodes, and a topic whose partitions are led by these.
+    /// Creates two nodes and a topic whose partitions have these leaders.
     fn new(leaders: &[NodeId]) -> Self {
         let mut world = Self {
             machine: PlannerMachine::new(true),
@@ -62,7 +62,7 @@ impl World {
         self.lead_since(&leaders);
     }
 
-    /// Leaders with the epochs since which they lead.
+    /// Sets the leader and the leader epoch of each partition.
     fn lead_since(&mut self, leaders: &[(Option<NodeId>, i32)]) {
         let partitions = leaders
             .iter()
@@ -80,7 +80,7 @@ impl World {
         self.cluster.topics = [("t".into(), topic)].into();
     }
 
-    /// Both known: the cluster, and partitions 0 to before this one.
+    /// Creates a planner that knows the cluster and has all the topic's partitions assigned.
     fn assigned(leaders: &[NodeId]) -> Self {
         let mut world = Self::new(leaders);
         world.snapshot();
@@ -113,7 +113,7 @@ impl World {
         })
     }
 
-    /// What the buffer would grant for the newest plan of the node.
+    /// Builds a grant for the node's latest plan.
     fn grant(&mut self, node: NodeId, lane: Lane) -> Grant {
         self.tickets += 1;
         let plan = self.machine.nodes.get(&node).map_or(0, |node| node.plan);
@@ -142,7 +142,7 @@ impl World {
         self.run(|machine, now, effects| machine.granted(now, grant, effects))
     }
 
-    /// Makes a lane busy.
+    /// Starts a request on a lane.
     fn busy(&mut self, node: NodeId, lane: Lane) {
         let grant = self.grant(node, lane);
         let effects = self.granted(grant);
@@ -164,14 +164,14 @@ impl World {
         self.run(|machine, _, effects| machine.unavailable(node, lane, effects))
     }
 
-    /// Lets time pass up to the next deadline.
+    /// Advances the clock to the next deadline.
     fn wait(&mut self) -> Vec<Effect> {
         self.now = self.machine.poll_timeout().expect("a deadline");
         self.run(|machine, now, effects| machine.timeout(now, effects))
     }
 }
 
-/// An effect in short: lanes by number, partitions by slot.
+/// Formats an effect compactly, with lanes as `node/lane` and partitions by slot.
 fn short(effect: &Effect) -> String {
     let number = |lane: &Lane| *lane as usize + 1;
     match effect {

@@ -1,4 +1,4 @@
-//! Buffer and planner at work: a message in, a call of the machine, its effects out, as the shells do it.
+//! Drives the buffer's and the planner's machines as their shells do: it delivers a message and performs the effects.
 
 use std::time::Instant;
 
@@ -18,7 +18,7 @@ use crate::{fingerprint::Shared, world::Fault};
 type Effects = Vec<Effect<Data>>;
 
 impl World {
-    /// Runs one event of the buffer: bytes that were released first, then the event itself.
+    /// Runs one event of the buffer, after returning the memory that was released.
     pub(crate) fn buffer<R>(
         &mut self,
         event: impl FnOnce(&mut BufferMachine<Data>, Instant, &mut Effects) -> R,
@@ -26,7 +26,8 @@ impl World {
         let mut effects = Effects::new();
         self.notice_drops();
         self.account(&mut effects);
-        // what this grants is judged by how things stand now: the event may take the reason away for which a partition is left out
+        // Grants caused by the release are checked against the current state, because the event may remove the reason why a
+        // partition was omitted.
         for effect in std::mem::take(&mut effects) {
             self.perform(effect);
         }
@@ -56,7 +57,8 @@ impl World {
         }
     }
 
-    /// Finds out what was dropped. The last part of a reply gives its memory back, and wakes a buffer that waits for some.
+    /// Accounts for dropped records. Dropping the last part of a response releases its memory, and wakes a buffer that waits for
+    /// memory.
     pub(crate) fn notice_drops(&mut self) {
         for dropped in collect() {
             self.alive[dropped.partition] -= u64::from(dropped.bytes);
@@ -93,13 +95,13 @@ impl World {
                 }
                 for (id, name) in &added {
                     let partition = name.partition() as usize;
-                    self.owed[partition] = true;
-                    self.troubled[partition] = false;
+                    self.newly_fetchable[partition] = true;
+                    self.last_failed[partition] = false;
                     self.table.entries[partition] = Some(Entry {
                         id: *id,
                         data_epoch: buffer_actor::FetchEpoch(0),
                         fetched_since: buffer_actor::FetchEpoch(0),
-                        given: None,
+                        next_offset: None,
                         paused: false,
                     });
                 }
@@ -107,14 +109,14 @@ impl World {
                     .push_back(ToPlanner::Assignment(added, removed));
             }
             Effect::Answer(id, Lease { items }) => {
-                // the shell gives out nothing of a partition that went
+                // The shell delivers no records of an unassigned partition.
                 let assigned = |item: &Item<Data>| match item {
                     Item::Data(completed) => self.table.entry(completed.partition).is_some(),
                     Item::Error(_) => true,
                 };
                 let items = items.into_iter().filter(assigned).collect();
-                if !self.reader.answered(id.0, items) {
-                    self.violated(format!("{id:?} is answered, and nobody asked"));
+                if !self.reader.store_response(id.0, items) {
+                    self.violated(format!("{id:?} got a response that no take awaits"));
                 }
             }
             Effect::Lookup(lookup) => {
@@ -138,18 +140,18 @@ impl World {
                 ..
             } => {
                 if let Some(index) = self.partition_of(partition) {
-                    self.owed[index] = true;
-                    self.troubled[index] = false;
+                    self.newly_fetchable[index] = true;
+                    self.last_failed[index] = false;
                 }
                 if let Some(entry) = self.table.entry_mut(partition) {
                     entry.data_epoch = data_epoch;
                     entry.fetched_since = data_epoch;
-                    entry.given = offset;
+                    entry.next_offset = offset;
                 }
             }
             Effect::Paused(partition, paused) => {
                 if let Some(index) = self.partition_of(partition) {
-                    self.owed[index] = !paused;
+                    self.newly_fetchable[index] = !paused;
                     if let Some(poll) = &mut self.reader.poll {
                         poll.resumed[index] |= !paused;
                     }
@@ -162,7 +164,7 @@ impl World {
         }
     }
 
-    /// I2, and what I5 will ask for when the request is at its broker.
+    /// Checks I2 for a new grant, and records what the I5 check needs when the request reaches its broker.
     fn note_grant(&mut self, grant: &Grant) {
         let rival = self
             .tickets
@@ -179,7 +181,7 @@ impl World {
         for (partition, excused) in excused.iter_mut().enumerate() {
             *excused = self.may_be_left_out(partition, node_of(grant.node));
         }
-        self.say(|| format!("granted: {:?}, may be left out: {excused:?}", grant.ticket));
+        self.log(|| format!("granted: {:?}, may be left out: {excused:?}", grant.ticket));
         if grant.asks.iter().any(|ask| ask.parked) {
             self.notes.see(Seen::Parked);
         }
@@ -195,8 +197,11 @@ impl World {
             match self.partition_of(ask.partition) {
                 Some(partition) => {
                     asks[partition] = Some(*ask);
-                    let given = self.table.entries[partition].and_then(|entry| entry.given);
-                    if !ask.parked && given.is_some_and(|given| given < ask.offset) {
+                    let next_offset =
+                        self.table.entries[partition].and_then(|entry| entry.next_offset);
+                    if !ask.parked
+                        && next_offset.is_some_and(|next_offset| next_offset < ask.offset)
+                    {
                         self.notes.see(Seen::Ahead);
                     }
                 }
@@ -213,16 +218,16 @@ impl World {
         });
     }
 
-    /// The reasons that I5 knows for a partition not to be in its node's request. That it is buffered is none.
+    /// Whether I5 allows the node's request to omit the partition. Having buffered records is not a valid reason.
     fn may_be_left_out(&self, partition: usize, node: usize) -> bool {
         let Some(entry) = self.table.entries[partition] else {
             return true;
         };
         let moved =
-            self.logs.leaders[partition] != node || self.told_leaders[partition] != Some(node);
+            self.logs.leaders[partition] != node || self.published_leaders[partition] != Some(node);
         let reason = self.buffer.get().reason(entry.id);
         moved
-            || self.troubled[partition]
+            || self.last_failed[partition]
             || matches!(
                 reason,
                 Some(
@@ -242,12 +247,12 @@ impl World {
         }
     }
 
-    /// Looks at the first message in the buffer's mailbox.
+    /// Delivers the first message in the buffer's mailbox.
     pub(crate) fn deliver_to_buffer(&mut self) {
         let Some(message) = self.to_buffer.pop_front() else {
             return;
         };
-        self.say(|| format!("buffer <- {message:?}"));
+        self.log(|| format!("buffer <- {message:?}"));
         match message {
             ToBuffer::Reserve(node, lane, plan, candidates, refused) => {
                 self.buffer(|machine, _, effects| {
@@ -260,8 +265,8 @@ impl World {
             ToBuffer::LeadersChanged(moved) => {
                 for id in &moved {
                     if let Some(partition) = self.partition_of(*id) {
-                        self.owed[partition] = true;
-                        self.troubled[partition] = false;
+                        self.newly_fetchable[partition] = true;
+                        self.last_failed[partition] = false;
                     }
                 }
                 self.buffer(|machine, _, effects| machine.leaders_changed(moved, effects));
@@ -270,7 +275,7 @@ impl World {
                 if matches!(outcome, Outcome::Failed) {
                     self.note_failure(ticket);
                 }
-                // what was released comes first: it may grant a request that does not know of this answer yet
+                // Released memory is returned first, because it may cause a grant that precedes this response.
                 self.buffer(|_, _, _| ());
                 self.tickets.retain(|live| live.id != ticket);
                 self.note_replies(&outcome);
@@ -298,7 +303,7 @@ impl World {
         }
     }
 
-    /// What lane 2 failed to ask for is left to lane 1.
+    /// Records that the partitions of a failed lane 2 request are left to lane 1.
     fn note_failure(&mut self, ticket: buffer_actor::TicketId) {
         let mut live = self.tickets.iter();
         if let Some(live) = live.find(|live| live.id == ticket && live.lane == Lane::Quick) {
@@ -314,7 +319,7 @@ impl World {
         };
         for reply in replies {
             if let Some(partition) = self.partition_of(reply.partition) {
-                self.troubled[partition] = reply.error_code != 0;
+                self.last_failed[partition] = reply.error_code != 0;
             }
             if reply.error_code != 0 {
                 self.notes.see(Seen::PartitionError);
@@ -376,7 +381,7 @@ impl World {
                             asks: [None; PARTITIONS],
                             excused: [false; PARTITIONS],
                             is_long_poll: false,
-                            out_for_long: false,
+                            has_extended_wait: false,
                         }
                     }
                 };
@@ -400,27 +405,30 @@ impl World {
             asks: [None; PARTITIONS],
             excused: [false; PARTITIONS],
             is_long_poll: matches!(grant.max_wait, MaxWait::Full | MaxWait::Patient),
-            out_for_long: false,
+            has_extended_wait: false,
         };
         if let Some(live) = self.tickets.iter().find(|live| live.id == grant.ticket) {
             work.asks = live.asks;
             work.excused = live.excused;
         }
-        let marks = self.owed.iter_mut().zip(&mut self.left_to_lane_1);
-        for (ask, (owed, left)) in work.asks.iter().zip(marks) {
-            let is_asked = ask.is_some_and(|ask| !ask.parked);
-            *owed &= !is_asked;
-            *left &= !is_asked;
+        let marks = self
+            .newly_fetchable
+            .iter_mut()
+            .zip(&mut self.left_to_lane_1);
+        for (ask, (newly_fetchable, left)) in work.asks.iter().zip(marks) {
+            let is_requested = ask.is_some_and(|ask| !ask.parked);
+            *newly_fetchable &= !is_requested;
+            *left &= !is_requested;
         }
         work
     }
 
-    /// Looks at the first message in the planner's mailbox.
+    /// Delivers the first message in the planner's mailbox.
     pub(crate) fn deliver_to_planner(&mut self) {
         let Some(message) = self.to_planner.pop_front() else {
             return;
         };
-        self.say(|| format!("planner <- {message:?}"));
+        self.log(|| format!("planner <- {message:?}"));
         match message {
             ToPlanner::Granted(grant) => {
                 self.place(grant.ticket, Place::Planner);
@@ -445,10 +453,10 @@ impl World {
         }
     }
 
-    /// The handle sends a take.
+    /// Puts the reader's take in the buffer's mailbox.
     pub(crate) fn send_take(&mut self, take: Take) {
         if !take.returned.is_empty() {
-            self.notes.see(Seen::GivenBack);
+            self.notes.see(Seen::LeaseReturned);
         }
         let request = TakeRequest {
             id: buffer_actor::TakeId(take.id),
@@ -471,5 +479,5 @@ impl World {
     }
 }
 
-/// How long a poll waits: longer than anything else.
+/// The timeout of a poll, which is longer than every other deadline.
 const LONG: std::time::Duration = std::time::Duration::from_secs(100_000_000);

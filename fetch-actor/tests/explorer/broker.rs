@@ -1,11 +1,11 @@
-//! Two brokers as far as a consumer can tell: logs, leaders, and each node's cache of fetch sessions (KIP-227), as measured on
-//! Apache Kafka 4.4.
+//! A model of two brokers as a consumer sees them: the logs, the leaders and each node's fetch session cache (KIP-227). The
+//! behaviour was measured on Apache Kafka 4.4.
 
 use session_actor::fetch_session::Plan;
 
 pub(crate) const NODES: usize = 2;
 pub(crate) const PARTITIONS: usize = 2;
-/// Records of a batch.
+/// The number of records in a batch.
 pub(crate) const BATCH: i64 = 2;
 
 pub(crate) mod code {
@@ -17,7 +17,7 @@ pub(crate) mod code {
     pub(crate) const UNKNOWN_LEADER_EPOCH: i16 = 75;
 }
 
-/// What a request asks of one partition.
+/// One partition of a Fetch request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Wanted {
     pub(crate) partition: usize,
@@ -26,26 +26,27 @@ pub(crate) struct Wanted {
     pub(crate) max_bytes: i32,
 }
 
-/// A partition of a session.
+/// A partition in a broker's fetch session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Cached {
     wanted: Wanted,
-    /// As last told; -1 makes the next answer mention the partition.
+    /// The high watermark last returned. A value of -1 makes the next response include the partition.
     high_watermark: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Session {
     id: i32,
-    /// Of the next request.
+    /// The epoch that the next request must have.
     epoch: i32,
     parts: Vec<Cached>,
 }
 
-/// A request that reached its broker.
+/// A request that has reached its broker and awaits its response.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Pending {
-    /// Session and its epoch when this was applied; `None`: the answer mentions everything.
+    /// The session id and epoch after this request was applied. It is `None` for a full request, whose response includes every
+    /// partition.
     session: Option<(i32, i32)>,
     begins_session: bool,
     parts: Vec<Wanted>,
@@ -53,7 +54,7 @@ pub(crate) struct Pending {
     may_wait: bool,
 }
 
-/// An answer on its way.
+/// A Fetch response in transit.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reply {
     pub(crate) error_code: i16,
@@ -66,20 +67,20 @@ pub(crate) struct ReplyPart {
     pub(crate) partition: usize,
     pub(crate) error_code: i16,
     pub(crate) high_watermark: i64,
-    /// First offset and the offset that follows, whole batches.
+    /// The first offset and the end offset (exclusive) of the returned batches.
     pub(crate) records: Option<(i64, i64)>,
     pub(crate) bytes: u32,
     pub(crate) largest_batch: u32,
 }
 
-/// What the brokers have in common.
+/// The state that the brokers share.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Logs {
-    /// Batches in each partition.
+    /// The number of batches in each partition.
     pub(crate) batches: [i64; PARTITIONS],
-    /// Bytes of a batch: of the first, of the second, and so on round.
+    /// The sizes in bytes of each partition's even and odd batches.
     pub(crate) sizes: [[u32; 2]; PARTITIONS],
-    /// Index of the leading node.
+    /// The index of each partition's leader.
     pub(crate) leaders: [usize; PARTITIONS],
     pub(crate) leader_epochs: [i32; PARTITIONS],
 }
@@ -109,24 +110,24 @@ impl Logs {
     }
 }
 
-/// One node's sessions.
+/// One node's fetch session cache.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Broker {
     sessions: Vec<Session>,
-    /// All slots are taken: the next newcomer gets none.
+    /// Whether the cache is full, so that the next attempt to create a session is refused.
     pub(crate) refuses: bool,
-    /// Sessions begun so far.
+    /// The number of sessions created so far.
     pub(crate) begun: i32,
 }
 
-/// What the broker does with a request.
+/// The broker either responds to a request at once or holds it as a long poll.
 pub(crate) enum Received {
-    Answer(Reply),
+    Response(Reply),
     Wait(Pending),
 }
 
 impl Broker {
-    /// Takes a request in. `wanted` resolves a partition of the plan.
+    /// Applies a request to the session cache, and responds if the response is due.
     pub(crate) fn receive(
         &mut self,
         node: usize,
@@ -142,7 +143,7 @@ impl Broker {
             max_bytes: named.sent.max_bytes,
         });
         let failed = |error_code| {
-            Received::Answer(Reply {
+            Received::Response(Reply {
                 error_code,
                 session_id: 0,
                 parts: Vec::new(),
@@ -182,7 +183,7 @@ impl Broker {
             }
             if session.parts.is_empty() {
                 self.sessions.remove(index);
-                return Received::Answer(Reply {
+                return Received::Response(Reply {
                     error_code: 0,
                     session_id: 0,
                     parts: Vec::new(),
@@ -198,14 +199,14 @@ impl Broker {
             }
         };
         if self.is_due(node, logs, &pending, true) {
-            Received::Answer(self.answer(node, logs, &pending))
+            Received::Response(self.respond(node, logs, &pending))
         } else {
             Received::Wait(pending)
         }
     }
 
-    /// Whether the answer goes out now. A partition with limit 0 counts when the request comes, since its first batch is
-    /// sent whole, but not later: what may be sent of it is 0 bytes.
+    /// Whether the response is due now. A partition with a byte limit of 0 counts when the request arrives, because its first
+    /// batch is sent whole. It does not count later, because the broker then sees 0 bytes to send.
     pub(crate) fn is_due(
         &self,
         node: usize,
@@ -221,10 +222,10 @@ impl Broker {
             })
     }
 
-    pub(crate) fn answer(&mut self, node: usize, logs: &Logs, pending: &Pending) -> Reply {
+    pub(crate) fn respond(&mut self, node: usize, logs: &Logs, pending: &Pending) -> Reply {
         let index = match pending.session {
             None => None,
-            // evicted meanwhile, it is answered from what it was
+            // A request whose session was evicted meanwhile is served from its own copy of the partitions.
             Some((id, _)) => self.find(id),
         };
         if let (Some(index), Some((_, epoch))) = (index, pending.session)
@@ -245,7 +246,7 @@ impl Broker {
         let mut parts = Vec::with_capacity(all.len());
         for part in all {
             let changed = match index {
-                Some(index) => self.sessions[index].tell(&part),
+                Some(index) => self.sessions[index].update_cached(&part),
                 None => true,
             };
             if changed {
@@ -264,7 +265,7 @@ impl Broker {
             return 0;
         }
         self.begun += 1;
-        // far from what counts as a counter
+        // The id is too large for the fingerprint to treat it as a counter.
         let id = 1_000_000 + self.begun;
         let cached = |(&wanted, part): (&Wanted, &ReplyPart)| Cached {
             wanted,
@@ -286,7 +287,7 @@ impl Broker {
         !self.sessions.is_empty()
     }
 
-    /// Gives all slots away.
+    /// Evicts every session.
     pub(crate) fn evict(&mut self) {
         self.sessions.clear();
     }
@@ -295,7 +296,7 @@ impl Broker {
         self.sessions.retain(|session| session.id != id);
     }
 
-    /// What a session asks for now.
+    /// Returns the partitions that a session currently fetches.
     pub(crate) fn parts_of(&self, id: i32) -> impl Iterator<Item = Wanted> {
         let session = self.find(id).map(|index| &self.sessions[index]);
         session
@@ -311,8 +312,9 @@ impl Session {
             .position(|part| part.wanted.partition == partition)
     }
 
-    /// Whether an answer mentions the partition; what was told is remembered, and who gave records goes to the end (KAFKA-12330).
-    fn tell(&mut self, part: &ReplyPart) -> bool {
+    /// Returns whether the response includes the partition, and caches its high watermark. A partition that returned records
+    /// moves to the end of the session (KAFKA-12330).
+    fn update_cached(&mut self, part: &ReplyPart) -> bool {
         let Some(at) = self.position(part.partition) else {
             return true;
         };
@@ -320,7 +322,7 @@ impl Session {
         let changed = part.records.is_some()
             || part.error_code != 0
             || cached.high_watermark != part.high_watermark;
-        // after an error the next success is told too
+        // An error caches -1, so the next success is included too.
         cached.high_watermark = part.high_watermark;
         if part.records.is_some() {
             let last = self.parts.remove(at);
@@ -330,8 +332,8 @@ impl Session {
     }
 }
 
-/// Reads in order: the first batch of the first partition that has one is sent whole (KIP-74), everything else within the
-/// limits. Where not one whole batch fits, nothing is sent, as since Fetch v3.
+/// Reads the partitions in order. The first batch of the first partition with data is sent whole (KIP-74), and the rest must fit
+/// the limits. A partition with no room for a whole batch returns nothing, as since Fetch v3.
 fn read(node: usize, logs: &Logs, pending: &Pending) -> Vec<ReplyPart> {
     let mut left = pending.max_bytes;
     let mut first = true;
@@ -349,14 +351,14 @@ fn read(node: usize, logs: &Logs, pending: &Pending) -> Vec<ReplyPart> {
         if part.error_code == 0 {
             part.high_watermark = logs.end(p);
             let limit = left.min(i64::from(wanted.max_bytes));
-            // a batch is sent from its beginning, wherever in it the offset lies
+            // A batch is sent from its start, even if the offset is inside it.
             let begin = wanted.offset / BATCH;
             let mut end = begin;
             while end < logs.batches[p] {
                 let size = logs.batch_size(p, end);
                 let fits = i64::from(part.bytes) + i64::from(size) <= limit;
-                let whole_all_the_same = first && end == begin;
-                if !(fits || whole_all_the_same) {
+                let ignores_limit = first && end == begin;
+                if !(fits || ignores_limit) {
                     break;
                 }
                 part.bytes += size;

@@ -1,4 +1,4 @@
-//! What must hold (design, invariants I1 to I9): in every state, and when nothing is left that happens by itself.
+//! Checks the invariants I1 to I9 of `ARCHITECTURE.md`: some in every state, and the others when the system is at rest.
 
 use buffer_actor::machine::Reason;
 use buffer_actor::{Lane, TakeId, TakeRequest};
@@ -8,11 +8,11 @@ use crate::events::Event;
 use crate::lane::{Body, Wire, lane_index};
 use crate::world::{FETCH_MAX_WAIT, Place, World, node_of};
 
-/// More than the buffer reserves for the framing of an answer about both partitions.
+/// An upper bound on what the buffer reserves for the framing of a response with both partitions.
 const FRAMING: u64 = 1_000;
 
 impl World {
-    /// Holds in every state.
+    /// Checks the invariants that hold in every state.
     pub(crate) fn check(&self) -> Result<(), String> {
         if let Some(text) = &self.violation {
             return Err(text.clone());
@@ -24,7 +24,7 @@ impl World {
         self.check_custody()
     }
 
-    /// I8: where the reader need not send its take, that would change nothing but that it waits.
+    /// Checks I8: if the buffer lets the reader skip sending a take, that take would have had no effect other than to wait.
     fn check_take(&self) -> Result<(), String> {
         if !self.buffer.is_new() || !self.buffer.get().take_would_wait() {
             return Ok(());
@@ -48,7 +48,7 @@ impl World {
         }
     }
 
-    /// I1 as the network sees it: no two requests under way ask for a partition under one epoch.
+    /// Checks I1 from the network's side: no two requests in flight fetch a partition under the same fetch epoch.
     fn check_custody(&self) -> Result<(), String> {
         let lanes = || self.lanes.iter().flatten().map(|actor| actor.get());
         for p in 0..PARTITIONS {
@@ -69,21 +69,22 @@ impl World {
         Ok(())
     }
 
-    /// Only the application, the clock and the ends of long polls are left to happen.
+    /// Whether the system is at rest: only the application, lookups, the clock or the end of a long poll can cause the next
+    /// event.
     pub(crate) fn is_quiescent(&self) -> bool {
         let mut steps = Vec::new();
         self.steps(&mut steps);
         steps
             .iter()
-            .all(|step| matches!(step, Event::GoOn | Event::Found | Event::Committed))
+            .all(|step| matches!(step, Event::Continue | Event::Found | Event::Committed))
             && !self.refresh_wanted
-            && self.leaders_are_told()
+            && self.leaders_are_published()
     }
 
-    /// Holds when nothing more happens by itself.
+    /// Checks the invariants that hold when the system is at rest.
     pub(crate) fn check_at_rest(&self) -> Result<(), String> {
         self.check_tickets()?;
-        if self.elsewhere && self.reader.is_waiting() {
+        if self.has_outside_event && self.reader.is_waiting() {
             return Err(format!(
                 "I8: a poll waits though there is something else to see{}",
                 self.describe()
@@ -95,20 +96,20 @@ impl World {
         Ok(())
     }
 
-    /// I4: every ticket is in the hands of a lane that works on it.
+    /// Checks I4: every live ticket belongs to a lane that is working on it.
     fn check_tickets(&self) -> Result<(), String> {
         for live in &self.tickets {
             let actor = self.lane_at(lane_index(node_of(live.node), live.lane));
             let work = actor.and_then(|actor| actor.work.as_ref());
             let worked_on = match live.place {
                 Place::Session => work.is_some_and(|work| work.ticket == Some(live.id)),
-                // kept for the end of a touch
+                // The planner may hold a ticket until a touch ends.
                 Place::Planner => work.is_some_and(|work| work.ticket.is_none()),
                 Place::ToPlanner | Place::ToBuffer => false,
             };
             if !worked_on {
                 return Err(format!(
-                    "I4: {:?} is live, and nobody works on it ({:?})",
+                    "I4: {:?} is live, and no lane works on it ({:?})",
                     live.id, live.place
                 ));
             }
@@ -116,7 +117,7 @@ impl World {
         Ok(())
     }
 
-    /// I8: a partition is in flight, or the reason that is given is true.
+    /// Checks I8: a partition is in flight, or the buffer's reason why it is not is true.
     fn check_liveness(&self, p: usize) -> Result<(), String> {
         let Some(entry) = self.table.entries[p] else {
             return Ok(());
@@ -127,7 +128,8 @@ impl World {
         let node = self.logs.leaders[p];
         let [session, quick] = Lane::ALL.map(|lane| self.lane_at(lane_index(node, lane)));
         let busy = |lane: Option<&crate::lane::LaneActor>| lane.is_some_and(|lane| lane.is_busy());
-        let rests = |lane: Option<&crate::lane::LaneActor>| lane.is_some_and(|lane| lane.rests());
+        let is_backing_off =
+            |lane: Option<&crate::lane::LaneActor>| lane.is_some_and(|lane| lane.is_backing_off());
         let true_reason = match reason {
             Reason::InFlight => self.lanes.iter().flatten().any(|actor| {
                 let ask = actor.get().ask(p);
@@ -139,22 +141,22 @@ impl World {
                 looked_up || self.committed.iter().any(|&(id, _)| id == entry.id)
             }
             Reason::Validation => self.lookups.iter().any(|&(id, ..)| id == entry.id),
-            Reason::Backoff => self.troubled[p] && self.buffer.get().poll_timeout().is_some(),
+            Reason::Backoff => self.last_failed[p] && self.buffer.get().poll_timeout().is_some(),
             Reason::Credit => {
                 let other_is = (0..PARTITIONS)
                     .any(|other| self.logs.leaders[other] == node && self.is_at_credit(other));
-                self.is_at_credit(p) || (other_is && (busy(quick) || rests(quick)))
+                self.is_at_credit(p) || (other_is && (busy(quick) || is_backing_off(quick)))
             }
             Reason::Budget => self.memory_is_short(),
             Reason::NextRequest => busy(session) || busy(quick),
-            // After an error it is tried on lane 2 alone. A node with both lanes in use was not offered since it became
-            // the leader.
+            // After an error, a partition is retried on lane 2 only. A node with both lanes in use has not been offered since it
+            // became the leader.
             Reason::NoNode => {
-                rests(session)
-                    || (self.troubled[p] && rests(quick))
-                    || (busy(session) && (busy(quick) || rests(quick)))
+                is_backing_off(session)
+                    || (self.last_failed[p] && is_backing_off(quick))
+                    || (busy(session) && (busy(quick) || is_backing_off(quick)))
             }
-            // no batch is bad here
+            // The other reasons cannot apply, because this model has no invalid batches.
             _ => false,
         };
         if !true_reason {
@@ -163,8 +165,8 @@ impl World {
                 self.describe()
             ));
         }
-        let hurried = self.owed[p] && reason == Reason::NextRequest;
-        if hurried && !busy(quick) && !rests(quick) && !rests(session) {
+        let hurried = self.newly_fetchable[p] && reason == Reason::NextRequest;
+        if hurried && !busy(quick) && !is_backing_off(quick) && !is_backing_off(session) {
             return Err(format!(
                 "I8: partition {p} became fetchable and waits for lane 1, with lane 2 idle{}",
                 self.describe()
@@ -172,10 +174,10 @@ impl World {
         }
         let work = session.and_then(|lane| lane.work.as_ref());
         let polls = work.is_some_and(|work| work.is_long_poll) && !self.left_to_lane_1[p];
-        // what it waits for would be long in coming
-        let out_for_long = work.is_some_and(|work| work.out_for_long);
-        let waits = reason == Reason::NextRequest && (polls || out_for_long);
-        if waits && !busy(quick) && !rests(quick) {
+        // Lane 1's request may take long, so the partition must not wait for it.
+        let has_extended_wait = work.is_some_and(|work| work.has_extended_wait);
+        let waits = reason == Reason::NextRequest && (polls || has_extended_wait);
+        if waits && !busy(quick) && !is_backing_off(quick) {
             return Err(format!(
                 "I8: partition {p} waits for the end of a long poll that does not name it, with lane 2 idle{}",
                 self.describe()
@@ -184,7 +186,8 @@ impl World {
         Ok(())
     }
 
-    /// There is less than any request would ask for or than a discarded response needs, or a reply waits for some.
+    /// Whether the free memory is too small for any request or for the retry of a discarded response, or a response waits for
+    /// memory.
     fn memory_is_short(&self) -> bool {
         let limit = self.frame.scenario.memory;
         let free = limit.saturating_sub(self.buffer.get().memory_used());
@@ -200,7 +203,7 @@ impl World {
         waits || holds_room || free < limit / 2 + FRAMING
     }
 
-    /// What is buffered and not leased leaves no room for one more full fetch below the limit of read-ahead.
+    /// Whether the partition's buffered, unleased records leave no room in its credit for another full fetch.
     fn is_at_credit(&self, p: usize) -> bool {
         let Some(entry) = self.table.entries[p].filter(|entry| !entry.paused) else {
             return false;
@@ -214,11 +217,11 @@ impl World {
         buffered > reduced.unwrap_or(self.frame.scenario.partition_max.into())
     }
 
-    /// Every record of the assigned partitions that are not paused was given to the application.
-    pub(crate) fn all_is_given(&self) -> bool {
+    /// Whether the application has received every record of the assigned partitions that are not paused.
+    pub(crate) fn all_is_delivered(&self) -> bool {
         (0..PARTITIONS).all(|p| {
             self.table.entries[p]
-                .is_none_or(|entry| entry.paused || entry.given == Some(self.logs.end(p)))
+                .is_none_or(|entry| entry.paused || entry.next_offset == Some(self.logs.end(p)))
         })
     }
 }

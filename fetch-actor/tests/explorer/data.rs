@@ -1,25 +1,25 @@
-//! Records that say when they are gone, as the slices of a reply do.
+//! Model records that report when they are dropped, as the slices of a real response do.
 //!
-//! A reply's memory comes back when the last of its partitions' records is dropped, wherever that happens: in a queue, in a
-//! lease, in a message. Drops count only inside [`recorded`]: a state that the search gives up drops nothing.
+//! A response's memory is released when the last of its partitions' records is dropped, whether in a queue, a lease or a message.
+//! Drops count only while [`record`] is on, so discarding a state of the search releases nothing.
 
 use std::cell::RefCell;
 
 use buffer_actor::FetchEpoch;
 
-/// The records of one partition of one reply.
+/// The records of one partition in one response.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Data {
     pub(crate) partition: usize,
-    /// Which reply they share memory with.
+    /// The number of the response whose memory the records share.
     pub(crate) reply: u64,
     pub(crate) bytes: u32,
-    /// Under which epoch and at which offset they were asked for.
+    /// The fetch epoch of the request. `requested` is its fetch offset.
     pub(crate) epoch: FetchEpoch,
-    pub(crate) asked: i64,
-    /// The offsets that there are: from here
+    pub(crate) requested: i64,
+    /// The first offset of the records.
     pub(crate) first: i64,
-    /// to before here.
+    /// The offset after the last record.
     pub(crate) next: i64,
 }
 
@@ -49,17 +49,17 @@ impl Drop for Data {
     }
 }
 
-/// Turns recording on or off. What was recorded and not collected is forgotten.
+/// Turns the recording of drops on or off, and discards those that were not collected.
 pub(crate) fn record(on: bool) {
     DROPPED.set(on.then(Vec::new));
 }
 
-/// What was dropped since the last call.
+/// Returns the drops since the last call.
 pub(crate) fn collect() -> Vec<Dropped> {
     DROPPED.with_borrow_mut(|dropped| dropped.as_mut().map(std::mem::take).unwrap_or_default())
 }
 
-/// What memory a reply holds, and how many partitions' records keep it.
+/// The memory of one response, and the number of partitions whose records keep it alive.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Held {
     pub(crate) reply: u64,

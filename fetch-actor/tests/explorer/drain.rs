@@ -1,18 +1,18 @@
-//! From a state on, nothing disturbs any more: whatever can happen happens, in turn, and time passes when nothing else does.
-//! Then every record must reach the application within a bounded number of steps, and in the end nothing may be left over.
-//! That is what finds lost wake-ups and deadlocks.
+//! The progress check, which finds lost wake-ups and deadlocks. It *drains* a state: no further faults occur, the enabled events
+//! run in turn, and time passes when nothing else can happen. Every record must then reach the application within a bounded
+//! number of steps, and nothing may be left after the consumer closes.
 
 use crate::broker::PARTITIONS;
 use crate::events::{Allowances, Event};
 use crate::world::World;
 
-/// More than any drain of a healthy world takes, many times over.
+/// The limit on rounds, many times what a correct system needs.
 const ROUNDS: usize = 400;
-/// Deadlines that may have to pass: pauses, waits for memory, touches.
+/// The limit on how often time may pass, for backoffs, waits for memory and touches.
 const WAITS: usize = 60;
 
 impl World {
-    /// Runs to the end, on a copy.
+    /// Drains a copy of this state.
     pub(crate) fn check_progress(&self) -> Result<(), String> {
         let mut world = self.clone();
         world.left = Allowances::ALL;
@@ -21,8 +21,8 @@ impl World {
     }
 
     fn drain(&mut self) -> Result<(), String> {
-        self.say(|| "--- from here on nothing disturbs".into());
-        self.deliver_all("records are not given")?;
+        self.log(|| "--- the drain begins".into());
+        self.deliver_all("records are not delivered")?;
         let paused: Vec<usize> = (0..PARTITIONS)
             .filter(|&p| self.table.entries[p].is_some_and(|entry| entry.paused))
             .collect();
@@ -30,7 +30,7 @@ impl World {
             for p in paused {
                 self.step(Event::Resume(p));
             }
-            self.deliver_all("records are not given after a resume")?;
+            self.deliver_all("records are not delivered after a resume")?;
         }
         self.end()
     }
@@ -41,7 +41,7 @@ impl World {
             if self.round()? {
                 continue;
             }
-            if self.all_is_given() {
+            if self.all_is_delivered() {
                 return Ok(());
             }
             if !self.let_time_pass(&mut waits)? {
@@ -56,13 +56,13 @@ impl World {
         self.check()
     }
 
-    /// Everybody has a turn. Returns whether anything happened but empty polls.
+    /// Runs each enabled event once. Returns whether anything other than an empty poll happened.
     fn round(&mut self) -> Result<bool, String> {
         let mut events = Vec::new();
         self.steps(&mut events);
         self.timers(&mut events);
         if !self.reader.kept.is_empty() {
-            events.push(Event::LetGo);
+            events.push(Event::DropRecords);
         }
         if self.refresh_wanted {
             events.push(Event::Snapshot);
@@ -70,34 +70,34 @@ impl World {
         if self.reader.poll.is_none() {
             events.push(Event::Poll);
         }
-        let before = self.given();
+        let before = self.next_offset();
         let mut happened = false;
         for event in events {
-            // what came before may have taken its reason away
-            if event == Event::Poll || self.still_may(event) {
+            // An earlier event of this round may have disabled this one.
+            if event == Event::Poll || self.is_still_enabled(event) {
                 self.go(event)?;
                 happened |= event != Event::Poll;
             }
         }
-        Ok(happened || self.given() != before || !self.to_buffer.is_empty())
+        Ok(happened || self.next_offset() != before || !self.to_buffer.is_empty())
     }
 
-    fn still_may(&self, event: Event) -> bool {
+    fn is_still_enabled(&self, event: Event) -> bool {
         let mut events = Vec::new();
         self.steps(&mut events);
         self.timers(&mut events);
         match event {
-            Event::LetGo => !self.reader.kept.is_empty(),
+            Event::DropRecords => !self.reader.kept.is_empty(),
             Event::Snapshot => self.refresh_wanted,
             _ => events.contains(&event),
         }
     }
 
-    fn given(&self) -> [Option<i64>; PARTITIONS] {
-        self.table.entries.map(|entry| entry?.given)
+    fn next_offset(&self) -> [Option<i64>; PARTITIONS] {
+        self.table.entries.map(|entry| entry?.next_offset)
     }
 
-    /// Long polls end; if there are none, the next deadline comes.
+    /// Expires the long polls, or advances to the next deadline if there are none. Every eighth call prefers the deadline.
     fn let_time_pass(&mut self, waits: &mut usize) -> Result<bool, String> {
         *waits += 1;
         if *waits > WAITS {
@@ -119,7 +119,7 @@ impl World {
         Ok(!polling.is_empty())
     }
 
-    /// The consumer is closed: nothing may be left of it (I4).
+    /// Closes the consumer and checks that no memory or ticket is left (I4).
     fn end(&mut self) -> Result<(), String> {
         for p in 0..PARTITIONS {
             if self.table.entries[p].is_some() {
@@ -137,7 +137,7 @@ impl World {
                 }
             }
         }
-        // a message of any kind makes the buffer look at what was released
+        // Any message makes the buffer account for released memory.
         self.go(Event::Cancel)?;
         self.buffer(|_, _, _| ());
         let used = self.buffer.get().memory_used();

@@ -1,4 +1,4 @@
-//! What may happen, and what it does.
+//! The events that can occur in the model, when each is enabled, and what it does.
 
 use buffer_actor::{CommittedOffset, EpochAnswer, EpochEnd, ResetTo, Sought, Start};
 
@@ -8,67 +8,67 @@ use crate::lane::{Wire, lane_of};
 use crate::notes::Seen;
 use crate::world::{World, node_id};
 
-/// The partition of which the group committed something, by its slot, and where; of the other one it committed nothing.
+/// The slot and the offset of the one partition for which the group has a committed offset.
 const COMMITTED: (usize, i64) = (0, 1);
 
-/// One step of the world.
+/// One step of the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Event {
-    /// The buffer looks at the first message in its mailbox.
+    /// The buffer handles the first message in its mailbox.
     Buffer,
-    /// The planner does.
+    /// The planner handles the first message in its mailbox.
     Planner,
-    /// A connection opens, a request arrives, an answer comes, a body is read.
+    /// A connection advances: it opens, its request reaches the broker, its response arrives, or the body is read.
     Wire(usize),
     /// A long poll ends without data.
     Expire(usize),
     /// A connection is lost.
     Lose(usize),
-    /// A position that was looked up is found.
+    /// A lookup of a position or an epoch's end offset completes.
     Found,
-    /// The coordinator tells what was committed.
+    /// The coordinator returns a committed offset.
     Committed,
     /// The application polls.
     Poll,
-    /// The poll that waits goes on with the answer that came.
-    GoOn,
-    /// The poll that waits is given up by its caller.
+    /// A waiting poll continues with the buffer's response.
+    Continue,
+    /// The caller cancels a waiting poll.
     Cancel,
-    /// Something comes up that is not in the buffer: a poll that waits ends, or looks.
+    /// Something outside the buffer needs the application's attention, so a waiting poll is woken.
     Wake,
-    /// The application lets go of records that it kept.
-    LetGo,
-    /// Back to the first offset, to the next one, or to the end.
+    /// The application drops records that it had kept.
+    DropRecords,
+    /// The application seeks the partition to this target.
     Seek(usize, Target),
     Pause(usize),
     Resume(usize),
     Revoke(usize),
     Assign(usize),
     Produce(usize),
-    /// The other node leads the partition from now on.
+    /// The other node becomes the partition's leader.
     Move(usize),
-    /// Metadata tells the planner who leads.
+    /// The planner receives a snapshot with the current leaders.
     Snapshot,
-    /// Metadata tells the planner that nobody leads the partition for now.
+    /// The planner receives a snapshot in which the partition has no leader.
     Elect(usize),
-    /// The node gives the slot of the session away.
+    /// The node evicts its fetch sessions.
     Evict(usize),
-    /// The node has no slot for the next newcomer.
+    /// The node will refuse the next attempt to create a session.
     Refuse(usize),
-    /// Time passes up to the next deadline.
+    /// The clock advances to the next deadline.
     Time,
-    /// A timer fires: of the buffer, of the planner, of a lane.
+    /// A timer of the buffer, the planner or a lane fires.
     Fire(Timer),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Target {
     Begin,
-    /// Where the application is anyhow.
+    /// The application's current position.
     Here,
-    /// So many records ahead, which may be buffered.
+    /// This many records ahead, which may already be buffered.
     Ahead(u8),
-    /// Looked up.
+    /// The start of the log, which needs a lookup.
     Earliest,
 }
 
@@ -79,7 +79,7 @@ pub(crate) enum Timer {
     Lane(usize),
 }
 
-/// Of what there is only so much in a search.
+/// A kind of event that a scenario allows only a limited number of times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Allowance {
     Poll,
@@ -105,12 +105,12 @@ pub(crate) enum Allowance {
 
 const KINDS: usize = 19;
 
-/// How much of each is left.
+/// How many events of each kind are still allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Allowances(pub(crate) [u8; KINDS]);
 
 impl Allowances {
-    /// No bounds.
+    /// The maximum of every kind, which is in effect unlimited.
     pub(crate) const ALL: Self = Self([u8::MAX; KINDS]);
 
     pub(crate) const fn of<const N: usize>(list: [(Allowance, u8); N]) -> Self {
@@ -129,7 +129,7 @@ impl Allowances {
 }
 
 impl Event {
-    /// The kind, for counting.
+    /// Returns the name under which the event is counted.
     pub(crate) const fn kind(self) -> &'static str {
         match self {
             Self::Buffer => "buffer",
@@ -140,10 +140,10 @@ impl Event {
             Self::Found => "position found",
             Self::Committed => "committed position found",
             Self::Poll => "poll",
-            Self::GoOn => "poll goes on",
+            Self::Continue => "poll continues",
             Self::Cancel => "poll cancelled",
             Self::Wake => "reader woken",
-            Self::LetGo => "records let go",
+            Self::DropRecords => "records dropped",
             Self::Seek(..) => "seek",
             Self::Pause(_) => "pause",
             Self::Resume(_) => "resume",
@@ -168,8 +168,8 @@ impl Event {
             | Self::Expire(_)
             | Self::Found
             | Self::Committed
-            | Self::GoOn
-            | Self::LetGo => return None,
+            | Self::Continue
+            | Self::DropRecords => return None,
             Self::Lose(_) => Allowance::Lose,
             Self::Poll => Allowance::Poll,
             Self::Cancel => Allowance::Cancel,
@@ -194,7 +194,7 @@ impl Event {
 }
 
 impl World {
-    /// What may happen now within the allowances.
+    /// Returns the events that can occur now, within the allowances.
     pub(crate) fn enabled(&self) -> Vec<Event> {
         let mut events = Vec::with_capacity(16);
         let left = &self.left;
@@ -214,13 +214,13 @@ impl World {
             events.push(Event::Wake);
         }
         if !self.reader.kept.is_empty() {
-            events.push(Event::LetGo);
+            events.push(Event::DropRecords);
         }
         for p in 0..PARTITIONS {
-            self.of_partition(p, &mut events);
+            self.partition_events(p, &mut events);
         }
-        let told = self.leaders_are_told();
-        if left.has(Allowance::Snapshot) && (self.refresh_wanted || !told) {
+        let is_current = self.leaders_are_published();
+        if left.has(Allowance::Snapshot) && (self.refresh_wanted || !is_current) {
             events.push(Event::Snapshot);
         }
         for (node, broker) in self.brokers.iter().enumerate() {
@@ -250,7 +250,7 @@ impl World {
         events
     }
 
-    /// What happens by itself, sooner or later.
+    /// Appends the events that eventually occur without outside input.
     pub(crate) fn steps(&self, events: &mut Vec<Event>) {
         if !self.to_buffer.is_empty() {
             events.push(Event::Buffer);
@@ -269,25 +269,29 @@ impl World {
         if !self.committed.is_empty() {
             events.push(Event::Committed);
         }
-        if self.reader.may_go_on() {
-            events.push(Event::GoOn);
+        if self.reader.can_continue() {
+            events.push(Event::Continue);
         }
     }
 
-    fn of_partition(&self, p: usize, events: &mut Vec<Event>) {
+    fn partition_events(&self, p: usize, events: &mut Vec<Event>) {
         let left = &self.left;
         match &self.table.entries[p] {
             Some(entry) => {
                 if left.has(Allowance::Seek) {
                     events.push(Event::Seek(p, Target::Begin));
-                    if entry.given.is_some_and(|given| given != 0) {
+                    if entry
+                        .next_offset
+                        .is_some_and(|next_offset| next_offset != 0)
+                    {
                         events.push(Event::Seek(p, Target::Here));
                     }
                 }
                 if left.has(Allowance::Skip)
-                    && let Some(given) = entry.given
+                    && let Some(next_offset) = entry.next_offset
                 {
-                    let steps = (1..=2).filter(|&step| given + i64::from(step) < self.logs.end(p));
+                    let steps =
+                        (1..=2).filter(|&step| next_offset + i64::from(step) < self.logs.end(p));
                     events.extend(steps.map(|step| Event::Seek(p, Target::Ahead(step))));
                 }
                 if left.has(Allowance::LookUp) {
@@ -318,12 +322,12 @@ impl World {
         if left.has(Allowance::Move) {
             events.push(Event::Move(p));
         }
-        if left.has(Allowance::Elect) && self.told_leaders[p].is_some() {
+        if left.has(Allowance::Elect) && self.published_leaders[p].is_some() {
             events.push(Event::Elect(p));
         }
     }
 
-    /// Timers whose time has come.
+    /// Appends the timers that are due.
     pub(crate) fn timers(&self, events: &mut Vec<Event>) {
         let due = |at: Option<std::time::Instant>| at.is_some_and(|at| at <= self.now);
         if due(self.buffer.get().poll_timeout()) {
@@ -342,7 +346,7 @@ impl World {
         }
     }
 
-    /// The next moment at which something is to be done, if none is due now.
+    /// Returns the next deadline, or `None` if one is already due.
     pub(crate) fn next_deadline(&self) -> Option<std::time::Instant> {
         let lanes = (0..4).filter_map(|index| self.lane_at(index)?.deadline());
         let next = [
@@ -356,7 +360,7 @@ impl World {
         (next > self.now).then_some(next)
     }
 
-    /// Lets all happen that happens by itself.
+    /// Runs the events that need no outside input until none is left.
     pub(crate) fn settle(&mut self) {
         loop {
             let mut steps = Vec::new();
@@ -368,19 +372,19 @@ impl World {
         }
     }
 
-    /// Lets it happen.
+    /// Runs one event and charges it to its allowance.
     pub(crate) fn step(&mut self, event: Event) {
-        self.say(|| format!("* {event:?}"));
+        self.log(|| format!("* {event:?}"));
         if let Some(allowance) = event.allowance() {
             self.spend(allowance);
         }
         data::record(true);
-        self.happen(event);
+        self.apply(event);
         self.notice_drops();
         data::record(false);
     }
 
-    fn happen(&mut self, event: Event) {
+    fn apply(&mut self, event: Event) {
         match event {
             Event::Buffer => self.deliver_to_buffer(),
             Event::Planner => self.deliver_to_planner(),
@@ -392,7 +396,7 @@ impl World {
                 self.buffer(|machine, now, effects| match sought {
                     Sought::End(_) => machine.position_found([(id, epoch, 0)], effects),
                     Sought::EpochEnd(leader_epoch) => {
-                        // no log here loses anything
+                        // The model's logs are never truncated.
                         let end = EpochAnswer::Ends(EpochEnd {
                             leader_epoch,
                             offset: i64::MAX,
@@ -413,15 +417,15 @@ impl World {
             }
             Event::Poll => {
                 self.reader.begin(&self.table);
-                self.go_on();
+                self.continue_poll();
             }
-            Event::GoOn => self.go_on(),
+            Event::Continue => self.continue_poll(),
             Event::Wake => {
-                self.elsewhere = true;
+                self.has_outside_event = true;
                 self.buffer(|machine, _, effects| machine.wake_reader(effects));
             }
             Event::Cancel => self.reader.poll = None,
-            Event::LetGo => drop(self.reader.kept.remove(0)),
+            Event::DropRecords => drop(self.reader.kept.remove(0)),
             Event::Seek(p, target) => self.seek(p, target),
             Event::Pause(p) => self.pause(p, true),
             Event::Resume(p) => self.pause(p, false),
@@ -457,18 +461,18 @@ impl World {
         }
     }
 
-    fn go_on(&mut self) {
+    fn continue_poll(&mut self) {
         let scenario = &self.frame.scenario;
         let (records, keeps) = (scenario.poll_records, scenario.keeps);
         let mut takes = Vec::new();
         let run = self.reader.run(&mut self.table, records, keeps, &mut takes);
-        // wherever it got to, it looked before
-        self.elsewhere = false;
+        // However far the poll got, it first checked for events outside the buffer.
+        self.has_outside_event = false;
         for take in takes {
             self.send_take(take);
         }
         match run {
-            Ok(Some(count)) => self.say(|| format!("the poll gives {count} records")),
+            Ok(Some(count)) => self.log(|| format!("the poll returns {count} records")),
             Ok(None) => {}
             Err(text) => self.violated(text),
         }
@@ -476,7 +480,7 @@ impl World {
 
     fn seek(&mut self, p: usize, target: Target) {
         let name = self.frame.name(p).clone();
-        let here = self.table.entries[p].and_then(|entry| entry.given);
+        let here = self.table.entries[p].and_then(|entry| entry.next_offset);
         let leased = match target {
             Target::Ahead(_) => self.reader.lease_of(p).cloned(),
             _ => None,
@@ -491,7 +495,7 @@ impl World {
             held.parts += 1;
             self.alive[p] += u64::from(leased.data.bytes);
         }
-        let fetch_state = (self.owed[p], self.troubled[p]);
+        let fetch_state = (self.newly_fetchable[p], self.last_failed[p]);
         let fetched_since = self.table.entries[p].map(|entry| entry.fetched_since);
         let mut skipped = false;
         let sought = self.buffer(|machine, now, effects| match target {
@@ -511,7 +515,7 @@ impl World {
         if skipped && let Some((entry, since)) = self.table.entries[p].as_mut().zip(fetched_since) {
             // Fetching continues as if there had been no seek.
             self.notes.see(Seen::Skipped);
-            (self.owed[p], self.troubled[p]) = fetch_state;
+            (self.newly_fetchable[p], self.last_failed[p]) = fetch_state;
             entry.fetched_since = since;
         }
         if let Err(error) = sought {
@@ -536,7 +540,7 @@ impl World {
         self.assign(starts);
     }
 
-    /// Says in which state the lanes are.
+    /// Describes the lanes, partitions, mailboxes and reader, for a violation report.
     pub(crate) fn describe(&self) -> String {
         let mut text = String::new();
         for index in 0..4 {

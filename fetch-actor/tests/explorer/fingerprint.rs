@@ -1,19 +1,18 @@
-//! What makes two states the same.
+//! Hashes states so that equivalent ones have the same fingerprint.
 //!
-//! Machines name things by counters that only rise: tickets, epochs, plans, request numbers. Two states that differ in nothing
-//! but how far these have come behave alike, since a machine only compares them and takes the next. So a fingerprint does not see
-//! the numbers but their order: equal stays equal, less stays less. That is what makes a long poll that expires and is sent
-//! again lead back to a state that was seen.
+//! The machines identify tickets, epochs, plans and requests by increasing counters, which they only compare and increment. Two
+//! states that differ only in how far the counters have advanced therefore behave alike. So a fingerprint hashes the order of the
+//! counters, not their values. As a result, a long poll that expires and is sent again leads back to a visited state.
 //!
-//! Counters are told from other numbers by their size: [`World`](crate::world::World) chooses sizes in bytes, durations and
-//! node ids of at least [`COUNTERS`], or 0. (Arrays of integers are hashed as bytes, so counters in them would count as they
-//! are; there are none.)
+//! Counters are distinguished from other numbers by their magnitude: [`World`](crate::world::World) chooses byte sizes, durations
+//! and node ids that are 0 or at least [`COUNTERS`]. Integer arrays are hashed as bytes, so a counter in one would be hashed by
+//! value; the model has no such array.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
-/// A `u64` or `i32` from 1 up to this is a counter.
+/// A `u64` or `i32` from 1 to below this bound is treated as a counter.
 pub(crate) const COUNTERS: u64 = 1 << 16;
 
 const COUNTER_64: u64 = 1 << 63;
@@ -67,7 +66,7 @@ impl<T: Clone + Hash> Shared<T> {
         &mut part.value
     }
 
-    /// Whether this was not asked since it changed, in this state or in one that it was copied to.
+    /// Returns true on the first call after a change. The copies of a state that share this part also share that one call.
     pub(crate) fn is_new(&self) -> bool {
         !self.0.is_known.replace(true)
     }
@@ -81,10 +80,10 @@ impl<T: Clone + Hash> Shared<T> {
     }
 }
 
-/// What a part of a state is made of. Copies of the part share it, so what most states have in common is hashed once.
+/// The hashed contents of a part of a state. Copies of the part share it, so what most states have in common is hashed once.
 #[derive(Debug)]
 struct Tape {
-    /// Of all that is no counter, and of where the counters are.
+    /// The hash of everything but the counters' values, including the counters' positions.
     plain: u64,
     counters: Vec<u64>,
 }
@@ -165,11 +164,11 @@ impl Hasher for Tape {
     }
 }
 
-/// Which counters a state has, and the place of each in their order.
+/// The set of counters in a state, and the rank of each.
 struct Ranks {
     bits: Vec<u64>,
     before: Vec<u32>,
-    /// Words from here on are zero. Few counters come far, and this is done for every state.
+    /// The words from this index on are zero. Skipping them matters, because counters stay small and every state is ranked.
     end: usize,
 }
 
@@ -188,7 +187,7 @@ impl Ranks {
         self.end = 0;
     }
 
-    fn note(&mut self, counter: u64) {
+    fn insert(&mut self, counter: u64) {
         let word = (counter / 64) as usize;
         self.bits[word] |= 1 << (counter % 64);
         self.end = self.end.max(word + 1);
@@ -242,9 +241,9 @@ impl<'a> Fingerprint<'a> {
             narrow.clear();
             for counter in tapes().flat_map(|tape| &tape.counters) {
                 if counter & COUNTER_64 != 0 {
-                    wide.note(counter & PLAIN);
+                    wide.insert(counter & PLAIN);
                 } else {
-                    narrow.note(counter & PLAIN);
+                    narrow.insert(counter & PLAIN);
                 }
             }
             wide.count();
@@ -266,7 +265,7 @@ impl<'a> Fingerprint<'a> {
     }
 }
 
-/// One round: a 64 by 64 bit multiply, both halves folded.
+/// Mixes one word into the hash with a 64 by 64 bit multiplication whose halves are folded.
 fn mix(sum: u64, word: u64) -> u64 {
     let product =
         u128::from(sum ^ 0xa076_1d64_78bd_642f) * u128::from(word ^ 0xe703_7ed1_a0b4_28db);
@@ -284,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn counters_count_by_their_order_alone() {
+    fn fingerprint_depends_only_on_the_order_of_counters() {
         assert_eq!(print(&(3u64, 9u64, 3u64)), print(&(10u64, 11u64, 10u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(9u64, 3u64, 9u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(3u64, 9u64, 9u64)));
@@ -292,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_counts_as_it_is() {
+    fn fingerprint_depends_on_the_values_of_non_counters() {
         assert_ne!(print(&70_000u64), print(&70_001u64));
         assert_ne!(print(&0u64), print(&1u64));
         assert_ne!(print(&1i64), print(&2i64));

@@ -1,5 +1,5 @@
-//! The pattern of KAFKA-17182: an application that takes few records a poll, and responses that land while the next request is
-//! being made. Over thousands of responses no partition may leave its session, and no session may end.
+//! Reproduces the pattern of KAFKA-17182: the application takes few records per poll, and responses arrive while the next request
+//! is being built. Over thousands of responses, no partition may leave its session and no session may end.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use crate::world::World;
 
 const RESPONSES: u64 = 3_000;
 
-/// Lets everybody do something in an order that differs from turn to turn. One partition is busy, though never so busy that
-/// read-ahead ends, the other has a batch now and then.
+/// Runs the enabled events in a pseudo-random order. One partition is busy, but never so busy that it exhausts its credit. The
+/// other gets a batch occasionally.
 fn run(policy: Policy, leaders: [usize; 2]) -> World {
     let scenario = Scenario {
         policy,
@@ -43,8 +43,10 @@ fn run(policy: Policy, leaders: [usize; 2]) -> World {
             }
         }
         for (p, now_and_then) in [(0, true), (1, random >> 60 == 0)] {
-            let given = world.table.entries[p].and_then(|entry| entry.given);
-            if now_and_then && given.is_some_and(|given| world.logs.end(p) - given < 12) {
+            let next_offset = world.table.entries[p].and_then(|entry| entry.next_offset);
+            if now_and_then
+                && next_offset.is_some_and(|next_offset| world.logs.end(p) - next_offset < 12)
+            {
                 events.push(Event::Produce(p));
             }
         }
@@ -67,7 +69,7 @@ fn f011_b056_no_partition_leaves_its_session_while_the_application_is_slow() {
         for node in leaders {
             assert_eq!(world.brokers[node].begun, 1, "one session for all of it");
             let quick = lane_index(node, Lane::Quick);
-            assert!(world.lanes[quick].is_none(), "nothing was in a hurry");
+            assert!(world.lanes[quick].is_none(), "lane 2 was never needed");
         }
         let ahead = world.notes.times(Seen::Ahead);
         assert!(ahead > RESPONSES / 2, "only {ahead} requests ran ahead");
@@ -75,7 +77,7 @@ fn f011_b056_no_partition_leaves_its_session_while_the_application_is_slow() {
 }
 
 #[test]
-fn omitting_buffered_partitions_as_java_did_makes_them_leave() {
+fn omitting_buffered_partitions_as_java_did_removes_them_from_the_session() {
     let world = run(Policy::OmitBuffered, [0, 0]);
     let left = world.notes.times(Seen::Forgotten);
     assert!(left > RESPONSES / 4, "only {left} times");

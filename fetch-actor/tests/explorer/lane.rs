@@ -1,4 +1,4 @@
-//! A lane: the real session machine and the connection it speaks over.
+//! A lane of the model: the real session machine and a simulated connection.
 
 use std::time::Instant;
 
@@ -8,47 +8,48 @@ use session_actor::machine::{Request, SessionConfig, SessionMachine};
 
 use crate::broker::{PARTITIONS, Pending, Reply};
 
-/// Bytes of an answer besides records: a fixed part and one for each partition. Less than what the buffer reserves for it.
-const ANSWER: u64 = 100;
-const ANSWER_PART: u64 = 60;
+/// The bytes of a response other than records: a fixed part, and one part per partition. Their sum is less than the buffer
+/// reserves.
+const RESPONSE_OVERHEAD: u64 = 100;
+const PARTITION_OVERHEAD: u64 = 60;
 
-/// Where the connection and the one request on it are.
+/// The state of the connection and of the one request on it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Wire {
     Closed,
     Connecting,
     Open,
-    /// A request on its way.
+    /// A request is in transit.
     Request(Request),
     /// The broker waits for data.
     Polling(Pending),
-    /// An answer on its way.
-    Answer(Reply),
-    /// Its length was told.
+    /// A response is in transit.
+    Response(Reply),
+    /// The session has received the response's length, but not its body.
     Body(Reply, Body),
 }
 
-/// What the session does about a body.
+/// What the session does with a response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Body {
-    /// Nothing yet: it waits for memory.
+    /// The session waits for memory before it decides.
     Waits,
     Read,
     Skip,
 }
 
-/// What the request in flight asks for.
+/// The contents of the request in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Work {
-    /// `None`: a touch.
+    /// The grant's ticket, or `None` for a touch.
     pub(crate) ticket: Option<TicketId>,
-    /// By partition.
+    /// The granted entry of each partition.
     pub(crate) asks: [Option<Ask>; PARTITIONS],
-    /// Partitions that the request may leave out or forget, for a reason that I5 allows.
+    /// The partitions that I5 allows the request to omit or forget.
     pub(crate) excused: [bool; PARTITIONS],
     pub(crate) is_long_poll: bool,
-    /// The broker may keep it for longer than `fetch.max.wait.ms`.
-    pub(crate) out_for_long: bool,
+    /// Whether the broker may hold the request for longer than `fetch.max.wait.ms`.
+    pub(crate) has_extended_wait: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -67,17 +68,17 @@ impl LaneActor {
         }
     }
 
-    /// Has a request or a touch in the making, out, or being answered.
+    /// Whether the lane has a request or a touch that has not completed.
     pub(crate) const fn is_busy(&self) -> bool {
         self.work.is_some()
     }
 
-    /// Is in a pause: after a failure, or throttled.
-    pub(crate) fn rests(&self) -> bool {
+    /// Whether the lane is waiting out a backoff or a throttle time.
+    pub(crate) fn is_backing_off(&self) -> bool {
         self.work.is_none() && self.machine.poll_timeout().is_some()
     }
 
-    /// Nothing happens on it unless the broker, the clock or the buffer does something.
+    /// Whether the lane can advance only after an action of the broker, the clock or the buffer.
     pub(crate) const fn is_quiet(&self) -> bool {
         matches!(
             self.wire,
@@ -85,7 +86,7 @@ impl LaneActor {
         )
     }
 
-    /// What it asks of a partition; nothing if it only parks it.
+    /// Returns what the request fetches of a partition, or `None` if the partition is absent or parked.
     pub(crate) fn ask(&self, partition: usize) -> Option<&Ask> {
         let work = self.work.as_ref()?;
         work.asks[partition].as_ref().filter(|ask| !ask.parked)
@@ -96,12 +97,12 @@ impl LaneActor {
     }
 }
 
-pub(crate) fn answer_length(reply: &Reply) -> u64 {
+pub(crate) fn response_length(reply: &Reply) -> u64 {
     let records: u64 = reply.parts.iter().map(|part| u64::from(part.bytes)).sum();
-    ANSWER + ANSWER_PART * reply.parts.len() as u64 + records
+    RESPONSE_OVERHEAD + PARTITION_OVERHEAD * reply.parts.len() as u64 + records
 }
 
-/// Lanes by index: both of the first node, then both of the second.
+/// Returns a lane's index: 0 and 1 for the first node, 2 and 3 for the second.
 pub(crate) const fn lane_index(node: usize, lane: Lane) -> usize {
     node * 2 + lane as usize
 }

@@ -1,5 +1,6 @@
-//! All interleavings of the data path, within bounds (design, "The race", invariants I1 to I9): the real machines of buffer,
-//! planner and sessions against brokers, connections and an application that do whatever they may at any moment.
+//! A bounded model checker for the data path. It runs the real machines of the buffer, the planner and the sessions against
+//! simulated brokers, connections and an application, in every interleaving. It checks the invariants I1 to I9 of
+//! `ARCHITECTURE.md`.
 
 mod actors;
 mod broker;
@@ -28,9 +29,9 @@ use crate::report::Report;
 use crate::scenario::{ALL, Scenario, WIDE};
 use crate::search::Search;
 
-/// Distinct states that the bounded searches visit between them, at least.
+/// The minimum number of distinct states that the bounded searches must visit in total.
 const STATES: usize = 1_000_000;
-/// Every kind of event there is.
+/// The number of kinds of event.
 const EVENTS: usize = 25;
 
 /// Searches each scenario, two at a time.
@@ -84,10 +85,10 @@ fn every_interleaving_within_the_bounds_keeps_the_invariants() {
     assert!(never.is_empty(), "never met: {never:?}");
 }
 
-/// A world in which everything may happen is too large to be searched whole: it is walked through, up to so many states.
-/// `EXPLORER_STATES` says how many.
+/// A scenario that allows every event is too large for an exhaustive search, so random walks sample it. `EXPLORER_STATES` sets
+/// the number of states.
 #[test]
-fn a_long_walk() {
+fn random_walks_with_all_events_keep_the_invariants() {
     let limit = std::env::var("EXPLORER_STATES").map_or(200_000, |text| {
         text.replace('_', "")
             .parse()

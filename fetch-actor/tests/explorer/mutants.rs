@@ -1,5 +1,5 @@
-//! What the explorer would find: each fault is put into a machine, or into the world, and must be found quickly, as a breach
-//! of the invariant that it breaks.
+//! Tests of the explorer itself. Each injects a fault into a machine or into the model, and the explorer must quickly report it
+//! as a violation of the expected invariant.
 
 use buffer_actor::Policy;
 use buffer_actor::machine::Mutant;
@@ -9,15 +9,15 @@ use crate::scenario::{Scenario, named};
 use crate::search::Search;
 use crate::world::{Fault, World};
 
-/// States within which every fault is found.
-const QUICKLY: usize = 100_000;
+/// The number of states within which every fault must be found.
+const MAX_STATES: usize = 100_000;
 
-/// A scenario with no more allowed than the fault needs.
+/// Builds a search that allows only the events that the fault needs.
 fn search<const N: usize>(scenario: &str, allowances: [(A, u8); N]) -> Search {
     let scenario = Scenario {
         allowances: Allowances::of(allowances),
         warm: false,
-        limit: Some(QUICKLY),
+        limit: Some(MAX_STATES),
         ..named(scenario)
     };
     Search {
@@ -26,8 +26,8 @@ fn search<const N: usize>(scenario: &str, allowances: [(A, u8); N]) -> Search {
     }
 }
 
-/// The fault is found as a breach of one of these invariants.
-fn found(search: &Search, breaches: &[&str]) {
+/// Asserts that the search finds a violation of one of these invariants.
+fn assert_detected(search: &Search, breaches: &[&str]) {
     let report = search.run();
     let Some(violation) = &report.violation else {
         panic!(
@@ -49,89 +49,89 @@ macro_rules! mutants {
         fn $name() {
             let mut search = search($scenario, [$((A::$allowance, $times)),*]);
             search.prepare = |world: &mut World| world.buffer.get_mut().mutate(Mutant::$mutant);
-            found(&search, &[$($breach),+]);
+            assert_detected(&search, &[$($breach),+]);
         })+
     };
 }
 
 mutants! {
-    no_custody: NoCustody
+    detects_two_requests_in_flight_for_one_partition: NoCustody
         in "a node left and found again" [Pause 1, Resume 1] breaks "I1";
-    a_partition_at_its_credit_is_left_out: LeavesOutAtCredit
+    detects_a_partition_omitted_at_its_prefetch_limit: LeavesOutAtCredit
         in "read-ahead" [] breaks "I5";
-    no_overdraw: NoOverdraw
+    detects_a_stall_when_no_response_may_exceed_the_budget: NoOverdraw
         in "memory" [Poll 1] breaks "progress";
-    an_overdraw_waits_for_reservations: OverdrawWaitsForReservations
+    detects_an_oversized_response_that_waits_for_other_reservations: OverdrawWaitsForReservations
         in "memory" [Poll 1] breaks "progress";
-    a_pause_looks_not_again: PauseLooksNotAgain
+    detects_a_missed_grant_after_a_pause: PauseLooksNotAgain
         in "read-ahead" [Pause 1, Lose 1, Snapshot 1] breaks "I8";
-    a_lease_looks_not_again: LeaseLooksNotAgain
+    detects_a_missed_grant_after_a_lease: LeaseLooksNotAgain
         in "read-ahead" [Poll 2] breaks "I8" | "progress";
-    a_release_looks_not_again: ReleaseLooksNotAgain
+    detects_a_missed_grant_after_memory_is_released: ReleaseLooksNotAgain
         in "memory" [Poll 3] breaks "I8" | "progress";
-    a_seek_looks_not_again: SeekLooksNotAgain
+    detects_a_missed_grant_after_a_seek: SeekLooksNotAgain
         in "seek and pause" [Seek 1] breaks "I8" | "progress";
-    a_resume_is_no_event: ResumeIsNoEvent
+    detects_a_resume_that_does_not_use_lane_2: ResumeIsNoEvent
         in "seek and pause" [Pause 2, Resume 2] breaks "I8";
-    an_empty_answer_leaves_a_partition_to_a_long_poll: LeavesToLongPoll
+    detects_a_partition_left_waiting_for_a_long_poll: LeavesToLongPoll
         in "seek and pause" [Pause 1, Resume 1] breaks "I8";
-    nobody_stands_in_for_lane_1: NobodyStandsIn
+    detects_lane_2_idle_during_an_extended_wait_of_lane_1: NobodyStandsIn
         in "no slot for a session" [Evict 1, Refuse 1, Seek 1] breaks "I8";
-    a_reply_is_judged_by_its_offset: JudgesByOffset
+    detects_a_response_validated_by_offset_instead_of_epoch: JudgesByOffset
         in "seek and pause" [Poll 1, Seek 1] breaks "I3";
-    a_seek_begins_no_epoch: SeekKeepsEpoch
+    detects_a_seek_that_keeps_the_fetch_epoch: SeekKeepsEpoch
         in "seek and pause" [Poll 1, Seek 1] breaks "I1" | "I3" | "I6";
-    a_committed_position_wins_over_a_seek: CommittedAfterSeek
+    detects_a_committed_offset_that_overrides_a_seek: CommittedAfterSeek
         in "committed positions" [Seek 1] breaks "I1" | "I3" | "I6" | "progress";
-    a_leader_move_begins_no_epoch: MoveKeepsEpoch
+    detects_a_leader_change_that_keeps_the_fetch_epoch: MoveKeepsEpoch
         in "leaders" [Move 1, Snapshot 1] breaks "I1";
-    the_reader_is_told_of_one_change: TellsOfOneChange
+    detects_a_second_change_not_signalled_to_the_reader: TellsOfOneChange
         in "polls given up" [Poll 3, Pause 2] breaks "I6";
-    what_is_given_back_is_dropped: DropsWhatIsGivenBack
+    detects_the_loss_of_records_returned_by_the_reader: DropsWhatIsGivenBack
         in "seek and pause" [Poll 1, Pause 1] breaks "I6" | "progress";
-    paused_data_stays: PausedDataStays
+    detects_paused_records_that_block_a_waiting_response: PausedDataStays
         in "memory of the paused" [Pause 1] breaks "progress";
-    a_discard_keeps_its_ticket: DiscardKeepsTicket
+    detects_a_discarded_response_that_keeps_its_ticket: DiscardKeepsTicket
         in "memory of the paused" [Time 1, Fire 1] breaks "progress";
-    a_take_waits_though_there_is_something: TakesWaitThoughReady
+    detects_a_poll_that_waits_although_records_are_ready: TakesWaitThoughReady
         in "read-ahead" [] breaks "I8";
-    a_take_waits_though_memory_is_short: TakesWaitThoughMemoryIsShort
+    detects_a_poll_that_waits_without_freeing_needed_memory: TakesWaitThoughMemoryIsShort
         in "memory" [Poll 2] breaks "I8";
 }
 
 #[test]
-fn a_touch_is_forgotten() {
+fn detects_a_session_that_does_not_record_its_keep_alive_touch() {
     let mut search = search("touch", [(A::Poll, 1), (A::Time, 2), (A::Fire, 2)]);
     search.prepare = World::forget_touches;
-    found(&search, &["I5"]);
+    assert_detected(&search, &["I5"]);
 }
 
 #[test]
-fn the_forgotten_list_is_not_sent() {
+fn detects_forgotten_partitions_that_are_not_sent() {
     let mut search = search("seek and pause", [(A::Pause, 1)]);
     search.fault = Some(Fault::ForgottenNotSent);
-    found(&search, &["I5"]);
+    assert_detected(&search, &["I5"]);
 }
 
 #[test]
-fn the_planner_hears_before_the_buffer() {
+fn detects_an_idle_report_before_the_response_reaches_the_buffer() {
     let mut search = search("seek and pause", []);
     search.fault = Some(Fault::IdleBeforeDone);
-    found(&search, &["I7"]);
+    assert_detected(&search, &["I7"]);
 }
 
 #[test]
-fn a_ticket_is_lost() {
+fn detects_a_leaked_ticket() {
     let mut search = search("leaders", [(A::Move, 1), (A::Snapshot, 1)]);
     search.fault = Some(Fault::TicketLost);
     search.drain_every = u64::MAX;
-    found(&search, &["I4"]);
+    assert_detected(&search, &["I4"]);
 }
 
-/// What KAFKA-17182 is about.
+/// This is the fault of KAFKA-17182.
 #[test]
-fn buffered_partitions_are_omitted() {
+fn detects_buffered_partitions_omitted_from_the_session() {
     let mut search = search("pause", []);
     search.scenario.policy = Policy::OmitBuffered;
-    found(&search, &["I5"]);
+    assert_detected(&search, &["I5"]);
 }

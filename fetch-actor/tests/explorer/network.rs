@@ -1,4 +1,4 @@
-//! Connections and brokers at work.
+//! Drives the session machines, their connections and the brokers.
 
 use std::time::Instant;
 
@@ -10,7 +10,7 @@ use session_actor::wire::fetch::TopicKey;
 use crate::broker::{Pending, Received, Reply, ReplyPart, Wanted};
 use crate::data::{Data, Held};
 use crate::events::Allowance;
-use crate::lane::{Body, LaneActor, Wire, Work, answer_length, lane_of};
+use crate::lane::{Body, LaneActor, Wire, Work, lane_of, response_length};
 use crate::notes::Seen;
 use crate::world::{FETCH_MAX_WAIT, Fault, Place, ToBuffer, ToPlanner, World, node_id};
 
@@ -59,7 +59,7 @@ impl World {
         let (node, lane) = lane_of(index);
         let id = node_id(node);
         match effect {
-            // that a connection takes its time matters only where it can be lost
+            // Connecting is a separate step only if the scenario can lose connections. Otherwise its duration does not matter.
             Effect::Connect if !self.frame.scenario.allowances.has(Allowance::Lose) => {
                 self.set_wire(index, Wire::Open);
                 self.session(index, |machine, now, effects| {
@@ -71,7 +71,7 @@ impl World {
                 machine.authenticated(now, None, effects);
             }),
             Effect::Send(request) => {
-                self.say(|| format!("lane {node}/{lane} sends {request:?}"));
+                self.log(|| format!("lane {node}/{lane} sends {request:?}"));
                 self.set_wire(index, Wire::Request(request));
             }
             Effect::Read => self.body(index, Body::Read),
@@ -106,7 +106,8 @@ impl World {
         }
     }
 
-    /// The lane says that it has nothing in hand: a touch is over, and no ticket may be left behind (I4, I7).
+    /// Handles a lane's report that it has no job. A touch ends here, and a ticket must already have returned to the buffer (I4,
+    /// I7).
     fn end_work(&mut self, index: usize) {
         let Some(actor) = self.lane_mut(index) else {
             return;
@@ -115,7 +116,7 @@ impl World {
             && let Some(ticket) = work.ticket
         {
             self.violated(format!(
-                "I7: the planner hears that a lane is free before the buffer hears of {ticket:?}"
+                "I7: a lane is reported idle before the buffer receives {ticket:?}"
             ));
         }
     }
@@ -128,7 +129,7 @@ impl World {
         }
     }
 
-    /// The buffer decided about a reply that waits for memory.
+    /// Passes on the buffer's decision about a response that waits for memory.
     pub(crate) fn memory(&mut self, ticket: TicketId, kept: bool) {
         let index = (0..4).find(|&index| {
             self.lane_at(index).is_some_and(|actor| {
@@ -143,7 +144,7 @@ impl World {
         }
     }
 
-    /// The next step of a connection that is not waiting for anybody.
+    /// Advances a connection by one step.
     pub(crate) fn advance(&mut self, index: usize) {
         let Some(actor) = self.lane_mut(index) else {
             return;
@@ -154,8 +155,8 @@ impl World {
                 machine.connected(now, OPENED, effects);
             }),
             Wire::Request(request) => self.arrive(index, &request),
-            Wire::Answer(reply) => {
-                let length = answer_length(&reply);
+            Wire::Response(reply) => {
+                let length = response_length(&reply);
                 self.set_wire(index, Wire::Body(reply, Body::Waits));
                 self.session(index, |machine, now, effects| {
                     machine.length(now, length, effects);
@@ -179,13 +180,13 @@ impl World {
             Wire::Body(_, Body::Skip) => {
                 self.session(index, |machine, now, effects| machine.skipped(now, effects));
             }
-            Wire::Body(reply, Body::Read) => self.answer(index, reply),
+            Wire::Body(reply, Body::Read) => self.deliver_response(index, reply),
             other => self.set_wire(index, other),
         }
     }
 
-    fn answer(&mut self, index: usize, reply: Reply) {
-        let received = answer_length(&reply);
+    fn deliver_response(&mut self, index: usize, reply: Reply) {
+        let received = response_length(&reply);
         self.replies += 1;
         let token = self.replies;
         let Some(actor) = self.lane_at(index) else {
@@ -239,7 +240,7 @@ impl World {
         } else {
             0
         };
-        let answer = Answer {
+        let response = Answer {
             error_code: reply.error_code,
             session_id: reply.session_id,
             throttle: std::time::Duration::ZERO,
@@ -247,11 +248,11 @@ impl World {
             leaders: Vec::new(),
         };
         self.session(index, |machine, now, effects| {
-            machine.answer(now, answer, received, effects);
+            machine.answer(now, response, received, effects);
         });
     }
 
-    /// A request is at its broker.
+    /// Delivers a request to its broker.
     fn arrive(&mut self, index: usize, request: &Request) {
         let (node, _) = lane_of(index);
         let forgotten_not_sent = self.frame.fault == Some(Fault::ForgottenNotSent);
@@ -261,10 +262,10 @@ impl World {
         }
         self.check_plan(index, &request.plan);
         if request.max_wait > FETCH_MAX_WAIT {
-            self.notes.see(Seen::OutForLong);
+            self.notes.see(Seen::ExtendedWait);
             let work = self.lane_mut(index).and_then(|actor| actor.work.as_mut());
             if let Some(work) = work {
-                work.out_for_long = true;
+                work.has_extended_wait = true;
             }
         }
         let received = self.brokers[node].receive(
@@ -275,11 +276,11 @@ impl World {
             !request.max_wait.is_zero(),
         );
         let wire = match received {
-            Received::Answer(reply) => {
+            Received::Response(reply) => {
                 if reply.error_code != 0 {
                     self.notes.see(Seen::SessionRefused);
                 }
-                Wire::Answer(reply)
+                Wire::Response(reply)
             }
             Received::Wait(pending) => Wire::Polling(pending),
         };
@@ -289,38 +290,39 @@ impl World {
         }
     }
 
-    /// I5, as far as the request itself shows it.
+    /// Checks the part of I5 that the request itself shows: it forgets no partition without a valid reason.
     fn check_plan(&mut self, index: usize, plan: &Plan) {
         let Some(work) = self.lane_at(index).and_then(|actor| actor.work.clone()) else {
-            self.violated("a request without a grant is on its way".into());
+            self.violated("a request without a grant is in transit".into());
             return;
         };
         for gone in &plan.forgotten {
             self.notes.see(Seen::Forgotten);
             if !work.excused[gone.index as usize] {
                 self.violated(format!(
-                    "I5: partition {} leaves its session for no reason that may be",
+                    "I5: partition {} leaves its session without a valid reason",
                     gone.index
                 ));
             }
         }
     }
 
-    /// I5: what the session asks for now is what was granted, no more and no less. A touch asks for nothing.
+    /// Checks I5: the broker's session fetches only what was granted, with the granted offsets and limits. A touch fetches
+    /// nothing.
     fn check_session(&mut self, index: usize, session: i32) {
         let (node, _) = lane_of(index);
         let Some(work) = self.lane_at(index).and_then(|actor| actor.work.as_ref()) else {
             return;
         };
-        let misfit = self.brokers[node]
+        let mismatch = self.brokers[node]
             .parts_of(session)
-            .find_map(|held| misfit(work, held));
-        if let Some(text) = misfit {
+            .find_map(|held| mismatch(work, held));
+        if let Some(text) = mismatch {
             self.violated(text);
         }
     }
 
-    /// Something happened at the brokers: requests that wait for it are answered.
+    /// Completes the long polls that became due through a change at the brokers.
     pub(crate) fn wake(&mut self) {
         for index in 0..4 {
             let (node, _) = lane_of(index);
@@ -336,14 +338,14 @@ impl World {
         }
     }
 
-    /// The broker answers a request that waits with what there is.
+    /// Completes a long poll with the data that is available.
     pub(crate) fn expire(&mut self, index: usize) {
         let (node, _) = lane_of(index);
         let Some(pending) = self.pending(index).cloned() else {
             return;
         };
-        let reply = self.brokers[node].answer(node, &self.logs, &pending);
-        self.set_wire(index, Wire::Answer(reply));
+        let reply = self.brokers[node].respond(node, &self.logs, &pending);
+        self.set_wire(index, Wire::Response(reply));
     }
 
     pub(crate) fn pending(&self, index: usize) -> Option<&Pending> {
@@ -353,7 +355,7 @@ impl World {
         }
     }
 
-    /// The connection is gone, whatever was on it.
+    /// Drops the connection and anything in transit on it.
     pub(crate) fn lose(&mut self, index: usize) {
         self.set_wire(index, Wire::Closed);
         self.session(index, |machine, now, effects| {
@@ -361,7 +363,7 @@ impl World {
         });
     }
 
-    /// The planner closes a lane.
+    /// Closes a lane for the planner.
     pub(crate) fn close_lane(&mut self, index: usize) {
         let (node, _) = lane_of(index);
         let mut plan = None;
@@ -379,13 +381,13 @@ fn fetched(
     part: &ReplyPart,
     reply: u64,
     epoch: buffer_actor::FetchEpoch,
-    asked: i64,
+    requested: i64,
 ) -> Option<Fetched<Data>> {
     let (first, next) = part.records?;
     Some(Fetched {
         bytes: part.bytes,
         next_offset: next,
-        // a record of an old epoch is as good as any: no log here loses anything
+        // Any leader epoch will do, because the model's logs are never truncated.
         leader_epoch: Some(0),
         largest_batch: part.largest_batch,
         flaw: Flaw::None,
@@ -394,14 +396,14 @@ fn fetched(
             reply,
             bytes: part.bytes,
             epoch,
-            asked,
+            requested,
             first,
             next,
         },
     })
 }
 
-fn misfit(work: &Work, held: Wanted) -> Option<String> {
+fn mismatch(work: &Work, held: Wanted) -> Option<String> {
     let p = held.partition;
     let fits = match &work.asks[p] {
         _ if work.ticket.is_none() => held.max_bytes == 0,

@@ -1,44 +1,44 @@
-//! What a search met, to know that it was worth it.
+//! Counts the situations that a search reaches, to show that it covers the cases of interest.
 
 use std::cell::Cell;
 
 use buffer_actor::machine::BufferCounters;
 
-/// Situations that a search must meet to have tried what it is for.
+/// The situations that the searches must reach.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Seen {
     Overdrawn,
     Discarded,
     StaleReply,
     DroppedPaused,
-    /// A partition parked in lane 1's request.
+    /// Lane 1's request parks a partition.
     Parked,
-    /// Lane 2 asks at once for what became fetchable.
+    /// Lane 2 immediately fetches a partition that became fetchable.
     QuickEvent,
-    /// Lane 2 polls while lane 1 rests, or is out for long.
+    /// Lane 2 long-polls while lane 1 is not fetching or is in an extended wait.
     QuickRest,
-    /// Lane 2 polls for what has no part in lane 1's long poll.
+    /// Lane 2 short-polls for partitions that are not in lane 1's long poll.
     QuickPoll,
-    /// Lane 1 waits for a moment only, to take in what lane 2 polls for.
+    /// Lane 1 uses a short wait, so that it can soon take over the partitions of lane 2.
     Settles,
-    /// Lane 1 is out for long, since the broker has refused a session.
-    OutForLong,
+    /// Lane 1 waits longer than `fetch.max.wait.ms`, because the broker has refused a session.
+    ExtendedWait,
     Touched,
     Abandoned,
     LargerThanReserved,
-    /// A lease, or the rest of one, given back.
-    GivenBack,
-    /// A partition left its session.
+    /// The reader returns a lease, or the rest of one.
+    LeaseReturned,
+    /// A partition leaves its session.
     Forgotten,
-    /// The broker did not know the session, or its epoch.
+    /// The broker rejects the session id or the session epoch.
     SessionRefused,
     Failed,
     PartitionError,
-    /// A request asks for what follows records that the application was not given yet.
+    /// A request prefetches beyond records that the application has not received yet.
     Ahead,
-    /// Records of a parked partition, which nobody wants.
+    /// A response has records of a parked partition, which are discarded.
     Stray,
-    /// A seek that kept buffered records.
+    /// A seek keeps the buffered records.
     Skipped,
 }
 
@@ -53,11 +53,11 @@ impl Seen {
         Self::QuickRest,
         Self::QuickPoll,
         Self::Settles,
-        Self::OutForLong,
+        Self::ExtendedWait,
         Self::Touched,
         Self::Abandoned,
         Self::LargerThanReserved,
-        Self::GivenBack,
+        Self::LeaseReturned,
         Self::Forgotten,
         Self::SessionRefused,
         Self::Failed,
@@ -68,7 +68,7 @@ impl Seen {
     ];
 }
 
-/// How often each was met.
+/// How often each situation was reached.
 #[derive(Debug, Default)]
 pub(crate) struct Notes([Cell<u64>; Seen::ALL.len()]);
 

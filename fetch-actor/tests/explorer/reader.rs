@@ -1,8 +1,9 @@
-//! The application and its handle: polls, takes leases, gives out records one after the other, and holds what it is given
-//! against what it must be given (I6).
+//! A model of the application and its reader. It polls, takes leases and delivers records one by one, and checks each record
+//! against the one that must come next (I6).
 //!
-//! The handle is that of `consumer-app`: it looks at the change word at the beginning of a poll and after every answer, waits
-//! for what is under way before it acts on a change, and leaves its takes behind when the poll is dropped.
+//! The model follows the reader of `consumer-app`. It reads the change word, a counter that the buffer raises on every seek,
+//! pause or reassignment, at the start of a poll and after every response. It waits for its outstanding takes before it acts on a
+//! change, and those takes outlive a cancelled poll.
 
 use std::collections::VecDeque;
 
@@ -11,24 +12,24 @@ use buffer_actor::{Completed, FetchEpoch, Item, PartitionId};
 use crate::broker::PARTITIONS;
 use crate::data::Data;
 
-/// What the shared table tells of an assigned partition.
+/// The shared table's entry for an assigned partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub(crate) id: PartitionId,
-    /// Records of an older epoch are void.
+    /// Records of an older epoch are stale.
     pub(crate) data_epoch: FetchEpoch,
     /// The data epoch of the last seek or reset that moved the fetch position.
     pub(crate) fetched_since: FetchEpoch,
-    /// The next offset that the application must be given; `None` while it is looked up.
-    pub(crate) given: Option<i64>,
+    /// The next offset that the application must receive, or `None` while the position is looked up.
+    pub(crate) next_offset: Option<i64>,
     pub(crate) paused: bool,
 }
 
-/// The shared table and the change word.
+/// The state that the buffer shares with the reader: the partition entries and the change word.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     pub(crate) entries: [Option<Entry>; PARTITIONS],
-    /// Under which id each was last assigned before.
+    /// The id of each partition's previous assignment.
     pub(crate) retired: [Option<PartitionId>; PARTITIONS],
     pub(crate) word: u64,
 }
@@ -54,10 +55,10 @@ impl Table {
 /// A poll that has not returned.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Poll {
-    /// What the table said when it began.
+    /// The table's entries when the poll began.
     began: [Option<Entry>; PARTITIONS],
     retired: [Option<PartitionId>; PARTITIONS],
-    /// Resumed since.
+    /// The partitions that were resumed since the poll began.
     pub(crate) resumed: [bool; PARTITIONS],
     stage: Stage,
 }
@@ -65,39 +66,39 @@ pub(crate) struct Poll {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Stage {
     Begin,
-    /// The word had moved to this: everything under way is waited for first.
-    Look(u64),
-    /// What was void is dropped, what is paused went back with a take that is answered at once.
-    Looked,
-    /// Nothing to give: the next answer is waited for.
+    /// The change word has moved to this value. The poll first waits for its outstanding takes.
+    SettleTakes(u64),
+    /// The poll has dropped stale records, and returned paused ones in a take that does not wait.
+    ChangeApplied,
+    /// The poll has nothing to deliver and waits for the next response.
     Wait,
 }
 
-/// A take that was sent.
+/// A take that was sent and whose response the reader has not processed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Awaited {
     take: u64,
-    /// The buffer may wait for something to come.
+    /// Whether the buffer may hold the take until records arrive.
     waits: bool,
-    answer: Option<Vec<Item<Data>>>,
+    response: Option<Vec<Item<Data>>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reader {
     pub(crate) poll: Option<Poll>,
-    /// Oldest first. A poll that is dropped leaves them here.
+    /// The outstanding takes, oldest first. A cancelled poll leaves them here.
     awaited: VecDeque<Awaited>,
     lease: VecDeque<Completed<Data>>,
-    /// The change word when it was last acted upon.
+    /// The last value of the change word that the reader acted on.
     seen: u64,
     takes: u64,
-    /// Answers received so far.
+    /// The number of responses received so far.
     received: u64,
     /// Records that the application keeps beyond their lease.
     pub(crate) kept: Vec<Data>,
 }
 
-/// What the handle sends.
+/// The reader's request for records.
 pub(crate) struct Take {
     pub(crate) id: u64,
     pub(crate) received: u64,
@@ -107,7 +108,7 @@ pub(crate) struct Take {
 }
 
 impl Reader {
-    /// One that has sent `takes` takes.
+    /// Creates a reader whose take ids start after `takes`.
     pub(crate) const fn new(takes: u64) -> Self {
         Self {
             poll: None,
@@ -129,30 +130,30 @@ impl Reader {
         });
     }
 
-    /// An answer came. Returns whether it was awaited.
-    pub(crate) fn answered(&mut self, take: u64, items: Vec<Item<Data>>) -> bool {
+    /// Stores the buffer's response to a take. Returns whether that take was outstanding.
+    pub(crate) fn store_response(&mut self, take: u64, items: Vec<Item<Data>>) -> bool {
         let awaited = self
             .awaited
             .iter_mut()
-            .find(|awaited| awaited.take == take && awaited.answer.is_none());
+            .find(|awaited| awaited.take == take && awaited.response.is_none());
         awaited
-            .map(|awaited| awaited.answer = Some(items))
+            .map(|awaited| awaited.response = Some(items))
             .is_some()
     }
 
-    /// The poll can go on.
-    pub(crate) fn may_go_on(&self) -> bool {
-        let answered = |awaited: &Awaited| awaited.answer.is_some();
-        self.poll.is_some() && self.awaited.front().is_some_and(answered)
+    /// Whether a waiting poll has a response to continue with.
+    pub(crate) fn can_continue(&self) -> bool {
+        let has_response = |awaited: &Awaited| awaited.response.is_some();
+        self.poll.is_some() && self.awaited.front().is_some_and(has_response)
     }
 
-    /// The poll waits for the buffer to have something.
+    /// Whether the poll waits for the buffer to have records.
     pub(crate) fn is_waiting(&self) -> bool {
-        let waits = |awaited: &Awaited| awaited.waits && awaited.answer.is_none();
+        let waits = |awaited: &Awaited| awaited.waits && awaited.response.is_none();
         self.poll.is_some() && self.awaited.iter().any(waits)
     }
 
-    /// Goes on with the poll as far as it gets. Returns how many records it returned with, or `None` if it waits.
+    /// Runs the poll as far as possible. Returns the number of records that it delivered, or `None` if it waits.
     pub(crate) fn run(
         &mut self,
         table: &mut Table,
@@ -165,33 +166,33 @@ impl Reader {
                 Stage::Begin => {
                     while self.receive() {}
                     if table.word == self.seen {
-                        if let Some(count) = self.give(table, max_records, keeps)? {
+                        if let Some(count) = self.deliver(table, max_records, keeps)? {
                             return Ok(Some(count));
                         }
                         self.wait(takes);
                     } else {
-                        self.stage(Stage::Look(table.word));
+                        self.stage(Stage::SettleTakes(table.word));
                         if self.awaited.back().is_some_and(|awaited| awaited.waits) {
-                            self.ask(Vec::new(), false, takes);
+                            self.send_take(Vec::new(), false, takes);
                         }
                     }
                 }
-                Stage::Look(word) => {
+                Stage::SettleTakes(word) => {
                     while self.receive() {}
                     if !self.awaited.is_empty() {
                         break;
                     }
-                    let returned = self.sort_out(table);
+                    let returned = self.prune_lease(table);
                     self.seen = word;
-                    self.ask(returned, false, takes);
-                    self.stage(Stage::Looked);
+                    self.send_take(returned, false, takes);
+                    self.stage(Stage::ChangeApplied);
                 }
-                Stage::Looked => {
+                Stage::ChangeApplied => {
                     while self.receive() {}
                     if !self.awaited.is_empty() {
                         break;
                     }
-                    if let Some(count) = self.give(table, max_records, keeps)? {
+                    if let Some(count) = self.deliver(table, max_records, keeps)? {
                         return Ok(Some(count));
                     }
                     self.wait(takes);
@@ -213,12 +214,12 @@ impl Reader {
         }
     }
 
-    /// Takes over the oldest answer that was awaited, if it is there.
+    /// Moves the oldest outstanding take's response into the lease. Returns false if it has not arrived.
     fn receive(&mut self) -> bool {
         let Some(items) = self
             .awaited
             .front_mut()
-            .and_then(|awaited| awaited.answer.take())
+            .and_then(|awaited| awaited.response.take())
         else {
             return false;
         };
@@ -232,8 +233,8 @@ impl Reader {
         true
     }
 
-    /// Drops what is void and takes out what is paused.
-    fn sort_out(&mut self, table: &Table) -> Vec<Completed<Data>> {
+    /// Drops the stale records of the lease, and removes and returns the paused ones.
+    fn prune_lease(&mut self, table: &Table) -> Vec<Completed<Data>> {
         let mut returned = Vec::new();
         for completed in std::mem::take(&mut self.lease) {
             match table.entry(completed.partition) {
@@ -252,17 +253,17 @@ impl Reader {
 
     fn wait(&mut self, takes: &mut Vec<Take>) {
         if self.awaited.is_empty() {
-            self.ask(Vec::new(), true, takes);
+            self.send_take(Vec::new(), true, takes);
         }
         self.stage(Stage::Wait);
     }
 
-    fn ask(&mut self, returned: Vec<Completed<Data>>, waits: bool, takes: &mut Vec<Take>) {
+    fn send_take(&mut self, returned: Vec<Completed<Data>>, waits: bool, takes: &mut Vec<Take>) {
         self.takes += 1;
         self.awaited.push_back(Awaited {
             take: self.takes,
             waits,
-            answer: None,
+            response: None,
         });
         takes.push(Take {
             id: self.takes,
@@ -273,8 +274,8 @@ impl Reader {
         });
     }
 
-    /// Ends the poll with what can be given; `None` if that is nothing.
-    fn give(
+    /// Ends the poll with the records that can be delivered, and returns their number. Returns `None` if there are none.
+    fn deliver(
         &mut self,
         table: &mut Table,
         max_records: u32,
@@ -305,19 +306,19 @@ impl Reader {
         Ok(Some(count))
     }
 
-    /// The completed fetch that a seek may reuse.
+    /// Returns the leased fetch of a partition, which a seek may reuse.
     pub(crate) fn lease_of(&self, partition: usize) -> Option<&Completed<Data>> {
         self.lease
             .iter()
             .find(|part| part.data.partition == partition)
     }
 
-    /// Records that the reader has of a partition, bytes.
+    /// Returns how many bytes of a partition's records the reader holds.
     pub(crate) fn bytes_of(&self, partition: usize) -> u64 {
-        let answered = self
+        let unread = self
             .awaited
             .iter()
-            .flat_map(|awaited| awaited.answer.iter().flatten())
+            .flat_map(|awaited| awaited.response.iter().flatten())
             .filter_map(|item| match item {
                 Item::Data(completed) => Some(&completed.data),
                 Item::Error(_) => None,
@@ -326,14 +327,14 @@ impl Reader {
             .iter()
             .map(|completed| &completed.data)
             .chain(&self.kept)
-            .chain(answered)
+            .chain(unread)
             .filter(|data| data.partition == partition)
             .map(|data| u64::from(data.bytes))
             .sum()
     }
 }
 
-/// Whether the record may be given out now.
+/// Checks that the next record may be delivered now, and advances the expected offset.
 fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<(), String> {
     let data = &completed.data;
     let p = data.partition;
@@ -350,40 +351,40 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
             data.epoch, completed.epoch
         ));
     }
-    if offset < data.first || offset < data.asked || completed.next != data.next {
+    if offset < data.first || offset < data.requested || completed.next != data.next {
         return Err(format!(
             "I3: records {}..{} of partition {p}, asked for at {}, are used as {offset}..{}",
-            data.first, data.next, data.asked, completed.next
+            data.first, data.next, data.requested, completed.next
         ));
     }
     let valid =
         |entry: &Entry| entry.id == completed.partition && completed.epoch >= entry.data_epoch;
-    let was_void = match &poll.began[p] {
+    let was_stale = match &poll.began[p] {
         Some(entry) if entry.id == completed.partition => completed.epoch < entry.data_epoch,
-        // assigned meanwhile, unless it is the one from before
+        // The partition was assigned during the poll, so only records of its previous assignment were stale.
         _ => poll.retired[p] == Some(completed.partition),
     };
-    if was_void {
+    if was_stale {
         return Err(format!(
-            "I6: a poll gives record {offset} of partition {p} that was void when it began"
+            "I6: a poll returns record {offset} of partition {p} that was stale when it began"
         ));
     }
     let Some(entry) = table.entries[p].as_mut().filter(|entry| valid(entry)) else {
-        // it became void while this poll was under way, and moves no position
+        // The record became stale during this poll, so it does not move the position.
         return Ok(());
     };
     let was_paused = poll.began[p].is_some_and(|began| began.id == entry.id && began.paused);
     if was_paused && entry.paused && !poll.resumed[p] {
         return Err(format!(
-            "I6: a poll gives record {offset} of partition {p}, which was paused when it began"
+            "I6: a poll returns record {offset} of partition {p}, which was paused when it began"
         ));
     }
-    match entry.given {
+    match entry.next_offset {
         Some(expected) if expected != offset => Err(format!(
-            "I6: a poll gives record {offset} of partition {p} where {expected} is the next"
+            "I6: a poll returns record {offset} of partition {p} where {expected} is the next"
         )),
         _ => {
-            entry.given = Some(offset + 1);
+            entry.next_offset = Some(offset + 1);
             Ok(())
         }
     }

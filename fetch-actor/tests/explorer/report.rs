@@ -1,4 +1,4 @@
-//! What a search found.
+//! The result of a search.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use crate::events::Event;
 use crate::notes::Seen;
 
-/// What a search found.
+/// The statistics of a search, and the violation that it found, if any.
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     pub(crate) name: &'static str,
@@ -15,20 +15,20 @@ pub(crate) struct Report {
     pub(crate) at_rest: u64,
     pub(crate) drained: u64,
     pub(crate) deepest: usize,
-    /// Stopped at the scenario's limit.
+    /// Whether the search stopped at the scenario's limit of states.
     pub(crate) cut: bool,
     pub(crate) events: BTreeMap<&'static str, u64>,
     pub(crate) seen: BTreeMap<Seen, u64>,
     pub(crate) violation: Option<Violation>,
 }
 
-/// A way to a state in which something does not hold.
+/// A violated invariant and the events that lead to it.
 #[derive(Debug)]
 pub(crate) struct Violation {
     pub(crate) text: String,
     pub(crate) path: Vec<Event>,
-    /// What happens on the way, for a reader.
-    pub(crate) story: Vec<String>,
+    /// A readable trace of those events.
+    pub(crate) trace: Vec<String>,
 }
 
 impl fmt::Display for Report {
@@ -51,7 +51,7 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// The violation as text, with its story.
+    /// Formats the violation with its trace.
     pub(crate) fn verdict(&self) -> Option<String> {
         let violation = self.violation.as_ref()?;
         Some(format!(
@@ -59,7 +59,7 @@ impl Report {
             self.name,
             violation.text,
             violation.path.len(),
-            violation.story.join("\n")
+            violation.trace.join("\n")
         ))
     }
 }

@@ -1,4 +1,4 @@
-//! The bounds of a search.
+//! The scenarios, each of which bounds one search.
 
 use buffer_actor::{Policy, Start};
 
@@ -6,18 +6,18 @@ use crate::broker::PARTITIONS;
 use crate::events::Allowance as A;
 use crate::events::Allowances;
 
-/// A small cluster, a consumer of it, and how much may happen.
+/// A small cluster, its consumer, and how many events of each kind may occur.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Scenario {
     pub(crate) name: &'static str,
-    /// Batches in the logs at the beginning.
+    /// The initial number of batches in each log.
     pub(crate) batches: [i64; PARTITIONS],
-    /// Bytes of even and of odd batches.
+    /// The sizes in bytes of each partition's even and odd batches.
     pub(crate) sizes: [[u32; 2]; PARTITIONS],
     pub(crate) leaders: [usize; PARTITIONS],
-    /// Which partitions are assigned at the beginning.
+    /// The partitions that are assigned initially.
     pub(crate) assigned: [bool; PARTITIONS],
-    /// Where they start.
+    /// The starting position of the assigned partitions.
     pub(crate) start: Start,
     pub(crate) policy: Policy,
     /// `buffer.memory`.
@@ -26,18 +26,18 @@ pub(crate) struct Scenario {
     pub(crate) partition_max: u32,
     /// `max.poll.records`.
     pub(crate) poll_records: u32,
-    /// The application keeps records beyond their lease, for as long as it likes.
+    /// Whether the application keeps records beyond their lease, for any length of time.
     pub(crate) keeps: bool,
-    /// A body may come later than its length.
+    /// Whether a response body may arrive later than its length.
     pub(crate) splits_bodies: bool,
-    /// The search begins when all that happens by itself has happened, and lane 1 waits in its long poll.
+    /// Whether the search starts after the initial events have run and lane 1 is in its long poll.
     pub(crate) warm: bool,
     pub(crate) allowances: Allowances,
-    /// States to stop at; `None`: all.
+    /// The number of states at which the search stops, or `None` for an exhaustive search.
     pub(crate) limit: Option<usize>,
 }
 
-/// About a megabyte: what a batch has, and what a partition is asked for at most.
+/// The size of a batch, which is just below the limit of a partition in a request.
 const BATCH: u32 = 1_000_000;
 const PARTITION_MAX: u32 = 1 << 20;
 
@@ -59,7 +59,7 @@ const PLAIN: Scenario = Scenario {
     limit: None,
 };
 
-/// A bit of everything, to be walked through.
+/// A scenario with every kind of event, for random walks.
 pub(crate) const WIDE: Scenario = Scenario {
     name: "wide",
     warm: false,
@@ -91,13 +91,13 @@ pub(crate) const WIDE: Scenario = Scenario {
     ..PLAIN
 };
 
-/// One of [`ALL`].
+/// Returns the scenario of [`ALL`] with this name.
 pub(crate) fn named(name: &str) -> Scenario {
     let found = ALL.into_iter().find(|scenario| scenario.name == name);
     found.unwrap_or_else(|| panic!("no scenario is called {name:?}"))
 }
 
-/// Everything that is searched.
+/// The scenarios that are searched exhaustively.
 pub(crate) const ALL: [Scenario; 21] = [
     Scenario {
         name: "startup",

@@ -13,7 +13,7 @@ use crate::report::{Report, Violation};
 use crate::scenario::Scenario;
 use crate::world::{Fault, World};
 
-/// Fingerprints are mixed already.
+/// An identity hasher, because fingerprints are already well mixed.
 #[derive(Default)]
 struct AsIs(u64);
 
@@ -31,16 +31,16 @@ impl Hasher for AsIs {
     }
 }
 
-/// How the world is made for a search: the scenario, a fault of the world, a fault of a machine.
+/// The setup of a search: the scenario, and optionally a fault in the model or, through `prepare`, in a machine.
 pub(crate) struct Search {
     pub(crate) scenario: Scenario,
     pub(crate) fault: Option<Fault>,
     pub(crate) prepare: fn(&mut World),
-    /// From how many of the states that are not at rest one is drained.
+    /// One in this many new states gets the progress check, in addition to every state at rest.
     pub(crate) drain_every: u64,
 }
 
-/// What one search has seen so far.
+/// The progress of one search.
 struct Tour<'a> {
     search: &'a Search,
     notes: Rc<Notes>,
@@ -61,7 +61,7 @@ impl<'a> Tour<'a> {
         }
     }
 
-    /// Takes a step and checks where it leads. Returns whether nobody was there before.
+    /// Runs an event and checks the resulting state. Returns whether that state is new.
     fn visit(&mut self, world: &mut World, event: Event) -> Result<bool, String> {
         let Self {
             visited, report, ..
@@ -103,7 +103,7 @@ impl<'a> Tour<'a> {
     }
 }
 
-/// Chooses what happens next on a walk.
+/// Chooses the events of a random walk.
 struct Random(u64);
 
 impl Random {
@@ -115,13 +115,14 @@ impl Random {
         (self.0 >> 33) as usize % bound
     }
 
-    /// Mostly what happens by itself, else the allowances are used up before anything has begun. `None` at the end.
+    /// Chooses the next event, or `None` to end the walk. It prefers events that need no outside input, or the allowances would
+    /// be used up before any fetch began.
     fn turn(&mut self, world: &World) -> Option<Event> {
         let mut events = Vec::new();
         world.steps(&mut events);
         if events.is_empty() || self.below(6) == 0 {
             events = world.enabled();
-            // a long poll that expires leads on for ever
+            // Long polls can expire endlessly, so the walk sometimes ends when only such events and timers remain.
             let ends = events
                 .iter()
                 .all(|event| matches!(event, Event::Expire(_) | Event::Time | Event::Fire(_)));
@@ -154,8 +155,8 @@ impl Search {
         world
     }
 
-    /// What may happen next, in the order in which it is tried. A search that will be cut tries in an order that differs from
-    /// state to state, so that it is not spent on the last few steps of one path.
+    /// Returns the enabled events in the order in which they are tried. A search with a limit shuffles them, so that it does not
+    /// spend the limit on the last few steps of one path.
     fn turns(&self, world: &World, visited: usize) -> Vec<Event> {
         let mut events = world.enabled();
         if self.scenario.limit.is_some() {
@@ -171,7 +172,7 @@ impl Search {
         events
     }
 
-    /// Goes through all states, or up to the scenario's limit, depth first.
+    /// Visits all states depth first, up to the scenario's limit.
     pub(crate) fn run(&self) -> Report {
         let mut tour = Tour::new(self);
         let mut path: Vec<Event> = Vec::new();
@@ -213,8 +214,8 @@ impl Search {
         tour.end()
     }
 
-    /// Goes from the beginning to where nothing more is allowed, again and again, never twice the same way, up to the
-    /// scenario's limit of states. For worlds that are too large to be searched whole.
+    /// Repeats random walks from the initial state until the scenario's limit of states is reached. This suits scenarios that are
+    /// too large for an exhaustive search.
     pub(crate) fn walk(&self) -> Report {
         let mut tour = Tour::new(self);
         let first = self.begin(Rc::clone(&tour.notes));
@@ -234,7 +235,7 @@ impl Search {
         tour.end()
     }
 
-    /// Leaves out of the path what the violation does not need, and tells the story of the rest.
+    /// Shrinks the path to the events that the violation needs, and records their trace.
     fn explain(&self, path: &[Event], text: String) -> Violation {
         let kind = kind_of(&text);
         let mut path = path.to_vec();
@@ -251,19 +252,23 @@ impl Search {
             }
             chunk /= 2;
         }
-        let (path, found, story) = self.replay(&path, true);
+        let (path, found, trace) = self.replay(&path, true);
         Violation {
             text: found.unwrap_or(text),
             path,
-            story,
+            trace,
         }
     }
 
-    /// Takes the steps of a path that are possible. Returns those taken, what is violated then, and what happened.
-    fn replay(&self, path: &[Event], tells: bool) -> (Vec<Event>, Option<String>, Vec<String>) {
+    /// Replays the events of a path that are enabled. Returns those events, the violation if there is one, and the trace.
+    fn replay(
+        &self,
+        path: &[Event],
+        with_trace: bool,
+    ) -> (Vec<Event>, Option<String>, Vec<String>) {
         let mut world = self.begin(Rc::new(Notes::default()));
         let lines: Rc<RefCell<Vec<String>>> = Rc::default();
-        world.trace = tells.then(|| Rc::clone(&lines));
+        world.trace = with_trace.then(|| Rc::clone(&lines));
         let mut taken = Vec::new();
         let mut found = None;
         for &event in path {
@@ -291,7 +296,7 @@ impl Search {
     }
 }
 
-/// A panic of a machine is a violation like any other.
+/// Turns a panic of a machine into a violation.
 fn guarded<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         data::record(false);
@@ -303,7 +308,7 @@ fn guarded<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     })
 }
 
-/// Which invariant a text speaks of.
+/// Returns the invariant that a violation's text begins with.
 fn kind_of(text: &str) -> &str {
     let text = text.strip_prefix("panic: ").unwrap_or(text);
     text.split([':', ' ']).next().unwrap_or(text)

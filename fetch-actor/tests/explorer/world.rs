@@ -1,12 +1,11 @@
-//! The data path in one value: the real machines, their mailboxes, the brokers, and the application.
+//! The whole data path as one value: the real machines, their mailboxes, the brokers and the application.
 //!
-//! Who does what is one of four parts, each an `impl` of [`World`]: the [buffer and planner](crate::actors), the
-//! [connections](crate::network), the [application](crate::events), and what must [hold](crate::checks).
+//! Four modules implement the behaviour of [`World`]: the [buffer and planner](crate::actors), the [connections](crate::network),
+//! the [application and other events](crate::events), and the [invariants](crate::checks).
 //!
-//! Every actor has one mailbox in which messages stand in the order in which they were sent, and an actor is free to look at
-//! it when it likes: that is what actix gives. Sessions have none here. They talk to nobody but through a connection, and a slow
-//! mailbox looks no different from a slow connection. What the application or a timer does to the buffer is done at once:
-//! it may happen at any moment, so it need not also wait in a mailbox.
+//! As in actix, an actor's mailbox keeps messages in the order in which they were sent, and the actor may handle them at any
+//! time. Sessions have no mailbox here, because a slow mailbox is indistinguishable from a slow connection. Commands of the
+//! application and timers reach the buffer directly: they can occur at any moment, so a mailbox would add no interleavings.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -39,7 +38,7 @@ use crate::scenario::Scenario;
 /// `fetch.max.wait.ms`.
 pub(crate) const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);
 
-/// What the buffer finds in its mailbox.
+/// A message in the buffer's mailbox.
 #[derive(Debug, Clone, Hash)]
 pub(crate) enum ToBuffer {
     Reserve(NodeId, Lane, u64, Candidates, bool),
@@ -53,7 +52,7 @@ pub(crate) enum ToBuffer {
     MemoryReleased,
 }
 
-/// What the planner finds in its mailbox.
+/// A message in the planner's mailbox.
 #[derive(Debug, Clone, Hash)]
 pub(crate) enum ToPlanner {
     Granted(Grant),
@@ -63,7 +62,7 @@ pub(crate) enum ToPlanner {
     Unavailable(NodeId, Lane),
 }
 
-/// Where the right to a request is (I4).
+/// The current holder of a ticket (I4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Place {
     ToPlanner,
@@ -82,25 +81,25 @@ pub(crate) struct LiveTicket {
     pub(crate) excused: [bool; PARTITIONS],
 }
 
-/// A fault put into the world, where the machines cannot be asked to make it.
+/// A fault that is injected into the model, because the machines have no mutant for it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// Sessions tell the planner before the buffer (I7).
+    /// Sessions notify the planner before the buffer (I7).
     IdleBeforeDone,
-    /// The forgotten list does not reach the broker.
+    /// The list of forgotten partitions does not reach the broker.
     ForgottenNotSent,
     /// An abandoned ticket does not come back to the buffer.
     TicketLost,
 }
 
-/// What does not change in a run.
+/// The parts of the model that are constant during a search.
 #[derive(Debug)]
 pub(crate) struct Frame {
     pub(crate) scenario: Scenario,
     pub(crate) fault: Option<Fault>,
     topic: Arc<Topic>,
     names: [TopicPartition; PARTITIONS],
-    /// A session of each lane whose counters begin in a range of their own.
+    /// The initial session of each lane. Each one's counters start in a separate range.
     sessions: Vec<FetchSession>,
     session_config: SessionConfig,
     addresses: [Address; NODES],
@@ -110,7 +109,7 @@ pub(crate) struct Frame {
 pub(crate) struct World {
     pub(crate) frame: Rc<Frame>,
     pub(crate) notes: Rc<Notes>,
-    /// What happens is said here, for a reader of a violation.
+    /// The trace of events, which is recorded only to explain a violation.
     pub(crate) trace: Option<Rc<RefCell<Vec<String>>>>,
     pub(crate) now: Instant,
     pub(crate) buffer: Shared<BufferMachine<Data>>,
@@ -123,36 +122,37 @@ pub(crate) struct World {
     pub(crate) reader: Reader,
     pub(crate) table: Table,
     pub(crate) tickets: Vec<LiveTicket>,
-    /// Memory of replies that is alive.
+    /// The responses whose memory is still in use.
     pub(crate) held: Vec<Held>,
-    /// Bytes released that the buffer does not know of yet.
+    /// The released bytes that the buffer has not accounted for yet.
     pub(crate) released: u64,
-    /// The buffer wants to be told of the next release.
+    /// Whether the next release of memory must wake the buffer.
     pub(crate) wanted: bool,
-    /// Records alive, bytes by partition.
+    /// The bytes of each partition's records that have not been dropped.
     pub(crate) alive: [u64; PARTITIONS],
-    /// Positions being looked up.
+    /// The pending lookups of positions and of epochs' end offsets.
     pub(crate) lookups: Vec<(PartitionId, FetchEpoch, Sought)>,
-    /// Committed positions being looked up.
+    /// The pending lookups of committed offsets.
     pub(crate) committed: Vec<(PartitionId, FetchEpoch)>,
-    /// Leaders that the planner was last told.
-    pub(crate) told_leaders: [Option<usize>; PARTITIONS],
+    /// The leaders in the last snapshot that was sent to the planner.
+    pub(crate) published_leaders: [Option<usize>; PARTITIONS],
     pub(crate) refresh_wanted: bool,
-    /// The last answer for the partition was an error.
-    pub(crate) troubled: [bool; PARTITIONS],
-    /// Became fetchable, and was not asked for since.
-    pub(crate) owed: [bool; PARTITIONS],
-    /// Lane 2 failed to ask for it, and nothing did since.
+    /// Whether each partition's last response was an error.
+    pub(crate) last_failed: [bool; PARTITIONS],
+    /// Whether each partition became fetchable and has not been requested since.
+    pub(crate) newly_fetchable: [bool; PARTITIONS],
+    /// Whether each partition's request on lane 2 failed and it has not been requested since.
     pub(crate) left_to_lane_1: [bool; PARTITIONS],
     pub(crate) left: Allowances,
-    /// There is something for the application that is not in the buffer, and no poll looked since.
-    pub(crate) elsewhere: bool,
-    /// Replies made so far.
+    /// Whether an event outside the buffer awaits the application, and no poll has checked since.
+    pub(crate) has_outside_event: bool,
+    /// The number of the last response.
     pub(crate) replies: u64,
     pub(crate) violation: Option<String>,
 }
 
-/// Counters begin here, each kind in a range of its own, so that one kind's growth does not change another's order.
+/// The initial values of the counters. Each kind has its own range, so that the growth of one does not change its order relative
+/// to another.
 const FIRST_EPOCH: u32 = 8_000;
 const FIRST_REPLY: u64 = 20_000;
 const FIRST_TAKE: u64 = 28_000;
@@ -185,7 +185,7 @@ impl Frame {
             session_config: SessionConfig {
                 fetch_max_wait: FETCH_MAX_WAIT,
                 request_timeout: REQUEST_TIMEOUT,
-                reconnect: NO_PAUSE,
+                reconnect: NO_BACKOFF,
                 max_idle: None,
             },
             addresses: [9_001, 9_002].map(|port| Address::new("broker", port)),
@@ -206,9 +206,9 @@ impl Frame {
     }
 }
 
-/// Pauses end at the moment at which they begin, so that time need not pass for them; [`Event::Fire`](crate::events::Event)
-/// says when.
-const NO_PAUSE: Backoff = Backoff {
+/// Backoffs end as soon as they begin, so the clock need not advance for them. [`Event::Fire`](crate::events::Event) decides when
+/// their timers run.
+const NO_BACKOFF: Backoff = Backoff {
     base: Duration::ZERO,
     max: Duration::ZERO,
 };
@@ -226,16 +226,16 @@ fn session(index: u32) -> FetchSession {
         session_id: 1,
         throttled: false,
     };
-    let (nothing, table) = (nothing(), Arc::default());
+    let (grant, table) = (empty_grant(), Arc::default());
     for _ in 0..FIRST_REQUEST + index * REQUESTS {
-        session.build(now, &nothing, &table, true);
+        session.build(now, &grant, &table, true);
         session.receive(now, head, []);
         session.close();
     }
     session
 }
 
-fn nothing() -> Grant {
+fn empty_grant() -> Grant {
     Grant {
         ticket: TicketId(0),
         node: NodeId(0),
@@ -261,14 +261,15 @@ fn moment() -> Instant {
 }
 
 impl World {
-    /// The scenario's partitions are assigned, and the planner will learn of it and of the cluster.
+    /// Creates the initial state. The scenario's partitions are assigned, and the assignment and the first snapshot are sent to
+    /// the planner.
     pub(crate) fn new(scenario: Scenario, fault: Option<Fault>, notes: Rc<Notes>) -> Self {
         let config = BufferConfig {
             buffer_memory: scenario.memory,
             fetch_min_bytes: 1,
             fetch_max_bytes: 50 << 20,
             max_partition_fetch_bytes: scenario.partition_max,
-            retry: NO_PAUSE,
+            retry: NO_BACKOFF,
             request_timeout: REQUEST_TIMEOUT,
             metadata_max_age: Duration::from_secs(300),
             unasked_limit: REQUEST_TIMEOUT,
@@ -276,9 +277,9 @@ impl World {
             policy: scenario.policy,
         };
         let mut buffer = BufferMachine::new(config, 1);
-        // nobody knows these: the epochs that they take are what counts
-        let strangers = (0..FIRST_EPOCH).map(|slot| PartitionId::new(slot, 0));
-        buffer.leaders_changed(strangers, &mut Vec::new());
+        // These partitions do not exist. They only advance the buffer's epoch counter to its range.
+        let placeholders = (0..FIRST_EPOCH).map(|slot| PartitionId::new(slot, 0));
+        buffer.leaders_changed(placeholders, &mut Vec::new());
         let mut world = Self {
             notes,
             trace: None,
@@ -308,14 +309,14 @@ impl World {
             alive: [0; PARTITIONS],
             lookups: Vec::new(),
             committed: Vec::new(),
-            told_leaders: [None; PARTITIONS],
+            published_leaders: [None; PARTITIONS],
             refresh_wanted: false,
-            troubled: [false; PARTITIONS],
-            owed: [false; PARTITIONS],
+            last_failed: [false; PARTITIONS],
+            newly_fetchable: [false; PARTITIONS],
             left_to_lane_1: [false; PARTITIONS],
             left: scenario.allowances,
             replies: FIRST_REPLY,
-            elsewhere: false,
+            has_outside_event: false,
             violation: None,
             frame: Rc::new(Frame::new(scenario, fault)),
         };
@@ -348,14 +349,18 @@ impl World {
         print.value(&self.held);
         print.value(&(self.released, self.wanted, self.refresh_wanted));
         print.value(&(&self.lookups, &self.committed));
-        print.value(&self.told_leaders);
-        print.value(&(self.troubled, self.owed, self.elsewhere));
+        print.value(&self.published_leaders);
+        print.value(&(
+            self.last_failed,
+            self.newly_fetchable,
+            self.has_outside_event,
+        ));
         print.value(&self.left_to_lane_1);
         print.value(&self.left);
         print.finish()
     }
 
-    pub(crate) fn say(&self, text: impl FnOnce() -> String) {
+    pub(crate) fn log(&self, text: impl FnOnce() -> String) {
         if let Some(trace) = &self.trace {
             trace.borrow_mut().push(text());
         }
@@ -365,7 +370,7 @@ impl World {
         self.violation.get_or_insert(text);
     }
 
-    /// Sessions opened from now on have a fault: they do not remember that they were touched.
+    /// Injects a fault into the sessions opened from now on: they do not record their touches.
     pub(crate) fn forget_touches(&mut self) {
         if let Some(frame) = Rc::get_mut(&mut self.frame) {
             for session in &mut frame.sessions {
@@ -374,7 +379,7 @@ impl World {
         }
     }
 
-    /// Metadata tells the planner what the cluster looks like; the leader of `unknown` is being elected.
+    /// Sends the planner a snapshot with the current leaders. The partition `unknown` has none, as during an election.
     pub(crate) fn send_snapshot(&mut self, unknown: Option<usize>) {
         let leader =
             |partition: usize| (Some(partition) != unknown).then(|| self.logs.leaders[partition]);
@@ -400,18 +405,19 @@ impl World {
             ..ClusterSnapshot::default()
         };
         self.refresh_wanted = false;
-        self.told_leaders = leaders;
+        self.published_leaders = leaders;
         self.to_planner
             .push_back(ToPlanner::Snapshot(Arc::new(snapshot)));
     }
 
-    /// Whether the planner was told of everything about leaders.
-    pub(crate) fn leaders_are_told(&self) -> bool {
-        (0..PARTITIONS)
-            .all(|partition| self.told_leaders[partition] == Some(self.logs.leaders[partition]))
+    /// Whether the last snapshot sent to the planner has the current leader of every partition.
+    pub(crate) fn leaders_are_published(&self) -> bool {
+        (0..PARTITIONS).all(|partition| {
+            self.published_leaders[partition] == Some(self.logs.leaders[partition])
+        })
     }
 
-    /// Answers that reached the consumer.
+    /// Returns the number of responses that have reached the consumer.
     pub(crate) const fn responses(&self) -> u64 {
         self.replies - FIRST_REPLY
     }
@@ -427,7 +433,7 @@ impl World {
         self.lanes[index].as_ref().map(Shared::get)
     }
 
-    /// Uses up one of what a scenario allows.
+    /// Uses up one event of an allowance.
     pub(crate) fn spend(&mut self, allowance: Allowance) {
         let left = &mut self.left.0[allowance as usize];
         *left = left.saturating_sub(1);

@@ -1,4 +1,4 @@
-//! What becomes of grants, and of lanes that come and go.
+//! Tests of how grants are handled, and how lanes open, fail and close.
 
 use super::*;
 
@@ -18,7 +18,7 @@ fn a_lane_is_opened_by_its_first_grant_and_not_before() {
 }
 
 #[test]
-fn a_job_comes_with_the_names_of_what_it_asks_for() {
+fn job_includes_the_topic_and_index_of_its_partitions() {
     let mut world = World::assigned(&[ONE]);
     let grant = world.grant(ONE, Lane::Session);
     let effects = world.granted(grant);
@@ -31,7 +31,7 @@ fn a_job_comes_with_the_names_of_what_it_asks_for() {
 }
 
 #[test]
-fn a_grant_that_crossed_with_a_new_plan_is_given_back_and_the_new_offer_stands() {
+fn grant_for_an_outdated_plan_is_abandoned_and_the_new_offer_remains() {
     let mut world = World::assigned(&[ONE, ONE]);
     let old = world.grant(ONE, Lane::Session);
     world.unassign(1);
@@ -41,20 +41,20 @@ fn a_grant_that_crossed_with_a_new_plan_is_given_back_and_the_new_offer_stands()
 }
 
 #[test]
-fn i4_a_grant_that_nobody_can_use_is_given_back() {
-    // a node that is gone
+fn i4_unusable_grant_is_abandoned() {
+    // The grant's node has lost its last partition.
     let mut world = World::assigned(&[ONE]);
     let grant = world.grant(ONE, Lane::Session);
     world.lead(&[TWO]);
     world.snapshot();
     assert_eq!(all(&world.granted(grant)), ["abandon 1"]);
-    // a lane whose offer was taken back
+    // The lane's offer was withdrawn.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let crossed = world.grant(ONE, Lane::Quick);
     world.unavailable(ONE, Lane::Session);
     assert_eq!(all(&world.granted(crossed)), ["abandon 2"]);
-    // a second one for a busy lane
+    // The lane is already busy with another grant.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let second = world.grant(ONE, Lane::Session);
@@ -62,7 +62,7 @@ fn i4_a_grant_that_nobody_can_use_is_given_back() {
 }
 
 #[test]
-fn a_node_whose_first_lane_cannot_be_used_is_left_alone_on_both() {
+fn failure_of_lane_1_suspends_both_lanes_of_the_node() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     assert_eq!(
@@ -74,15 +74,15 @@ fn a_node_whose_first_lane_cannot_be_used_is_left_alone_on_both() {
         all(&world.idle(ONE, Lane::Session)),
         ["reserve 1/1 [0]", "reserve 1/2 [0]"]
     );
-    // lane 1 does without lane 2
+    // A failure of lane 2 does not affect lane 1.
     world.busy(ONE, Lane::Quick);
     assert!(world.unavailable(ONE, Lane::Quick).is_empty());
     assert_eq!(all(&world.idle(ONE, Lane::Quick)), ["reserve 1/2 [0]"]);
 }
 
 #[test]
-fn i8_what_a_closed_lane_said_is_not_taken_for_the_new_ones() {
-    // Its failure was under way when the partition moved there and back: the lane that is idle now has not failed.
+fn i8_failure_of_a_closed_lane_does_not_affect_its_replacement() {
+    // The old lane's failure arrives after the partition has moved away and back. The new, idle lane has not failed.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.lead(&[TWO]);
@@ -92,7 +92,7 @@ fn i8_what_a_closed_lane_said_is_not_taken_for_the_new_ones() {
     assert!(world.unavailable(ONE, Lane::Session).is_empty());
     let grant = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(grant)), ["open 1/1 9001", "fetch 1/1 2"]);
-    // of a node that is gone nothing is heard
+    // Reports about a removed node are ignored.
     world.lead(&[TWO]);
     world.snapshot();
     assert!(world.idle(ONE, Lane::Session).is_empty());
@@ -100,14 +100,14 @@ fn i8_what_a_closed_lane_said_is_not_taken_for_the_new_ones() {
 }
 
 #[test]
-fn i4_a_lane_that_ended_unasked_is_opened_again_with_the_next_grant() {
+fn i4_lost_lane_is_reopened_by_the_next_grant() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let effects = world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     assert_eq!(all(&effects), ["reserve 1/1 [0]"]);
     let grant = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(grant)), ["open 1/1 9001", "fetch 1/1 2"]);
-    // one that had nothing to do
+    // The same holds for a lane that was idle when it stopped.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.idle(ONE, Lane::Session);

@@ -1,9 +1,9 @@
-//! Who leads what, and what is offered to the buffer.
+//! Tests of how the assignment and the leaders determine the offers to the buffer.
 
 use super::*;
 
 #[test]
-fn an_idle_lane_is_offered_with_all_that_its_node_leads_and_opened_by_nobody() {
+fn idle_lanes_are_offered_with_their_nodes_partitions_without_being_opened() {
     let mut world = World::new(&[ONE, TWO, ONE]);
     assert!(world.snapshot().is_empty(), "nothing is assigned");
     let effects = world.assign([0, 1, 2]);
@@ -20,12 +20,12 @@ fn an_idle_lane_is_offered_with_all_that_its_node_leads_and_opened_by_nobody() {
         panic!("{effects:?}");
     };
     assert_eq!(candidates[0].leader_epoch, 5);
-    // nothing new, nothing said
+    // An unchanged snapshot has no effects.
     assert!(world.snapshot().is_empty());
 }
 
 #[test]
-fn what_is_assigned_before_the_cluster_is_known_waits_for_it() {
+fn partitions_assigned_before_metadata_are_offered_when_it_arrives() {
     let mut world = World::new(&[ONE]);
     assert_eq!(all(&world.assign([0])), ["refresh"]);
     assert_eq!(
@@ -35,7 +35,7 @@ fn what_is_assigned_before_the_cluster_is_known_waits_for_it() {
 }
 
 #[test]
-fn a_policy_with_one_lane_has_one_lane() {
+fn single_lane_policy_offers_only_lane_1() {
     let mut world = World::new(&[ONE]);
     world.machine = PlannerMachine::new(false);
     world.snapshot();
@@ -45,17 +45,17 @@ fn a_policy_with_one_lane_has_one_lane() {
 }
 
 #[test]
-fn each_change_of_what_a_node_leads_is_a_new_plan_for_its_idle_lanes() {
+fn change_of_a_nodes_partitions_renews_the_offers_of_its_idle_lanes() {
     let mut world = World::assigned(&[ONE, ONE]);
     world.busy(ONE, Lane::Session);
     let effects = world.unassign(0);
     assert_eq!(
         all(&effects),
         ["reserve 1/2 [1]"],
-        "lane 1 is busy: it hears of it when it is idle"
+        "lane 1 is busy: it is offered again when it is idle"
     );
     assert_eq!(all(&world.idle(ONE, Lane::Session)), ["reserve 1/1 [1]"]);
-    // a partition that comes back is another one
+    // A partition that is assigned again has a new id.
     let again = (PartitionId::new(0, 2), tp(0));
     let added = vec![again.clone()];
     let effects = world.run(|machine, now, effects| {
@@ -68,7 +68,7 @@ fn each_change_of_what_a_node_leads_is_a_new_plan_for_its_idle_lanes() {
 }
 
 #[test]
-fn i3_a_leader_move_is_told_before_the_new_leader_is_offered() {
+fn i3_leader_change_is_reported_before_the_new_leader_is_offered() {
     let mut world = World::assigned(&[ONE, ONE]);
     world.lead(&[TWO, ONE]);
     assert_eq!(
@@ -84,7 +84,7 @@ fn i3_a_leader_move_is_told_before_the_new_leader_is_offered() {
 }
 
 #[test]
-fn a_new_epoch_of_the_same_leader_voids_nothing_and_is_sent_from_now_on() {
+fn new_epoch_of_the_same_leader_is_offered_without_a_leader_change() {
     let mut world = World::assigned(&[ONE]);
     world.lead_since(&[(Some(ONE), 6)]);
     let effects = world.snapshot();
@@ -96,7 +96,7 @@ fn a_new_epoch_of_the_same_leader_voids_nothing_and_is_sent_from_now_on() {
 }
 
 #[test]
-fn a_node_that_leads_nothing_any_more_is_closed() {
+fn lanes_of_a_node_without_partitions_are_closed() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.busy(ONE, Lane::Quick);
@@ -118,14 +118,14 @@ fn a_node_that_leads_nothing_any_more_is_closed() {
 }
 
 #[test]
-fn during_an_election_the_last_leader_is_asked_on() {
+fn last_leader_is_used_during_an_election() {
     let mut world = World::assigned(&[ONE]);
     world.lead_since(&[(None, -1)]);
     assert_eq!(all(&world.snapshot()), ["refresh"]);
-    // back at the same: nothing was lost
+    // The same leader is elected again, which changes nothing.
     world.lead(&[ONE]);
     assert!(world.snapshot().is_empty());
-    // elected elsewhere: moved
+    // Another broker is elected, which is a leader change.
     world.lead_since(&[(None, -1)]);
     world.snapshot();
     world.lead(&[TWO]);
@@ -133,8 +133,8 @@ fn during_an_election_the_last_leader_is_asked_on() {
 }
 
 #[test]
-fn a_topic_that_metadata_knows_no_more_is_not_asked_for() {
-    // a request could not name it, and one without partitions comes back at once, for ever
+fn topic_missing_from_metadata_is_not_fetched() {
+    // A request cannot identify the topic, and a request without partitions returns at once, which would cause a tight loop.
     let mut world = World::assigned(&[ONE]);
     world.cluster.topics.clear();
     assert_eq!(
@@ -159,13 +159,13 @@ fn a_leader_without_an_address_is_offered_once_it_has_one() {
         all(&world.snapshot()),
         ["reserve 1/1 [0]", "reserve 1/2 [0]"]
     );
-    // a snapshot that does not mention it takes nothing back
+    // A snapshot that lacks the broker does not withdraw the offers.
     world.cluster.brokers.remove(&ONE);
     assert!(world.snapshot().is_empty());
 }
 
 #[test]
-fn a_node_that_moved_to_another_address_is_opened_anew() {
+fn lanes_are_reopened_when_a_node_changes_its_address() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.cluster.brokers.insert(ONE, address(9101));
@@ -183,7 +183,7 @@ fn a_node_that_moved_to_another_address_is_opened_anew() {
 }
 
 #[test]
-fn the_buffer_is_told_that_a_node_has_refused_a_session_and_when_that_is_over() {
+fn offers_report_whether_the_node_has_refused_a_session() {
     let mut world = World::assigned(&[ONE]);
     for (session, expected) in [
         (SessionState::Refused, true),
@@ -199,7 +199,7 @@ fn the_buffer_is_told_that_a_node_has_refused_a_session_and_when_that_is_over() 
             "{effects:?}"
         );
     }
-    // a lane that fails says nothing of a session
+    // A lost lane reports nothing about a session, and its offer remains.
     world.busy(ONE, Lane::Session);
     world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     let effects = world.idle_in(ONE, Lane::Session, SessionState::None);

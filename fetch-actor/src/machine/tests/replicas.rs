@@ -1,4 +1,4 @@
-//! Partitions that are read from followers (KIP-392).
+//! Tests of fetching from followers (KIP-392).
 
 use super::*;
 
@@ -13,7 +13,7 @@ impl World {
 }
 
 #[test]
-fn b025_a_preferred_replica_is_offered_the_partition_in_place_of_its_leader() {
+fn b025_preferred_replica_replaces_the_leader_in_offers() {
     let mut world = World::assigned(&[ONE, ONE]);
     let effects = world.read_from(0, Some(TWO));
     assert_eq!(
@@ -37,27 +37,27 @@ fn b025_a_preferred_replica_is_offered_the_partition_in_place_of_its_leader() {
     );
 }
 
-/// The buffer asks nobody until it is offered the partition anew, so it is, whatever comes of it.
+/// The buffer does not fetch a redirected partition until it is offered again, so an offer must follow even if nothing changed.
 #[test]
-fn b025_an_unknown_replica_leaves_the_partition_with_its_leader_and_metadata_is_asked_for() {
+fn b025_unknown_replica_falls_back_to_the_leader_and_refreshes_metadata() {
     let mut world = World::assigned(&[ONE, ONE]);
     let effects = world.read_from(0, Some(THREE));
     let offered = ["reserve 1/1 [0, 1]", "reserve 1/2 [0, 1]"];
     assert_eq!(all(&effects)[..2], offered);
     assert_eq!(all(&effects)[2], "refresh");
-    // it is known a moment later
+    // The replica appears in the next snapshot.
     world.cluster.brokers.insert(THREE, address(9003));
     let effects = world.snapshot();
     assert!(
         all(&effects).contains(&"reserve 3/1 [0]".to_owned()),
         "{effects:?}"
     );
-    // and told once more, it is offered once more
+    // A repeated redirect causes another offer.
     let effects = world.read_from(0, Some(THREE));
     assert_eq!(all(&effects), ["reserve 3/1 [0]", "reserve 3/2 [0]"]);
 }
 
-/// One answer of a broker may name a follower for each of its partitions.
+/// One response may name a follower for each of its partitions.
 #[test]
 fn b025_partitions_that_are_redirected_together_are_offered_once() {
     let mut world = World::assigned(&[ONE; 100]);
@@ -78,7 +78,7 @@ fn b025_partitions_that_are_redirected_together_are_offered_once() {
 }
 
 #[test]
-fn a_replica_that_metadata_has_no_more_and_a_leader_that_moves_end_it() {
+fn preferred_replica_is_dropped_when_it_leaves_metadata_or_the_leader_changes() {
     let mut world = World::assigned(&[ONE]);
     world.read_from(0, Some(TWO));
     world.cluster.brokers.remove(&TWO);
@@ -102,7 +102,7 @@ fn a_replica_that_metadata_has_no_more_and_a_leader_that_moves_end_it() {
 }
 
 #[test]
-fn of_a_partition_that_is_gone_nothing_is_offered() {
+fn redirect_of_an_unassigned_partition_is_ignored() {
     let mut world = World::assigned(&[ONE]);
     world.unassign(0);
     assert_eq!(world.read_from(0, Some(TWO)), []);

@@ -1,9 +1,9 @@
-//! Sessions that rest are touched before a broker may give their slots away (KIP-227).
+//! Tests of touches, the requests that keep a broker from evicting an unused fetch session (KIP-227).
 
 use super::*;
 
-/// With a session that was used a moment ago and is idle.
-fn rested() -> World {
+/// Creates a planner whose lane 1 has a live session and has just become idle.
+fn with_idle_session() -> World {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.idle(ONE, Lane::Session);
@@ -11,8 +11,8 @@ fn rested() -> World {
 }
 
 #[test]
-fn a_session_that_was_not_used_for_a_minute_is_touched() {
-    let mut world = rested();
+fn session_unused_for_a_minute_gets_a_keep_alive_touch() {
+    let mut world = with_idle_session();
     let begin = world.now;
     assert_eq!(all(&world.wait()), ["touch 1/1"]);
     assert_eq!(world.now - begin, Duration::from_secs(60));
@@ -27,29 +27,29 @@ fn a_session_that_was_not_used_for_a_minute_is_touched() {
 }
 
 #[test]
-fn what_is_not_idle_or_has_no_session_is_not_touched() {
+fn busy_or_sessionless_lane_gets_no_keep_alive_touch() {
     let mut world = World::assigned(&[ONE]);
     assert_eq!(world.machine.poll_timeout(), None, "no session yet");
     world.busy(ONE, Lane::Session);
     assert_eq!(world.machine.poll_timeout(), None, "in use");
     world.idle_in(ONE, Lane::Session, SessionState::Refused);
     assert_eq!(world.machine.poll_timeout(), None, "the broker gave none");
-    // lane 2 has none of its own
+    // Lane 2 has no session.
     world.busy(ONE, Lane::Quick);
     world.idle(ONE, Lane::Quick);
     assert_eq!(world.machine.poll_timeout(), None);
     world.busy(ONE, Lane::Session);
     world.idle(ONE, Lane::Session);
     assert!(world.machine.poll_timeout().is_some());
-    // a session that was lost
+    // A lost session is not touched.
     world.busy(ONE, Lane::Session);
     world.unavailable(ONE, Lane::Session);
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
-/// It was under way when its node went and came back.
+/// The old lane's report arrives after the partition has moved away and back.
 #[test]
-fn what_a_closed_lane_said_is_no_session_of_the_new_one() {
+fn session_of_a_closed_lane_is_not_attributed_to_its_replacement() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     for leader in [TWO, ONE] {
@@ -62,19 +62,19 @@ fn what_a_closed_lane_said_is_no_session_of_the_new_one() {
 
 #[test]
 fn a_timer_that_fires_early_does_nothing() {
-    let mut world = rested();
+    let mut world = with_idle_session();
     world.now += Duration::from_secs(59);
     let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
     assert!(effects.is_empty());
 }
 
 #[test]
-fn a_grant_that_comes_during_a_touch_is_kept_for_its_end() {
-    let mut world = rested();
+fn grant_during_a_keep_alive_touch_starts_afterwards() {
+    let mut world = with_idle_session();
     world.wait();
     let grant = world.grant(ONE, Lane::Session);
     assert!(world.granted(grant).is_empty());
-    // no second one meanwhile
+    // A second grant during the touch is abandoned.
     let second = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(second)), ["abandon 3"]);
     assert_eq!(all(&world.idle(ONE, Lane::Session)), ["fetch 1/1 2"]);
@@ -82,31 +82,31 @@ fn a_grant_that_comes_during_a_touch_is_kept_for_its_end() {
 }
 
 #[test]
-fn i4_a_grant_kept_for_the_end_of_a_touch_is_given_back_if_it_cannot_be_used() {
+fn i4_grant_held_during_a_keep_alive_touch_is_abandoned_if_it_becomes_unusable() {
     let kept = || {
-        let mut world = rested();
+        let mut world = with_idle_session();
         world.wait();
         let grant = world.grant(ONE, Lane::Session);
         world.granted(grant);
         world
     };
-    // the touch fails
+    // The touch fails.
     let mut world = kept();
     assert_eq!(
         all(&world.unavailable(ONE, Lane::Session)),
         ["abandon 2", "withdraw 1/2"]
     );
-    // its lane ends
+    // The lane's actor stops.
     let mut world = kept();
     let effects = world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     assert_eq!(all(&effects), ["abandon 2", "reserve 1/1 [0]"]);
-    // its node goes
+    // The node loses its last partition.
     let mut world = kept();
     assert_eq!(
         all(&world.unassign(0)),
         ["abandon 2", "close 1/1", "withdraw 1/2"]
     );
-    // its plan is not the newest any more
+    // The grant's plan becomes outdated.
     let mut world = kept();
     world.lead_since(&[(Some(ONE), 6)]);
     assert_eq!(all(&world.snapshot()), ["reserve 1/2 [0]"]);
