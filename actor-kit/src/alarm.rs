@@ -1,19 +1,21 @@
-//! The one timer of an actor: armed for the next deadline that its machine names, or for one before it.
+//! An actor's single timer, which fires no later than the next deadline of its state machine.
 
 use std::time::Instant;
 
 use actix::{Actor, AsyncContext, Context, SpawnHandle};
 
-/// An actor's timer, or none while its machine waits for nothing.
+/// An actor's timer, which is armed only once there is a deadline.
 ///
-/// A deadline that is put off, as most are with each request, leaves it as it is: it then rings too early, the machine finds that nothing
-/// is due, and it is armed for what is next. So a timer is made when one has rung, and not for each request.
+/// Most deadlines move later with each request. The timer is not reset for that: it fires early, the state machine
+/// finds nothing due, and the actor arms it for the next deadline. A new timer is therefore created after each expiry,
+/// and not for each request.
 #[derive(Debug, Default)]
 pub struct Alarm(Option<(Instant, SpawnHandle)>);
 
 impl Alarm {
-    /// Sees to it that `ring` is called at `deadline` at the latest, if there is one. `ring` begins with [`rang`](Self::rang), and sets
-    /// the next deadline.
+    /// Ensures that `ring` is called no later than `deadline`. `None` leaves the timer unchanged.
+    ///
+    /// `ring` must first call [`rang`](Self::rang), and then set the next deadline.
     pub fn set<A: Actor<Context = Context<A>>>(
         &mut self,
         deadline: Option<Instant>,
@@ -34,7 +36,8 @@ impl Alarm {
         self.0 = Some((deadline, handle));
     }
 
-    /// The time has come: it is armed no more.
+    /// Records that the timer has fired, so that the next [`set`](Self::set) arms a new one.
+    #[doc(alias = "fired")]
     pub const fn rang(&mut self) {
         self.0 = None;
     }

@@ -2,31 +2,33 @@
 
 use std::time::Duration;
 
-/// `retry.backoff.ms` .. `retry.backoff.max.ms`, or their `reconnect.` counterparts: base 2, jitter of 20 % either way.
+/// The backoff between `retry.backoff.ms` and `retry.backoff.max.ms`, or their `reconnect.` counterparts. The delay
+/// doubles with each attempt, with a jitter of ±20 %.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Backoff {
     /// The delay before the first retry.
     pub base: Duration,
-    /// The delay grows to this and no further (before jitter).
+    /// The maximum delay, before jitter.
     pub max: Duration,
 }
 
 impl Backoff {
-    /// The delay before retry number `attempt` (0 is the first). `random` is any number, evenly spread.
+    /// The delay before retry number `attempt`, counted from 0. `random` is a uniformly distributed number that selects
+    /// the jitter.
     pub fn delay(&self, attempt: u32, random: u64) -> Duration {
         let base = u64::try_from(self.base.as_micros()).unwrap_or(u64::MAX);
         let max = u64::try_from(self.max.as_micros())
             .unwrap_or(u64::MAX)
             .max(base);
         let grown = base.saturating_mul(1 << attempt.min(20)).min(max);
-        // 80 % to 120 % in steps of a thousandth
+        // The jitter factor is between 80 % and 120 %, in steps of 0.1 %.
         let permille = 800 + random % 401;
         Duration::from_micros(
             u64::try_from(u128::from(grown) * u128::from(permille) / 1000).unwrap_or(u64::MAX),
         )
     }
 
-    /// The longest delay, without growing to it. `random` as there.
+    /// The maximum delay, with jitter. `random` is as in [`delay`](Self::delay).
     pub fn longest(&self, random: u64) -> Duration {
         let longest = Self {
             base: self.base.max(self.max),
@@ -36,7 +38,8 @@ impl Backoff {
     }
 }
 
-/// A small generator for jitter: no entropy, no clock, so that a machine that holds one stays reproducible.
+/// A pseudo-random generator for jitter. It reads neither entropy nor a clock, so a state machine that holds one stays
+/// deterministic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Jitter(u64);
 
@@ -60,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn grows_by_two_up_to_the_maximum_within_the_jitter() {
+    fn delay_doubles_up_to_the_maximum_with_20_percent_jitter() {
         let backoff = Backoff {
             base: Duration::from_millis(100),
             max: Duration::from_millis(1000),

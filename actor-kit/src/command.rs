@@ -1,4 +1,4 @@
-//! What handles tell actors to do: one command after the other, whether or not anybody waits for the answer.
+//! Ordered commands from handles to actors. A command runs even if its caller does not await the result.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -10,15 +10,16 @@ use actix::dev::{MessageResponse, ToEnvelope};
 use actix::{Actor, Addr, Handler, Message};
 use tokio::sync::{Notify, oneshot};
 
-/// Handle -> any actor: do this. An actor handles `Command<M>` wherever it handles `M`.
+/// A message from a handle that an actor must execute. An actor that handles `M` implements `Handler<Command<M>>` with
+/// [`handle_by`](Self::handle_by).
 ///
-/// `Addr::send` is for questions: actix leaves out a message whose asker is gone by the time it would be handled, and as long as
-/// the mailbox is full it does not even send it before its future is polled. That will not do for a seek or a pause, which an
-/// application may well tell without waiting for it. So a command goes by `do_send`.
+/// `Addr::send` suits only queries: actix skips a message whose response future has been dropped, and while the mailbox
+/// is full it sends nothing until that future is polled. An application may call `seek` or `pause` without awaiting the
+/// result, so commands are sent with `do_send`.
 #[derive(Debug)]
 pub struct Command<M: Message> {
     message: M,
-    answer: oneshot::Sender<M::Result>,
+    result: oneshot::Sender<M::Result>,
     _turn: Turn,
 }
 
@@ -31,21 +32,23 @@ where
     M: Message + Send + 'static,
     M::Result: Send,
 {
-    /// Has an actor handle the message, and answers.
+    /// Passes the message to the actor's `Handler<M>`, and sends the result to the caller.
     pub fn handle_by<A: Actor + Handler<M>>(self, actor: &mut A, ctx: &mut A::Context) {
         let done = <A as Handler<M>>::handle(actor, self.message, ctx);
-        done.handle(ctx, Some(self.answer));
+        done.handle(ctx, Some(self.result));
     }
 }
 
-/// The commands of one consumer, to whatever actor: each is sent when the one before it was handled. So they are done in the order of
-/// the calls, also where one actor gets to its mailbox before another does. Cheap to clone.
+/// The queue of one consumer's commands to all its actors. Cheap to clone.
+///
+/// Each command is sent only after the previous one has been handled. Commands therefore run in call order, regardless
+/// of the order in which the actors read their mailboxes.
 #[derive(Debug, Clone, Default)]
 pub struct Commands(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    /// How many there were, and how many of them were handled.
+    /// The number of commands submitted; `done` is the number completed.
     begun: AtomicU64,
     done: AtomicU64,
     queue: Mutex<Queue>,
@@ -54,16 +57,17 @@ struct Inner {
 
 #[derive(Default)]
 struct Queue {
-    /// How to send each of those that were not.
+    /// One closure for each unsent command, which sends it.
     waiting: VecDeque<Box<dyn FnOnce() + Send>>,
-    /// One was sent and not handled yet.
-    is_under_way: bool,
-    /// Somebody is about to send those whose turn it is.
+    /// Whether a command has been sent and not yet handled.
+    is_in_flight: bool,
+    /// Whether a call of `send_next` is running its loop.
     is_sending: bool,
 }
 
 impl Commands {
-    /// Tells an actor to do something, when all before it is done. The answer fails if the actor has stopped.
+    /// Sends `message` to `actor` once all earlier commands have completed. The receiver returns an error if the actor
+    /// has stopped.
     pub fn send<A, M>(&self, actor: &Addr<A>, message: M) -> oneshot::Receiver<M::Result>
     where
         A: Actor + Handler<Command<M>>,
@@ -71,30 +75,31 @@ impl Commands {
         M: Message + Send + 'static,
         M::Result: Send,
     {
-        let (answer, answered) = oneshot::channel();
+        let (result, receiver) = oneshot::channel();
         let actor = actor.clone();
         let command = Command {
             message,
-            answer,
+            result,
             _turn: Turn(Arc::clone(&self.0)),
         };
         self.0.push(Box::new(move || actor.do_send(command)));
-        answered
+        receiver
     }
 
-    /// Whether all are handled that were made.
+    /// Whether every submitted command has completed.
     pub fn is_idle(&self) -> bool {
         self.0.done.load(Ordering::Acquire) >= self.0.begun.load(Ordering::Acquire)
     }
 
-    /// Until all are handled that were made before this call. It takes what the actors' thread takes to get to them, no answer of a broker.
+    /// Waits until all commands submitted before this call have been handled. The wait depends only on the actors'
+    /// thread, never on a broker's response.
     pub fn done(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let inner = Arc::clone(&self.0);
         let last = inner.begun.load(Ordering::Acquire);
         async move {
             while inner.done.load(Ordering::Acquire) < last {
                 let mut ended = pin!(inner.ended.notified());
-                // before looking once more, or an end in between would not be noticed
+                // Register before the second check, or a completion between the two would be missed.
                 ended.as_mut().enable();
                 if inner.done.load(Ordering::Acquire) >= last {
                     return;
@@ -111,25 +116,27 @@ impl Inner {
         queue.waiting.push_back(send);
         self.begun.fetch_add(1, Ordering::AcqRel);
         drop(queue);
-        self.go_on();
+        self.send_next();
     }
 
-    /// Sends the next one, unless one is under way. One that nobody handles is over at once, and then it is the next one's turn: in this loop, and
-    /// not within one another, however many there are.
-    fn go_on(&self) {
+    /// Sends the next command, unless one is in flight.
+    ///
+    /// A command to a stopped actor completes immediately and calls this function again. `is_sending` turns that
+    /// recursion into a loop, so a long queue cannot overflow the stack.
+    fn send_next(&self) {
         let mut queue = self.queue();
         if queue.is_sending {
             return;
         }
         queue.is_sending = true;
-        while !queue.is_under_way
+        while !queue.is_in_flight
             && let Some(send) = queue.waiting.pop_front()
         {
-            queue.is_under_way = true;
+            queue.is_in_flight = true;
             drop(queue);
-            let sending = Sending(self);
+            let guard = SendGuard(self);
             send();
-            std::mem::forget(sending);
+            std::mem::forget(guard);
             queue = self.queue();
         }
         queue.is_sending = false;
@@ -140,10 +147,11 @@ impl Inner {
     }
 }
 
-/// Somebody sends. Dropped only where that panics: a message that nobody takes drops its answer, and so wakes whoever waits for that.
-struct Sending<'a>(&'a Inner);
+/// Clears `is_sending` if sending panics; otherwise the guard is forgotten. Sending can panic because an undeliverable
+/// command drops its result channel, which runs the caller's waker.
+struct SendGuard<'a>(&'a Inner);
 
-impl Drop for Sending<'_> {
+impl Drop for SendGuard<'_> {
     fn drop(&mut self) {
         self.0.queue().is_sending = false;
     }
@@ -158,17 +166,18 @@ impl fmt::Debug for Inner {
     }
 }
 
-/// A command's turn, which is over when this is dropped: it was handled, or its actor is gone.
+/// Completes a command when dropped, which happens after the command is handled or when its actor has stopped. The next
+/// command is then sent.
 #[derive(Debug)]
 struct Turn(Arc<Inner>);
 
 impl Drop for Turn {
     fn drop(&mut self) {
         let mut queue = self.0.queue();
-        queue.is_under_way = false;
+        queue.is_in_flight = false;
         self.0.done.fetch_add(1, Ordering::AcqRel);
         drop(queue);
-        self.0.go_on();
+        self.0.send_next();
         self.0.ended.notify_waiters();
     }
 }
@@ -189,10 +198,10 @@ mod tests {
         }
     }
 
-    /// Where commands go: one mailbox for whatever actors.
+    /// One mailbox that stands in for those of all actors.
     type Sent = Arc<Mutex<Vec<(u32, Turn)>>>;
 
-    fn tell(commands: &Commands, sent: &Sent, name: u32) {
+    fn submit(commands: &Commands, sent: &Sent, name: u32) {
         let (sent, turn) = (Arc::clone(sent), Turn(Arc::clone(&commands.0)));
         let send = move || sent.lock().unwrap().push((name, turn));
         commands.0.push(Box::new(send));
@@ -207,10 +216,10 @@ mod tests {
     }
 
     #[test]
-    fn each_is_sent_when_the_one_before_it_was_handled() {
+    fn a_command_is_sent_after_the_previous_one_is_handled() {
         let (commands, sent) = (Commands::default(), Sent::default());
         for name in 1..=3 {
-            tell(&commands, &sent, name);
+            submit(&commands, &sent, name);
         }
         for name in 1..=3 {
             assert_eq!(sent.lock().unwrap().len(), 1);
@@ -220,16 +229,16 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_is_woken_when_all_before_is_done_and_for_nothing_later() {
+    fn done_waits_for_earlier_commands_only() {
         let (commands, sent) = (Commands::default(), Sent::default());
         let count = Arc::new(Count::default());
         let waker = Waker::from(Arc::clone(&count));
         let mut context = Context::from_waker(&waker);
         assert!(pin!(commands.done()).poll(&mut context).is_ready());
-        tell(&commands, &sent, 1);
-        tell(&commands, &sent, 2);
+        submit(&commands, &sent, 1);
+        submit(&commands, &sent, 2);
         let mut done = pin!(commands.done());
-        tell(&commands, &sent, 3);
+        submit(&commands, &sent, 3);
         assert!(done.as_mut().poll(&mut context).is_pending());
         handle(&sent);
         assert_eq!(count.0.load(Ordering::SeqCst), 1);
@@ -240,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_while_one_is_sent_stops_none_of_the_others() {
+    fn a_panic_while_sending_does_not_block_later_commands() {
         let (commands, sent) = (Commands::default(), Sent::default());
         let turn = Turn(Arc::clone(&commands.0));
         let panics = std::panic::AssertUnwindSafe(|| {
@@ -250,15 +259,15 @@ mod tests {
             }));
         });
         assert!(std::panic::catch_unwind(panics).is_err());
-        tell(&commands, &sent, 1);
+        submit(&commands, &sent, 1);
         assert_eq!(handle(&sent), Some(1));
         assert!(commands.is_idle());
     }
 
     #[test]
-    fn many_that_nobody_handles_are_over_one_after_the_other() {
+    fn undeliverable_commands_complete_without_recursion() {
         let (commands, sent) = (Commands::default(), Sent::default());
-        tell(&commands, &sent, 0);
+        submit(&commands, &sent, 0);
         for _ in 0..100_000 {
             let turn = Turn(Arc::clone(&commands.0));
             commands.0.push(Box::new(move || drop(turn)));

@@ -1,10 +1,11 @@
-//! State that follows from other state.
+//! A wrapper for cached state.
 
 use std::hash::{Hash, Hasher};
 use std::ops::{Deref, DerefMut};
 
-/// What is kept only so that it need not be computed anew: it says nothing about which state a machine is in, so two that differ in
-/// it alone are the same.
+/// A value that is cached only to avoid recomputing it. Equality and hashing ignore it, so two state machines that
+/// differ only in such values are equal.
+#[doc(alias = "Cached")]
 #[derive(Debug, Clone, Default)]
 pub struct Derived<T>(pub T);
 

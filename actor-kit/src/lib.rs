@@ -18,7 +18,7 @@ pub use inspect::Inspect;
 pub use samples::{Sampled, Samples};
 pub use vital::{ActorFailed, Vital};
 
-/// Facade -> any actor: stop now. Sent in the order of shutdown.
+/// Stops an actor. The consumer sends it to its actors in shutdown order.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
 pub struct Stop;

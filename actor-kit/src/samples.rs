@@ -1,15 +1,15 @@
-//! Averages, extremes and rates of the last minute, as the Java client samples its metrics: two windows of 30 s, its defaults of
-//! `metrics.num.samples` and `metrics.sample.window.ms`.
+//! Averages, extremes and rates of the last minute. Like the Java client with its default `metrics.num.samples` and
+//! `metrics.sample.window.ms`, this module keeps two windows of 30 s.
 
 use std::time::{Duration, Instant};
 
 /// `metrics.sample.window.ms`.
 const WINDOW: Duration = Duration::from_secs(30);
 
-/// Values of the last 30 to 60 s. A fixed size, whatever is recorded.
+/// Aggregates the values of the last 30 to 60 s in constant memory.
 #[derive(Debug, Clone, Default)]
 pub struct Samples {
-    /// The newer one first.
+    /// The newer window comes first.
     windows: [Option<Window>; 2],
 }
 
@@ -27,11 +27,11 @@ struct Window {
 pub struct Sampled {
     /// The sample count.
     pub count: u64,
-    /// Their sum.
+    /// The sum of the values.
     pub sum: f64,
-    /// The smallest.
+    /// The smallest value.
     pub min: Option<f64>,
-    /// The largest.
+    /// The largest value.
     pub max: Option<f64>,
     /// The sampling period used for rates; at least one window.
     pub elapsed: Duration,
@@ -85,12 +85,12 @@ impl Samples {
         }
     }
 
-    /// Adds a time, in milliseconds.
+    /// Adds a duration, as milliseconds.
     pub fn record_time(&mut self, now: Instant, time: Duration) {
         self.record(now, time.as_secs_f64() * 1000.0);
     }
 
-    /// What was recorded in the last minute.
+    /// Summarizes the windows that began less than a minute ago.
     pub fn read(&self, now: Instant) -> Sampled {
         let age = |window: &Window| now.saturating_duration_since(window.start);
         let live = |window: &&Window| age(window) < 2 * WINDOW;
@@ -100,7 +100,7 @@ impl Samples {
             sampled.sum += window.sum;
             sampled.min = Some(sampled.min.map_or(window.min, |min| min.min(window.min)));
             sampled.max = Some(sampled.max.map_or(window.max, |max| max.max(window.max)));
-            // as Java: what was recorded a moment ago does not count as the rate of that moment
+            // As in Java, a rate covers at least one window, or a recent value would inflate it.
             sampled.elapsed = sampled.elapsed.max(age(window)).max(WINDOW);
         }
         sampled
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn values_are_forgotten_window_by_window() {
+    fn values_expire_with_their_window() {
         let begin = start();
         let mut samples = Samples::default();
         samples.record(begin, 9.0);
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_taken_over_one_window_at_least() {
+    fn a_rate_covers_at_least_one_window() {
         let begin = start();
         let mut samples = Samples::default();
         samples.record(begin, 60.0);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn f068_nothing_recorded_is_nothing_known() {
+    fn f068_empty_samples_have_no_average_and_a_zero_rate() {
         let sampled = Samples::default().read(start());
         assert_eq!(
             (sampled.avg(), sampled.min, sampled.max),

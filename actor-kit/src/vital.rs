@@ -1,36 +1,40 @@
-//! An actor without which a consumer cannot go on, and whom its end is told if nobody asked for it.
+//! Reports an essential actor's panic.
 
 use std::fmt::Debug;
 
 use actix::Recipient;
 
-/// An actor ended unasked: it panicked.
+/// Reports that an actor ended without being stopped, which means that it panicked.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]
 pub struct ActorFailed {
-    /// Which.
+    /// The actor's name.
     pub actor: &'static str,
-    /// Its machine as the panic left it, for the log.
+    /// The `Debug` output of the actor's state after the panic, for the log.
     pub state: String,
 }
 
-/// Held by an actor. A panic in one of its handlers or futures ends the actor, and whoever waits for it would wait for ever; actix
-/// tells nobody, and its `Supervisor` does not see panics.
+/// Detects the panic of the actor that holds it.
+///
+/// A panic in a handler or future ends the actor, and its callers would wait indefinitely: actix sends no notification,
+/// and its `Supervisor` does not see panics. The actor must call [`stopped`](Self::stopped) on an orderly stop, and
+/// [`dropped`](Self::dropped) from `Drop`.
+#[doc(alias = "PanicGuard")]
 #[derive(Debug, Default)]
 pub struct Vital(Option<(&'static str, Recipient<ActorFailed>)>);
 
 impl Vital {
-    /// `failed` hears of the end of `actor`.
+    /// Creates a guard that reports a panic of the actor named `actor` to `failed`.
     pub const fn new(actor: &'static str, failed: Recipient<ActorFailed>) -> Self {
         Self(Some((actor, failed)))
     }
 
-    /// The actor stops, as it was told to. Not to be said in `Actor::stopped`, which actix calls after a panic, too.
+    /// Marks the stop as intended. Do not call this from `Actor::stopped`, which actix also calls after a panic.
     pub fn stopped(&mut self) {
         self.0 = None;
     }
 
-    /// The actor is dropped, with its machine as it is.
+    /// Sends [`ActorFailed`] with the state of `machine`, unless [`stopped`](Self::stopped) was called.
     pub fn dropped(&mut self, machine: &dyn Debug) {
         if let Some((actor, failed)) = self.0.take() {
             let state = format!("{machine:?}");
@@ -92,8 +96,8 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_an_actor_is_told_unless_it_was_asked_for() {
-        for (end, told) in [
+    fn a_panic_is_reported_and_an_orderly_stop_is_not() {
+        for (end, expected) in [
             (End::Stop, vec![]),
             (End::PanicInHandler, vec![("child", "8".to_owned())]),
             (End::PanicInFuture, vec![("child", "8".to_owned())]),
@@ -106,12 +110,12 @@ mod tests {
                 };
                 let child = child.start();
                 child.do_send(end);
-                let mut heard = Vec::new();
+                let mut reported = Vec::new();
                 while let Some(ActorFailed { actor, state }) = parent.next_within(WAIT).await {
-                    heard.push((actor, state));
+                    reported.push((actor, state));
                 }
                 assert!(!child.connected());
-                assert_eq!(heard, told, "{end:?}");
+                assert_eq!(reported, expected, "{end:?}");
             });
         }
     }
