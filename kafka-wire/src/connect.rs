@@ -72,7 +72,7 @@ pub trait Connect: Send + Sync {
         self.connect(host, port)
     }
 
-    /// Where connection attempts are recorded. A consumer wraps its connector in [`Adaptive`], which provides this.
+    /// The history of connection attempts. A consumer wraps its connector in [`Adaptive`], which provides one.
     fn setup_history(&self) -> Option<&SetupHistory> {
         None
     }

@@ -1,4 +1,4 @@
-//! An opened connection.
+//! Opens a broker connection: connects, negotiates versions and authenticates.
 
 use super::connect::{Connect, Probation, SetupHistory, Stream};
 use super::error::{SetupStep, WireError};
@@ -18,19 +18,21 @@ pub type Reader = FrameReader<ReadHalf<Stream>>;
 /// The writing half of a connection.
 pub type Writer = FrameWriter<WriteHalf<Stream>>;
 
-/// A connection on which the broker has told its versions. Closed when both halves are dropped.
+/// A connection that has completed ApiVersions and any authentication. It closes when both halves are dropped.
 pub struct Connection {
-    /// Where answers come from.
+    /// Reads responses.
     pub reader: Reader,
-    /// Where requests go.
+    /// Writes requests.
     pub writer: Writer,
-    /// What the broker can do.
+    /// The API versions that the broker supports.
     pub versions: ApiVersionsMap,
-    /// For the next request; the ids before it are used up.
+    /// The correlation id for the next request. The connection setup used the lower ones.
     pub next_correlation_id: i32,
-    /// Has said who we are, if the connector has [credentials](Connect::credentials).
+    /// The authenticator of this connection, if the connector has [credentials](Connect::credentials) or a SASL
+    /// provider.
     pub authenticator: Option<Authenticator>,
-    /// From when on it must do so again before the next request (KIP-368). `None`: never.
+    /// The time after which the connection must re-authenticate before its next request (KIP-368); `None` if the
+    /// session does not expire.
     pub authenticate_at: Option<Instant>,
 }
 
@@ -42,7 +44,8 @@ impl Connection {
     ///
     /// # Errors
     ///
-    /// [`Connect`](WireError::Connect), [`Timeout`](WireError::Timeout), or what kept the broker and us from agreeing.
+    /// [`Connect`](WireError::Connect), [`Timeout`](WireError::Timeout), or the error of version negotiation or
+    /// authentication.
     pub async fn open(
         connector: &dyn Connect,
         peer: Peer,
@@ -52,7 +55,7 @@ impl Connection {
     ) -> Result<Self, WireError> {
         let no_history = SetupHistory::new(limit, limit);
         let history = connector.setup_history().unwrap_or(&no_history);
-        let mut terms = history.terms(&peer.address);
+        let mut params = history.params(&peer.address);
         let timed_out = |what, after| WireError::Timeout {
             peer: peer.clone(),
             what,
@@ -64,8 +67,8 @@ impl Connection {
             let address = &peer.address;
             let connecting = guarded(|| connector.connect_framed(address.host(), address.port()));
             let (connected, probation) = Probation::capture(connecting).await;
-            let connected = connected.unwrap_or_else(|said| {
-                Err(io::Error::other(format!("the connector panicked: {said}")))
+            let connected = connected.unwrap_or_else(|panic| {
+                Err(io::Error::other(format!("the connector panicked: {panic}")))
             });
             let stream = connected.map_err(|error| WireError::Connect {
                 peer: peer.clone(),
@@ -80,12 +83,12 @@ impl Connection {
                 &mut reader,
                 &mut writer,
                 client_id,
-                terms.api_versions,
+                params.api_versions,
                 &mut next_correlation_id,
             );
-            let versions = timeout(terms.request_timeout, negotiating)
+            let versions = timeout(params.request_timeout, negotiating)
                 .await
-                .map_err(|_| timed_out("the ApiVersions request", terms.request_timeout))??;
+                .map_err(|_| timed_out("the ApiVersions request", params.request_timeout))??;
             connector.negotiated(&versions);
             let (mut authenticator, mut authenticate_at) = (None, None);
             if let Some(method) = Method::of(connector) {
@@ -106,22 +109,22 @@ impl Connection {
                 authenticate_at,
             })
         };
-        let error = match timeout(terms.timeout, opening).await {
+        let error = match timeout(params.timeout, opening).await {
             Ok(Ok(opened)) => {
                 history.succeeded(&peer.address, started.elapsed());
                 return Ok(opened);
             }
             Ok(Err(error)) => error,
-            Err(_) => timed_out(step.name(), terms.timeout),
+            Err(_) => timed_out(step.name(), params.timeout),
         };
         let disconnected = matches!(
             error,
             WireError::ClosedAtOnce { .. } | WireError::Lost { .. }
         );
         if disconnected && step == SetupStep::ApiVersions {
-            terms.lower_api_versions();
+            params.lower_api_versions();
         }
-        history.failed(&peer.address, terms);
+        history.failed(&peer.address, params);
         Err(error)
     }
 }

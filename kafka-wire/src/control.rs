@@ -1,4 +1,5 @@
-//! A client for everything but fetching, on a connection of its own: a lookup behind a long poll would wait as long as that.
+//! A client for all requests except fetches. It has its own connection, because a request queued after a long poll
+//! would have to wait for it.
 
 mod offset_commit;
 mod pool;
@@ -25,20 +26,21 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-/// Longest answer that a [`ControlClient`] takes by default, in bytes. A million partitions of three replicas are 42 MB of
-/// metadata.
+/// The default limit on the size of a [`ControlClient`]'s responses, in bytes. The metadata of a million partitions
+/// with three replicas takes 42 MB.
 pub const MAX_RESPONSE_BYTES: usize = 100 * 1024 * 1024;
 
-/// Calls one broker. Cheap to clone; the connection closes when the last clone is dropped.
+/// Sends requests to one broker. Cheap to clone; the connection closes when the last clone is dropped.
 ///
-/// Requests go out in the order of the calls, and answers come back in it. A call whose future is dropped is still sent whole
-/// and its answer thrown away. Answers are guarded, then decoded, on the task that owns the connection.
+/// Requests are sent in call order, and responses arrive in the same order. If a call's future is dropped, its request
+/// is still sent in full and its response is discarded. The task that owns the connection validates and decodes the
+/// responses.
 ///
-/// The first failure of the connection (the broker closes it, an answer is late or unsound) ends it and everything on it: all
-/// calls that wait and all later ones get that same error, and the owner makes a new client.
+/// The first failure, such as a disconnect, a timeout or a malformed response, ends the connection. All pending and
+/// later calls return that error, and the owner must create a new client.
 ///
-/// `throttle_time_ms` of an answer is the caller's to obey: until it has passed, the broker answers nobody on this connection
-/// (KIP-219).
+/// The caller must honour a response's `throttle_time_ms`: the broker processes no request on this connection until
+/// that time has passed (KIP-219).
 #[derive(Debug, Clone)]
 pub struct ControlClient {
     calls: mpsc::UnboundedSender<task::Call>,
@@ -93,12 +95,12 @@ impl ControlClient {
         &self.shared.peer
     }
 
-    /// What the broker can do.
+    /// The API versions that the broker supports.
     pub fn versions(&self) -> &ApiVersionsMap {
         &self.shared.versions
     }
 
-    /// The version in which [`call`](Self::call) asks: the newest that the broker and the crate have in common.
+    /// The version that [`call`](Self::call) uses: the newest that both the broker and `kafka-protocol` support.
     ///
     /// # Errors
     ///
@@ -107,7 +109,7 @@ impl ControlClient {
         self.versions().choose(api::<R>(), R::VERSIONS)
     }
 
-    /// Asks in the newest version that both sides have.
+    /// Sends a request in the newest version that both sides support, and waits for the response.
     ///
     /// # Errors
     ///
@@ -124,14 +126,13 @@ impl ControlClient {
             .await
     }
 
-    /// Asks in a version of the caller's choice and waits for the answer, no longer than `limit`, which covers queueing,
-    /// writing and the answer. A call that takes longer closes the connection, since its answer would be taken for the next
-    /// one's.
+    /// Sends a request in `version` and waits for the response. `limit` covers queueing, writing and the response. A
+    /// timeout closes the connection, because the late response would be mistaken for that of the next call.
     ///
     /// # Errors
     ///
-    /// [`Encode`](WireError::Encode) and [`Unguarded`](WireError::Unguarded) leave the connection as it was; every other error
-    /// is that of the connection, which is then closed. Errors inside the answer are not looked at.
+    /// [`Encode`](WireError::Encode) and [`Unguarded`](WireError::Unguarded) leave the connection usable; after any
+    /// other error it is closed. Error codes inside the response are left to the caller.
     pub async fn call_version<R: Request>(
         &self,
         version: i16,
@@ -173,7 +174,7 @@ impl ControlClient {
         };
         let mut frame = BytesMut::new();
         header::append_body::<R>(self.peer(), api, version, header, &mut frame, write)?;
-        let (answered, answer) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         let peer = self.peer().clone();
         let call = task::Call {
             frame,
@@ -184,27 +185,27 @@ impl ControlClient {
             finish: Box::new(move |frame| {
                 let decoded = frame.and_then(|frame| decode(&peer, api, schema, version, frame));
                 let failed = decoded.as_ref().err().cloned();
-                // nobody waits for the answer of a dropped call
-                let _ = answered.send(decoded);
+                // Sending fails only if the caller dropped its future, which needs no response.
+                let _ = sender.send(decoded);
                 failed.map_or(Ok(()), Err)
             }),
         };
         if self.calls.send(call).is_err() {
             return Err(self.failure_or_shut_down());
         }
-        match answer.await {
-            Ok(answer) => answer,
+        match response.await {
+            Ok(result) => result,
             Err(_) => Err(self.failure_or_shut_down()),
         }
     }
 
-    /// Why the client is of no use any more, `None` while it is.
+    /// The error that ended the connection; `None` while the client is usable.
     pub fn failure(&self) -> Option<WireError> {
         let failure = self.failure.borrow().clone();
         failure.or_else(|| self.calls.is_closed().then(|| self.failure_or_shut_down()))
     }
 
-    /// Waits until the connection has failed, which may be while nothing is asked.
+    /// Waits until the connection fails, which can also happen while it is idle.
     pub async fn failed(&self) -> WireError {
         let mut failure = self.failure.clone();
         match failure.wait_for(Option::is_some).await {
@@ -227,14 +228,14 @@ fn api<R: Request>() -> ApiKey {
     ApiKey::try_from(R::KEY).expect("the crate knows the keys of its requests")
 }
 
-/// A limit that no clock can hold is as good as a year.
+/// The deadline after `limit`. A limit that overflows the clock counts as one year.
 fn deadline(limit: Duration) -> Instant {
     let now = Instant::now();
     now.checked_add(limit)
         .unwrap_or_else(|| now + Duration::from_secs(365 * 24 * 60 * 60))
 }
 
-/// An answer without its correlation id, guarded.
+/// Validates and decodes a response. `frame` starts after the correlation id.
 pub(super) fn decode<T: Decodable + HeaderVersion>(
     peer: &Peer,
     api: ApiKey,

@@ -1,7 +1,7 @@
 use super::malformed::{Malformed, Problem};
 
-/// Reads a message of a broker. Nothing the message says about itself is believed before it is compared with what is left,
-/// so no read can leave the slice and no claim reaches an allocation.
+/// Reads an untrusted message. Every declared count and length is checked against the remaining bytes, so no read
+/// leaves the slice and no unchecked size reaches an allocation.
 #[derive(Debug, Clone)]
 pub(super) struct Cursor<'a> {
     bytes: &'a [u8],
@@ -12,7 +12,7 @@ pub(super) struct Cursor<'a> {
 }
 
 impl<'a> Cursor<'a> {
-    /// `flexible`: counts and lengths are compact and structures end in tagged fields (KIP-482).
+    /// In a `flexible` version, counts and lengths are compact and structures end with tagged fields (KIP-482).
     pub(super) fn new(
         bytes: &'a [u8],
         message: &'static str,
@@ -124,7 +124,7 @@ impl<'a> Cursor<'a> {
         Ok(value)
     }
 
-    /// Count of an array whose entries take `least` bytes or more, `None` for null.
+    /// Reads the count of an array whose entries take at least `least` bytes each; `None` for null.
     pub(super) fn count(
         &mut self,
         least: usize,
@@ -149,7 +149,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Content of a string, `None` for null. Not checked for UTF-8.
+    /// Reads a string without checking that it is UTF-8; `None` for null.
     pub(super) fn string(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
         let position = self.at;
         let claimed = if self.flexible {
@@ -166,14 +166,14 @@ impl<'a> Cursor<'a> {
         self.content(position, claimed, field)
     }
 
-    /// Content of a byte array or of records, `None` for null.
+    /// Reads a byte array or a records field; `None` for null.
     pub(super) fn bytes(&mut self, field: &'static str) -> Result<Option<&'a [u8]>, Malformed> {
         let position = self.at;
         let claimed = self.claim_i32(field)?;
         self.content(position, claimed, field)
     }
 
-    /// A reader that ends where the tagged field just begun ends. `self` goes on behind it.
+    /// Reads the size of a tagged field and returns a cursor over its content. `self` skips the content.
     pub(super) fn section(&mut self, field: &'static str) -> Result<Self, Malformed> {
         let position = self.at;
         let claimed = self.unsigned_varint(field)?;
@@ -186,12 +186,12 @@ impl<'a> Cursor<'a> {
         })
     }
 
-    /// Count of the tagged fields that end a structure of a flexible version.
+    /// Reads the number of tagged fields at the end of a structure in a flexible version.
     pub(super) fn tags(&mut self) -> Result<u32, Malformed> {
         let position = self.at;
         let claimed = self.unsigned_varint("tagged fields")?;
         let left = self.left();
-        // a tag and a size, a byte each
+        // A tagged field takes at least one byte each for its tag and its size.
         let least = 2;
         match usize::try_from(claimed) {
             Ok(count) if count <= left / least => Ok(claimed),
@@ -207,7 +207,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// Passes over tagged fields of which none matters to the caller; nothing to do in a version that has none.
+    /// Skips a structure's tagged fields. Does nothing in a version that is not flexible.
     pub(super) fn skip_tags(&mut self) -> Result<(), Malformed> {
         if self.flexible {
             for _ in 0..self.tags()? {
@@ -218,7 +218,7 @@ impl<'a> Cursor<'a> {
         Ok(())
     }
 
-    /// Nothing may follow.
+    /// Fails if any bytes remain.
     pub(super) fn finish(&self, field: &'static str) -> Result<(), Malformed> {
         match self.left() {
             0 => Ok(()),
@@ -226,7 +226,7 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// A count or length as arrays and byte arrays have it; `None` for null.
+    /// Reads the declared size of an array or byte array; `None` for null.
     fn claim_i32(&mut self, field: &'static str) -> Result<Option<u32>, Malformed> {
         if self.flexible {
             return Ok(self.unsigned_varint(field)?.checked_sub(1));

@@ -197,7 +197,7 @@ pub enum WireError {
         peer: Peer,
         /// `sasl.mechanism`.
         mechanism: Mechanism,
-        /// Why.
+        /// The cause.
         reason: AuthenticationError,
     },
     /// There is no schema to validate this API's responses, which is a bug in this client. Nothing was sent.
@@ -250,7 +250,7 @@ fn versions(api: ApiKey, ours: VersionRange, theirs: Option<VersionRange>) -> St
             "supports {api:?} {}..{}, this client {min}..{max}; upgrade the older side",
             range.min, range.max
         ),
-        // what any broker has
+        // Every broker supports Metadata.
         None if api == ApiKey::Metadata => {
             "does not support Metadata, so it is not a broker; is it the port of a controller?"
                 .to_owned()

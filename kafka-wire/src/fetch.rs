@@ -1,7 +1,8 @@
-//! Fetch, the one API whose codec is our own: the crate's makes vectors, strings and maps for each partition of each response.
+//! The Fetch codec. It replaces that of `kafka-protocol`, which allocates vectors, strings and maps for every partition
+//! of every response.
 //!
-//! [`FetchRequest`] encodes from the caller's own structures, [`FetchDecoder`] decodes into vectors that it uses again, and
-//! records stay where they are in the response.
+//! [`FetchRequest`] encodes directly from the caller's structures, [`FetchDecoder`] reuses its vectors, and records are
+//! not copied out of the response.
 
 mod request;
 mod response;
@@ -18,20 +19,21 @@ pub use view::{
 
 use kafka_protocol::protocol::VersionRange;
 
-/// The versions of Fetch that this client speaks. Below v4 there are no transactions; above v17 is nothing for a consumer.
+/// The supported versions of Fetch. Versions before v4 lack transactions, and those after v17 add nothing for a
+/// consumer.
 pub const VERSIONS: VersionRange = VersionRange { min: 4, max: 17 };
 
-/// First version that identifies topics by id in place of name (KIP-516).
+/// The first version that identifies topics by id instead of by name (KIP-516).
 pub const TOPIC_IDS_SINCE: i16 = 13;
 
-/// First version with incremental fetch sessions (KIP-227).
+/// The first version with incremental fetch sessions (KIP-227).
 pub const SESSIONS_SINCE: i16 = 7;
 
-/// First version with compact lengths and tagged fields (KIP-482).
+/// The first version with compact lengths and tagged fields (KIP-482).
 const FLEXIBLE_SINCE: i16 = 12;
 
-/// First version with a rack in the request and a preferred read replica in the response (KIP-392).
+/// The first version with a rack in the request and a preferred read replica in the response (KIP-392).
 const RACKS_SINCE: i16 = 11;
 
-/// First version with a log start offset.
+/// The first version with a log start offset.
 const LOG_START_SINCE: i16 = 5;

@@ -1,7 +1,7 @@
-//! Whole frames in and out of a stream: a length of four bytes, then so many bytes.
+//! Reads and writes frames: a four-byte length, followed by that many bytes.
 //!
-//! Both sides keep their progress in themselves, not in the future that makes it, so any of their futures may be dropped at
-//! any await and called again: no byte is lost, sent twice or left out.
+//! All futures here are cancel safe. The reader and the writer keep their progress in their own fields, so a future can
+//! be dropped at any await and the method called again without losing or repeating a byte.
 
 #[cfg(test)]
 mod tests;
@@ -14,16 +14,16 @@ use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// Bytes of a frame's length.
+/// The size of a frame's length prefix.
 const HEAD: usize = 4;
-/// Every answer begins with a correlation id.
-const LEAST_BODY: usize = 4;
-/// What one read takes ahead. Holds an ordinary answer without records, which so costs one system call.
+/// The minimum size of a body, since every response begins with a correlation id.
+const MIN_BODY: usize = 4;
+/// The size of the read-ahead buffer. A typical response without records fits, and so costs one system call.
 pub(crate) const READ_AHEAD: usize = 16 * 1024;
 
 /// Reads frames.
 ///
-/// The length and the body are two steps, since the memory for a body may have to be waited for.
+/// The length and the body are read in separate steps, because the caller may have to wait for memory for the body.
 ///
 /// ```
 /// # use kafka_wire::{Address, Peer, frame::FrameReader};
@@ -44,22 +44,22 @@ pub struct FrameReader<R> {
     io: R,
     peer: Peer,
     max_len: usize,
-    /// `ahead[start..end]` was read and not yet asked for.
+    /// The read-ahead buffer; `ahead[start..end]` is not yet consumed.
     ahead: Box<[u8]>,
     start: usize,
     end: usize,
-    /// Bytes of the current body that have not been handed out.
+    /// The number of bytes of the current body that the caller has not yet received.
     body_left: usize,
     body_len: usize,
-    /// No frame has begun yet.
-    fresh: bool,
-    /// Passes when the next frame begins.
+    /// Whether the next frame is the connection's first.
+    is_first_frame: bool,
+    /// The probation of the dialed address, which passes when the next frame begins.
     pub(super) probation: Option<Probation>,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    /// `max_len` is the longest body taken; a longer claim is an error. 2^31 - 1, the most a length can say, leaves the
-    /// decision to the caller, who sees each length before any memory is used.
+    /// Creates a reader that rejects bodies longer than `max_len`. The protocol's maximum, 2^31 - 1, leaves the limit
+    /// to the caller, which sees each length before any memory is allocated.
     pub fn new(io: R, peer: Peer, max_len: usize) -> Self {
         Self {
             io,
@@ -70,18 +70,19 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             end: 0,
             body_left: 0,
             body_len: 0,
-            fresh: true,
+            is_first_frame: true,
             probation: None,
         }
     }
 
-    /// Waits for the next frame and returns the length of its body in bytes, 4 or more. While that body is not read, further
-    /// calls return what is left of it.
+    /// Waits for the next frame and returns the length of its body, at least 4 bytes. Until that body has been read,
+    /// further calls return its remaining length.
     ///
     /// # Errors
     ///
-    /// [`Closed`](WireError::Closed) at the end of the stream, [`FrameLength`](WireError::FrameLength) for a length that is
-    /// none, or one that says what listens there if it is HTTP or TLS. The connection is of no use after any.
+    /// [`Closed`](WireError::Closed) at the end of the stream, [`FrameLength`](WireError::FrameLength) for an invalid
+    /// length, and [`HttpServer`](WireError::HttpServer) or [`TlsServer`](WireError::TlsServer) if the peer uses one of
+    /// those protocols. The connection is unusable after any error.
     pub async fn read_len(&mut self) -> Result<usize, WireError> {
         if self.body_left > 0 {
             return Ok(self.body_left);
@@ -104,14 +105,15 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         self.body_len = self.checked_len(claimed)?;
         self.body_left = self.body_len;
         self.start += HEAD;
-        self.fresh = false;
+        self.is_first_frame = false;
         if let Some(probation) = self.probation.take() {
             probation.pass();
         }
         Ok(self.body_len)
     }
 
-    /// What is left of the current body, if it was read whole with the length: nothing need be waited for.
+    /// Returns the rest of the current body without waiting, if all of it is already in the read-ahead buffer.
+    #[doc(alias = "take_buffered_body")]
     pub fn take_body_at_hand(&mut self) -> Option<&[u8]> {
         if self.end - self.start < self.body_left {
             return None;
@@ -122,13 +124,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(&self.ahead[body])
     }
 
-    /// Appends what is left of the current body to `buf`; a large one is read straight into its spare capacity. A `buf` with too
-    /// little of that grows as bytes arrive, never by what the length claims.
+    /// Appends the rest of the current body to `buf`. A large body is read directly into the spare capacity. If that is
+    /// too small, `buf` grows as bytes arrive, never by the declared length.
     ///
     /// # Errors
     ///
-    /// [`Truncated`](WireError::Truncated) with what is missing if the stream ends before, [`Lost`](WireError::Lost) if reading
-    /// fails, or if `buf` cannot grow and has no room for the body.
+    /// [`Truncated`](WireError::Truncated) if the stream ends inside the body. [`Lost`](WireError::Lost) if reading
+    /// fails, or if `buf` is too small and cannot grow.
     pub async fn read_body_into<B: BufMut>(&mut self, buf: &mut B) -> Result<(), WireError> {
         if buf.remaining_mut() < self.body_left {
             let text = format!("no room for a body of {} bytes", self.body_left);
@@ -154,7 +156,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// Reads what is left of the current body and forgets it.
+    /// Reads and discards the rest of the current body.
     ///
     /// # Errors
     ///
@@ -171,7 +173,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Ok(())
     }
 
-    /// Who writes the frames.
+    /// The broker that sends the frames.
     pub fn peer(&self) -> &Peer {
         &self.peer
     }
@@ -184,11 +186,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     fn checked_len(&self, claimed: i32) -> Result<usize, WireError> {
-        if let Some(stranger) = self.stranger(claimed.to_be_bytes()) {
-            return Err(stranger);
+        if let Some(error) = self.detect_other_protocol(claimed.to_be_bytes()) {
+            return Err(error);
         }
         match usize::try_from(claimed) {
-            Ok(len) if (LEAST_BODY..=self.max_len).contains(&len) => Ok(len),
+            Ok(len) if (MIN_BODY..=self.max_len).contains(&len) => Ok(len),
             _ => Err(WireError::FrameLength {
                 peer: self.peer.clone(),
                 claimed,
@@ -197,13 +199,14 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         }
     }
 
-    /// What else can listen at a port. Its first bytes, read as a length, are over 350 MB, which no first answer has.
-    fn stranger(&self, first: [u8; HEAD]) -> Option<WireError> {
-        /// Record types alert and handshake, then the major version of TLS.
+    /// Recognizes an HTTP or TLS server by its first bytes. As a length they would exceed 350 MB, which no broker's
+    /// first response does.
+    fn detect_other_protocol(&self, first: [u8; HEAD]) -> Option<WireError> {
+        /// A TLS record begins with its type, here alert or handshake, and the major version.
         const TLS: [[u8; 2]; 2] = [[0x15, 0x03], [0x16, 0x03]];
         let peer = self.peer.clone();
         match first {
-            _ if !self.fresh => None,
+            _ if !self.is_first_frame => None,
             first if first == *b"HTTP" => Some(WireError::HttpServer { peer }),
             [kind, major, ..] if TLS.contains(&[kind, major]) => {
                 Some(WireError::TlsServer { peer })
@@ -229,8 +232,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 }
 
-/// Writes frames, whole even when the futures that write them are not: whatever is in the queue goes out with the next
-/// [`flush`](Self::flush), from the byte at which the last one stopped.
+/// Writes frames, and completes them even if a write is cancelled: each [`flush`](Self::flush) continues at the byte
+/// where the previous one stopped.
 #[derive(Debug)]
 pub struct FrameWriter<W> {
     io: W,
@@ -240,7 +243,7 @@ pub struct FrameWriter<W> {
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
-    /// Nothing is written before the first [`flush`](Self::flush).
+    /// Creates a writer, which writes nothing before the first [`flush`](Self::flush).
     pub fn new(io: W, peer: Peer) -> Self {
         Self {
             io,
@@ -250,7 +253,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         }
     }
 
-    /// What is to be written: encode whole frames to its end.
+    /// The output buffer. The caller must append only whole frames.
     pub fn queue(&mut self) -> &mut BytesMut {
         self.flushed = false;
         &mut self.queue
@@ -261,11 +264,11 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
         self.flushed
     }
 
-    /// Writes the queue. May be dropped at any await and called again.
+    /// Writes the queue. Cancel safe: the future can be dropped and the call repeated.
     ///
     /// # Errors
     ///
-    /// [`Lost`](WireError::Lost); the connection is of no use afterwards.
+    /// [`Lost`](WireError::Lost); the connection is unusable afterwards.
     pub async fn flush(&mut self) -> Result<(), WireError> {
         let written = self.write_queue().await;
         written.map_err(|error| WireError::Lost {

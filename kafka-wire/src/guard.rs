@@ -1,12 +1,12 @@
-//! The check that every response passes before the crate `kafka-protocol` decodes it.
+//! Validates every response before the `kafka-protocol` crate decodes it.
 //!
-//! The crate sizes its collections by the counts a message declares, so eight bytes can make it ask for more memory than
-//! there is, which aborts the process. [`skim`] walks a message along a constant table of its schema and compares every
-//! declared count and length with the bytes that are left. It allocates nothing, takes time linear in the bytes, and nests
-//! only as deep as the table does. A message that passes is exactly as long as its contents say, so what the decoder
-//! allocates is bounded by a small multiple of the bytes that were received.
+//! That crate sizes its collections by the counts that a message declares, so eight bytes can make it request more
+//! memory than exists, which aborts the process. [`skim`] walks a message along a constant table of its schema, and
+//! checks every declared count and length against the remaining bytes. It allocates nothing, takes linear time, and
+//! recurses only as deep as the table. A message that passes contains everything that it declares, so the decoder
+//! allocates at most a small multiple of the bytes received.
 //!
-//! A further message is guarded by adding its table to `cluster.rs` or `groups.rs`.
+//! To guard another response, add its table to a submodule such as `cluster.rs`, and to [`response`].
 
 mod cluster;
 mod groups;
@@ -34,11 +34,12 @@ use bytes::Bytes;
 use kafka_protocol::messages::ApiKey;
 use std::borrow::Cow;
 
-/// Tagged fields unknown to the schema that one message may carry. The decoder keeps each in a map of some 400 bytes, so a
-/// few bytes each would become gigabytes. Room for one in each partition of a cluster of a million.
+/// The most unknown tagged fields that one message may carry. The decoder keeps each in a map of about 400 bytes, so
+/// fields of a few bytes each could add up to gigabytes. The limit allows one per partition in a cluster with a million
+/// partitions.
 const MAX_UNKNOWN_TAGS: u32 = 1 << 20;
 
-/// The table of an API's response, `None` if it has none.
+/// The schema of an API's response; `None` if the guard has none.
 pub fn response(api: ApiKey) -> Option<&'static Schema> {
     match api {
         ApiKey::ApiVersions => Some(&API_VERSIONS),
@@ -64,21 +65,23 @@ pub fn response(api: ApiKey) -> Option<&'static Schema> {
     }
 }
 
-/// Checks a whole message: the body of a response, which is what follows its header.
+/// Validates a whole message: the body of a response, without its header.
 ///
 /// # Errors
 ///
-/// The first field whose claim does not fit into the bytes there are, or bytes left over behind the last field.
+/// The first field whose count or length exceeds the remaining bytes, or bytes after the last field.
+#[doc(alias = "validate")]
 pub fn skim(schema: &Schema, version: i16, body: &[u8]) -> Result<(), Malformed> {
     skimmed(schema, version, body, None)?.cursor.finish("end")
 }
 
-/// Checks a message that others may have written in a newer version than we know, and returns its length as far as we know
-/// it; what follows is that version's (the ConsumerProtocol messages of KIP-429).
+/// Validates the start of a message as `version`, and returns the length of that part. Another client may have written
+/// a newer version with further fields, as the ConsumerProtocol messages allow (KIP-429).
 ///
 /// # Errors
 ///
-/// The first field whose claim does not fit into the bytes there are.
+/// The first field whose count or length exceeds the remaining bytes.
+#[doc(alias = "validate_prefix")]
 pub fn skim_prefix(schema: &Schema, version: i16, bytes: &[u8]) -> Result<usize, Malformed> {
     Ok(skimmed(schema, version, bytes, None)?.cursor.position())
 }
@@ -157,7 +160,7 @@ impl Skimmer<'_> {
         };
         let length = &mut repaired.to_mut()[position..self.cursor.position()];
         if self.cursor.is_flexible() {
-            // A varint of the length plus one, lowest bits first.
+            // A compact length is a varint of the length plus one, lowest bits first.
             length[0] |= 1;
         } else {
             length.fill(0);
@@ -165,7 +168,7 @@ impl Skimmer<'_> {
         Ok(())
     }
 
-    /// A structure behind the byte that says whether there is one.
+    /// Validates a presence byte and, unless it marks null, the structure after it. Returns `false` for null.
     fn nullable_structure(
         &mut self,
         fields: &'static [Field],
@@ -181,7 +184,7 @@ impl Skimmer<'_> {
         }
     }
 
-    /// False for null.
+    /// Validates one value. Returns `false` for null.
     fn value(&mut self, kind: &'static Kind, name: &'static str) -> Result<bool, Malformed> {
         match kind {
             Kind::Fixed(size) => self.cursor.take(*size, name).map(|_| true),
@@ -198,7 +201,7 @@ impl Skimmer<'_> {
             return Ok(false);
         };
         if let Kind::Fixed(size) = entry {
-            // cannot overflow, since so many fit into what is left
+            // The product cannot overflow, because `count` entries fit into the remaining bytes.
             self.cursor.take(count * size, name)?;
             return Ok(true);
         }
@@ -232,15 +235,15 @@ impl Skimmer<'_> {
             let section = self.cursor.section(field.name)?;
             let start = section.position();
             let claimed = section.left();
-            let behind = std::mem::replace(&mut self.cursor, section);
+            let outer = std::mem::replace(&mut self.cursor, section);
             self.field(field)?;
-            // the decoder does not look at the size of a field it knows
+            // The decoder ignores the declared size of a known field, so the two must agree.
             if self.cursor.left() > 0 {
                 let used = self.cursor.position() - start;
                 let problem = Problem::TagSize { claimed, used };
                 return Err(self.cursor.fault(start, field.name, problem));
             }
-            self.cursor = behind;
+            self.cursor = outer;
         }
         Ok(())
     }

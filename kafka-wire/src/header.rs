@@ -1,4 +1,4 @@
-//! Request and response headers: what comes before the body of every message.
+//! Request and response headers.
 
 use super::cursor::Cursor;
 use super::error::WireError;
@@ -11,17 +11,17 @@ use kafka_types::Peer;
 /// An empty list of tagged fields (KIP-482).
 pub(super) const NO_TAGS: u8 = 0;
 
-/// What the header of a request says.
+/// The fields of a request header that the caller chooses.
 #[derive(Debug, Clone, Copy)]
 pub struct RequestHeader<'a> {
-    /// Comes back in the answer.
+    /// The id that the broker repeats in its response.
     pub correlation_id: i32,
     /// `client.id`, at most 32,767 bytes.
     pub client_id: &'a str,
 }
 
 impl RequestHeader<'_> {
-    /// `flexible`: header v2, which ends in tagged fields, in place of v1 (KIP-482).
+    /// Writes header v1 or, if `flexible`, header v2, which ends with tagged fields (KIP-482).
     pub(super) fn encode(
         &self,
         api: ApiKey,
@@ -66,7 +66,7 @@ pub(super) fn append_frame<E: From<TooLong>>(
     written
 }
 
-/// Appends a request of the crate as one frame.
+/// Appends a `kafka-protocol` request as one frame.
 pub(super) fn append_request<R: Request>(
     peer: &Peer,
     api: ApiKey,
@@ -113,7 +113,7 @@ pub(super) fn put_length(out: &mut BytesMut, length: usize) {
     out.put_u8(rest as u8);
 }
 
-/// The word of the crate's encoder, whose error has no type.
+/// The message of an encoding error. `kafka-protocol` returns untyped errors.
 struct Unencodable(String);
 
 impl From<TooLong> for Unencodable {
@@ -122,12 +122,12 @@ impl From<TooLong> for Unencodable {
     }
 }
 
-/// Takes the correlation id off the front of a response.
+/// Removes the correlation id from the front of a response and returns it.
 pub fn take_correlation_id(frame: &mut Bytes) -> Option<i32> {
     frame.try_get_i32().ok()
 }
 
-/// Takes the rest of the header off, which is the tagged fields of header v1.
+/// Removes the rest of the response header: the tagged fields of header v1.
 pub(super) fn take_response_tags(
     frame: &mut Bytes,
     message: &'static str,

@@ -1,6 +1,6 @@
 use std::fmt;
 
-/// What is wrong with a message of a broker, and where.
+/// Describes what is wrong with a broker's message, and where.
 ///
 /// The position counts bytes from the start of the message body, after the response header.
 ///
@@ -18,81 +18,81 @@ use std::fmt;
 #[error("{message} v{version}, byte {position}, {field}: {problem}")]
 #[non_exhaustive]
 pub struct Malformed {
-    /// Name of the message in Kafka's own schema files.
+    /// The message's name in Kafka's schema files.
     pub message: &'static str,
-    /// Version in which the message was read.
+    /// The version in which the message was read.
     pub version: i16,
-    /// Byte at which the faulty field begins.
+    /// The byte position of the invalid field.
     pub position: usize,
-    /// Name of the faulty field.
+    /// The name of the invalid field.
     pub field: &'static str,
-    /// What was claimed, and what was left.
+    /// What is wrong with the field.
     pub problem: Problem,
 }
 
-/// The kinds of fault a message can have. `left` is the number of bytes after the count or length that made the claim.
+/// The ways in which a message can be malformed. `left` counts the bytes after the offending count or length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Problem {
     /// The message ends inside a field.
     Ended {
-        /// Bytes the field needs.
+        /// The size of the field in bytes.
         needed: usize,
-        /// Bytes there are.
+        /// The remaining bytes.
         left: usize,
     },
-    /// More entries claimed than the bytes that are left can hold.
+    /// An array declares more entries than the remaining bytes can hold.
     Count {
-        /// Claimed entries.
+        /// The declared number of entries.
         claimed: u32,
-        /// Smallest size of one entry in bytes.
+        /// The minimum size of one entry in bytes.
         least: usize,
-        /// Bytes there are.
+        /// The remaining bytes.
         left: usize,
     },
-    /// A string, byte array or tagged field claims more bytes than are left.
+    /// A string, byte array or tagged field declares more bytes than remain.
     Length {
-        /// Claimed bytes.
+        /// The declared length.
         claimed: u32,
-        /// Bytes there are.
+        /// The remaining bytes.
         left: usize,
     },
-    /// A count or length below -1.
+    /// A count or length is below -1.
     Negative {
-        /// What the message says.
+        /// The declared count or length.
         claimed: i32,
     },
-    /// Null where the schema has no null.
+    /// A field is null although the schema forbids it.
     Null,
-    /// A byte that must be 1 for a structure or -1 for null and is neither.
+    /// The presence byte of a nullable structure is neither 1 nor -1 (null).
     Presence {
-        /// What the message says.
+        /// The byte's value.
         claimed: i8,
     },
-    /// A variable-length number that does not fit into 32 bits.
+    /// A varint does not fit into 32 bits.
     Varint,
-    /// A text that is not UTF-8.
+    /// A string is not valid UTF-8.
     NotUtf8,
-    /// A tagged field whose content is shorter than its size (KIP-482).
+    /// The content of a tagged field is shorter than its declared size (KIP-482).
     TagSize {
-        /// Size of the field by its own word.
+        /// The declared size.
         claimed: usize,
-        /// Bytes its content took.
+        /// The size of the content.
         used: usize,
     },
-    /// More tagged fields that the schema does not know than any broker sends.
+    /// The message has more unknown tagged fields than any broker sends.
     UnknownTags {
-        /// How many are tolerated.
+        /// The most unknown tagged fields that are accepted.
         limit: u32,
     },
-    /// More partitions than were asked for.
+    /// The response has more partitions than were requested.
     MoreThanAsked {
-        /// How many are tolerated.
+        /// The most partitions that are accepted.
         limit: usize,
     },
-    /// Bytes after the end of the message.
+    /// Bytes follow the end of the message.
     Trailing {
-        /// How many.
+        /// The number of extra bytes.
         left: usize,
     },
     /// The schema does not have this version.

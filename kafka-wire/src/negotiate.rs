@@ -1,4 +1,4 @@
-//! Which versions of which APIs a broker has (KIP-35, KIP-511).
+//! API version negotiation (KIP-35, KIP-511).
 
 #[cfg(test)]
 mod tests;
@@ -16,16 +16,16 @@ use kafka_types::{ErrorCode, Peer};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-/// The name this client goes by in the broker's `ClientMetrics` and request log (KIP-511).
+/// This client's name in the broker's `ClientMetrics` and request log (KIP-511).
 const SOFTWARE_NAME: &str = "consumer-app";
-/// Its version there.
+/// The version that is sent with [`SOFTWARE_NAME`].
 const SOFTWARE_VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// What a broker said about itself when the connection was opened.
+/// The API versions that a broker reported when the connection was opened.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ApiVersionsMap {
     peer: Peer,
-    /// By API key, sorted.
+    /// The version ranges, sorted by API key.
     ranges: Box<[(i16, VersionRange)]>,
     throttle_time: Duration,
 }
@@ -45,7 +45,7 @@ impl ApiVersionsMap {
         }
     }
 
-    /// Versions that the broker has of an API, `None` if it does not have the API.
+    /// The broker's versions of `api`; `None` if it does not support the API.
     pub fn range(&self, api: ApiKey) -> Option<VersionRange> {
         let at = self
             .ranges
@@ -72,13 +72,13 @@ impl ApiVersionsMap {
         }
     }
 
-    /// How long the broker wants to be left alone after this answer (KIP-219).
+    /// The throttle time of the ApiVersions response (KIP-219).
     pub fn throttle_time(&self) -> Duration {
         self.throttle_time
     }
 }
 
-/// A throttle time as brokers send it; negative is none.
+/// Converts a throttle time from the wire, where a negative value means none.
 fn throttle_time(ms: i32) -> Duration {
     Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }
@@ -89,9 +89,9 @@ fn range(min: i16, max: i16) -> VersionRange {
 
 /// Requests the broker's versions, starting with `version` of ApiVersions.
 ///
-/// A broker that does not have that version answers UNSUPPORTED_VERSION in the layout of v0, and may list the versions that it
-/// has (KIP-511); then the newest common one is asked with, or v0 if it lists nothing. Each attempt is with an older version
-/// than the one before, so a broker that refuses them all ends it with an error.
+/// A broker that lacks that version responds with UNSUPPORTED_VERSION in the v0 layout, and may list the versions that
+/// it supports (KIP-511). The next attempt uses the newest common version, or v0 if there is no list. Each attempt uses
+/// an older version than the last, so the loop ends with an error if the broker rejects them all.
 pub(super) async fn negotiate<R, W>(
     reader: &mut FrameReader<R>,
     writer: &mut FrameWriter<W>,
@@ -122,7 +122,7 @@ where
             writer.queue(),
         )?;
         writer.flush().await?;
-        let body = read_answer(reader, correlation_id).await;
+        let body = read_response(reader, correlation_id).await;
         let body = body.map_err(|error| match error {
             WireError::Closed { peer } => WireError::ClosedAtOnce {
                 peer,
@@ -131,8 +131,8 @@ where
             error => error,
         })?;
         match decode(&peer, version, body)? {
-            Answer::Accepted(response) => return Ok(ApiVersionsMap::new(peer, &response)),
-            Answer::Unsupported(theirs) => {
+            Outcome::Accepted(response) => return Ok(ApiVersionsMap::new(peer, &response)),
+            Outcome::Unsupported(theirs) => {
                 let older = range(ours.min, version - 1);
                 let common = theirs.unwrap_or(older).intersect(&older);
                 if common.is_empty() {
@@ -163,22 +163,22 @@ fn request(version: i16) -> ApiVersionsRequest {
         .with_client_software_version(StrBytes::from_static_str(SOFTWARE_VERSION))
 }
 
-/// What comes while a connection is set up is short.
-const LONGEST_ANSWER: usize = 1 << 20;
+/// The size limit for responses during connection setup, which are all small.
+const MAX_SETUP_RESPONSE: usize = 1 << 20;
 
-/// What is behind the correlation id of the next frame, which must be the one that is expected.
-pub(super) async fn read_answer<R: AsyncRead + Unpin>(
+/// Reads the next frame, checks its correlation id, and returns the bytes after that id.
+pub(super) async fn read_response<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
     expected: i32,
 ) -> Result<Bytes, WireError> {
     let peer = reader.peer().clone();
     let mut frame = Vec::new();
     match reader.read_len().await {
-        Ok(claimed) if claimed > LONGEST_ANSWER => {
+        Ok(claimed) if claimed > MAX_SETUP_RESPONSE => {
             return Err(WireError::FrameLength {
                 peer,
                 claimed: i32::try_from(claimed).unwrap_or(i32::MAX),
-                limit: LONGEST_ANSWER,
+                limit: MAX_SETUP_RESPONSE,
             });
         }
         Ok(_) => reader.read_body_into(&mut frame).await?,
@@ -195,13 +195,13 @@ pub(super) async fn read_answer<R: AsyncRead + Unpin>(
     }
 }
 
-enum Answer {
+enum Outcome {
     Accepted(ApiVersionsResponse),
-    /// With the versions of ApiVersions that the broker has, if it says so.
+    /// UNSUPPORTED_VERSION, with the broker's versions of ApiVersions if it lists them.
     Unsupported(Option<VersionRange>),
 }
 
-fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Answer, WireError> {
+fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Outcome, WireError> {
     let malformed = |source| WireError::Malformed {
         peer: peer.clone(),
         source,
@@ -209,9 +209,9 @@ fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Answer, WireError> {
     let mut start = Cursor::new(&body, "ApiVersionsResponse", 0, false);
     match ErrorCode(start.i16("error_code").map_err(malformed)?) {
         ErrorCode::NONE => {}
-        // A list that cannot be read is worth as much as none.
+        // A malformed list is treated as a missing one.
         ErrorCode::UNSUPPORTED_VERSION => {
-            return Ok(Answer::Unsupported(listed(start).unwrap_or(None)));
+            return Ok(Outcome::Unsupported(listed(start).unwrap_or(None)));
         }
         code => {
             let peer = peer.clone();
@@ -225,7 +225,7 @@ fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Answer, WireError> {
     let mut body = guard::admit(&guard::API_VERSIONS, version, body).map_err(malformed)?;
     let decoded = ApiVersionsResponse::decode(&mut body, version);
     decoded
-        .map(Answer::Accepted)
+        .map(Outcome::Accepted)
         .map_err(|error| WireError::Decode {
             peer: peer.clone(),
             api: ApiKey::ApiVersions,
@@ -234,7 +234,7 @@ fn decode(peer: &Peer, version: i16, body: Bytes) -> Result<Answer, WireError> {
         })
 }
 
-/// The range of ApiVersions itself in the list of a v0 answer.
+/// Finds the version range of ApiVersions itself in a v0 response.
 fn listed(mut cursor: Cursor<'_>) -> Result<Option<VersionRange>, Malformed> {
     for _ in 0..cursor.count(6, "api_keys")?.unwrap_or(0) {
         let key = cursor.i16("api_key")?;

@@ -56,13 +56,18 @@ impl fmt::Display for Mechanism {
     }
 }
 
-/// One side of a conversation that ends with both sure of each other, as far as the mechanism goes.
+/// The client's side of a built-in mechanism, as a state machine without I/O.
+///
+/// The caller sends the message from [`begin`](Self::begin), passes each successful SaslAuthenticate response to
+/// [`reply`](Self::reply), and sends what that returns, until it returns `None` or an error. The caller handles Kafka's
+/// error codes itself. An exchange serves one authentication.
 trait Exchange {
-    /// What we begin with.
+    /// Returns the client's first message.
     fn begin(&mut self) -> Vec<u8>;
 
-    /// The broker said this, and accepted all that was said before. `None` when there is nothing left to say.
-    fn reply(&mut self, said: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError>;
+    /// Handles the broker's response to the previous message. Returns the next message, or `None` when authentication
+    /// is complete.
+    fn reply(&mut self, received: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError>;
 }
 
 /// A built-in mechanism, whose steps complete immediately.

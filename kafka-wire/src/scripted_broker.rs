@@ -1,4 +1,4 @@
-//! The other end of a pipe, for tests that say themselves what a broker answers.
+//! A broker at the other end of an in-memory pipe, whose responses each test scripts.
 
 use super::connect::{Connect, ConnectFuture, Stream};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -17,7 +17,7 @@ pub(super) fn peer() -> Peer {
     }
 }
 
-/// Connects once, to the broker it was made with.
+/// A connector that reaches its [`ScriptedBroker`] once, and refuses later connections.
 pub(super) struct Pipe(Mutex<Option<DuplexStream>>);
 
 impl Connect for Pipe {
@@ -36,7 +36,7 @@ pub(super) struct Received {
     pub(super) api_key: i16,
     pub(super) version: i16,
     pub(super) correlation_id: i32,
-    /// What follows the correlation id.
+    /// The bytes after the correlation id.
     pub(super) rest: Bytes,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct ScriptedBroker {
 }
 
 impl ScriptedBroker {
-    /// A broker and a connector to it, over a pipe that holds so many bytes.
+    /// Creates a broker and its connector, joined by a pipe that buffers `capacity` bytes.
     pub(super) fn new(capacity: usize) -> (Pipe, Self) {
         let (client, stream) = duplex(capacity);
         (Pipe(Mutex::new(Some(client))), Self { stream })
@@ -67,8 +67,8 @@ impl ScriptedBroker {
         }
     }
 
-    /// Answers with what follows the correlation id.
-    pub(super) async fn answer(&mut self, correlation_id: i32, rest: &[u8]) {
+    /// Sends a response frame that consists of `correlation_id` and `rest`.
+    pub(super) async fn respond(&mut self, correlation_id: i32, rest: &[u8]) {
         let mut frame = BytesMut::new();
         frame.put_u32(u32::try_from(rest.len() + 4).expect("a length"));
         frame.put_i32(correlation_id);
@@ -76,16 +76,13 @@ impl ScriptedBroker {
         self.write(&frame).await;
     }
 
-    /// Writes bytes of no particular meaning.
+    /// Writes raw bytes, without framing.
     pub(super) async fn write(&mut self, bytes: &[u8]) {
-        self.stream
-            .write_all(bytes)
-            .await
-            .expect("somebody who listens");
+        self.stream.write_all(bytes).await.expect("an open pipe");
     }
 
-    /// Agrees to the first ApiVersions it gets, with these versions of these APIs.
-    pub(super) async fn agree(&mut self, apis: &[(i16, i16, i16)]) -> Received {
+    /// Receives an ApiVersions request and responds with `apis`, as (key, minimum, maximum).
+    pub(super) async fn accept_api_versions(&mut self, apis: &[(i16, i16, i16)]) -> Received {
         let request = self.receive().await;
         assert_eq!(request.api_key, 18);
         let keys = apis.iter().map(|(key, min, max)| {
@@ -99,11 +96,11 @@ impl ScriptedBroker {
         response
             .encode(&mut body, request.version)
             .expect("a response");
-        self.answer(request.correlation_id, &body).await;
+        self.respond(request.correlation_id, &body).await;
         request
     }
 
-    /// Waits until the client has closed, and fails if it sends anything before.
+    /// Waits until the client disconnects, and panics if it sends anything first.
     pub(super) async fn closed(&mut self) {
         let mut byte = [0];
         let read = self.stream.read(&mut byte).await.expect("the end");

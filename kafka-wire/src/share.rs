@@ -20,7 +20,7 @@ pub const RENEWAL_SINCE: i16 = 2;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 #[non_exhaustive]
 pub struct PartitionKey {
-    /// The topic.
+    /// The topic id.
     pub topic_id: Uuid,
     /// The partition index.
     pub index: i32,

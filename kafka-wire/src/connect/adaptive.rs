@@ -1,4 +1,5 @@
-//! What earlier connection attempts change about the next one to the same host and port.
+//! Adapts the timeout and the ApiVersions version of a connection attempt to earlier failures at the same host and
+//! port.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -65,24 +66,24 @@ impl Connect for Adaptive {
 /// version next time.
 #[derive(Debug)]
 pub struct SetupHistory {
-    initial: Terms,
+    initial: AttemptParams,
     max_timeout: Duration,
-    /// With the time of the last failure.
-    peers: Mutex<HashMap<Address, (Terms, Instant)>>,
+    /// The parameters of each peer's next attempt, and the time of its last failure.
+    peers: Mutex<HashMap<Address, (AttemptParams, Instant)>>,
 }
 
 /// The parameters of one connection attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct AttemptParams {
     pub(crate) timeout: Duration,
-    /// For the ApiVersions exchange alone.
+    /// The timeout of the ApiVersions exchange alone.
     pub(crate) request_timeout: Duration,
     /// The version of the first ApiVersions request.
     pub(crate) api_versions: i16,
 }
 
-impl Terms {
-    /// v3 is the oldest version with the client's name, and every broker has v0.
+impl AttemptParams {
+    /// Falls back to v3, the oldest version with the client's name, and then to v0, which every broker supports.
     pub(crate) const fn lower_api_versions(&mut self) {
         self.api_versions = if self.api_versions > 3 { 3 } else { 0 };
     }
@@ -91,7 +92,7 @@ impl Terms {
 impl SetupHistory {
     pub(crate) fn new(timeout: Duration, max_timeout: Duration) -> Self {
         Self {
-            initial: Terms {
+            initial: AttemptParams {
                 timeout,
                 request_timeout: Duration::MAX,
                 api_versions: ApiVersionsRequest::VERSIONS.max,
@@ -101,29 +102,29 @@ impl SetupHistory {
         }
     }
 
-    pub(crate) fn terms(&self, address: &Address) -> Terms {
+    pub(crate) fn params(&self, address: &Address) -> AttemptParams {
         self.peers()
             .get(address)
-            .map_or(self.initial, |(terms, _)| *terms)
+            .map_or(self.initial, |(params, _)| *params)
     }
 
-    /// The next terms follow from those of the failed attempt, so concurrent failures count once.
-    pub(crate) fn failed(&self, address: &Address, mut terms: Terms) {
-        terms.timeout = terms.timeout.saturating_mul(2).min(self.max_timeout);
+    /// Derives the next parameters from those of the failed attempt, so that concurrent failures count once.
+    pub(crate) fn failed(&self, address: &Address, mut params: AttemptParams) {
+        params.timeout = params.timeout.saturating_mul(2).min(self.max_timeout);
         self.peers()
-            .insert(address.clone(), (terms, Instant::now()));
+            .insert(address.clone(), (params, Instant::now()));
     }
 
     /// Resets the timeout, unless the attempt needed the extra time: the other connections to this peer will need it too.
     pub(crate) fn succeeded(&self, address: &Address, elapsed: Duration) {
         if elapsed < self.initial.timeout
-            && let Some((terms, _)) = self.peers().get_mut(address)
+            && let Some((params, _)) = self.peers().get_mut(address)
         {
-            terms.timeout = self.initial.timeout;
+            params.timeout = self.initial.timeout;
         }
     }
 
-    fn peers(&self) -> MutexGuard<'_, HashMap<Address, (Terms, Instant)>> {
+    fn peers(&self) -> MutexGuard<'_, HashMap<Address, (AttemptParams, Instant)>> {
         let mut peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.retain(|_, (_, failed)| failed.elapsed() < RETENTION);
         peers
@@ -140,20 +141,20 @@ mod tests {
         let history = SetupHistory::new(seconds(10), seconds(30));
         let address = Address::new("b1", 9092);
         let next = || {
-            let terms = history.terms(&address);
-            (terms.timeout.as_secs(), terms.api_versions)
+            let params = history.params(&address);
+            (params.timeout.as_secs(), params.api_versions)
         };
-        let mut terms = history.terms(&address);
-        terms.lower_api_versions();
-        history.failed(&address, terms);
-        history.failed(&address, terms);
+        let mut params = history.params(&address);
+        params.lower_api_versions();
+        history.failed(&address, params);
+        history.failed(&address, params);
         assert_eq!(next(), (20, 3));
-        assert_eq!(history.terms(&Address::new("b2", 9092)), history.initial);
+        assert_eq!(history.params(&Address::new("b2", 9092)), history.initial);
         history.succeeded(&address, seconds(12));
         assert_eq!(next(), (20, 3));
         history.succeeded(&address, seconds(1));
         assert_eq!(next(), (10, 3));
         tokio::time::advance(RETENTION).await;
-        assert_eq!(history.terms(&address), history.initial);
+        assert_eq!(history.params(&address), history.initial);
     }
 }

@@ -1,4 +1,4 @@
-//! What keeps two sides from talking however often they try.
+//! Connection failures that a retry cannot fix.
 
 use std::io;
 
@@ -14,7 +14,7 @@ impl Refusal {
         io::Error::new(io::ErrorKind::PermissionDenied, Self(reason.into()))
     }
 
-    /// Whether an error is one.
+    /// Whether `error` wraps a `Refusal`.
     pub(crate) fn is(error: &io::Error) -> bool {
         error.get_ref().is_some_and(|source| source.is::<Self>())
     }

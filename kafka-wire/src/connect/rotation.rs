@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// Bounds the list where the addresses of brokers keep changing.
+/// Bounds the list of failed addresses, since broker addresses may keep changing.
 const MAX_FAILED: usize = 1024;
 
 tokio::task_local! {
@@ -56,7 +56,8 @@ impl Probation {
         DIALED.scope(Cell::new(None), capturing).await
     }
 
-    /// Leaves the verdict to the enclosing [`capture`](Self::capture). Without one, the TCP connection is enough.
+    /// Lets the enclosing [`capture`](Self::capture) decide whether the address works. Without one, an established TCP
+    /// connection counts as success.
     pub(super) fn hand_over(self) {
         match DIALED.try_with(|_| ()) {
             Ok(()) => DIALED.with(|dialed| dialed.set(Some(self))),

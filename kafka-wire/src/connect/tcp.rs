@@ -73,7 +73,7 @@ pub struct TcpConnect {
     options: TcpOptions,
     resolver: Box<dyn Resolve>,
     rotation: Rotation,
-    /// Attempts in a row by host and port that failed or were given up; no entry for those that work.
+    /// The number of consecutive failed or cancelled attempts, by host and port. A success removes the entry.
     failures: Mutex<HashMap<(Box<str>, u16), u32>>,
 }
 
@@ -103,14 +103,14 @@ impl TcpConnect {
         })?;
         let limit = self.setup_timeout(host, port);
         self.rotation.sort(&mut addresses);
-        // until it is known better, since it may be dropped
-        self.note(host, port, true);
+        // Count the attempt as failed until it succeeds, because this future may be dropped.
+        self.record_attempt(host, port, true);
         let mut failed = Vec::new();
         for address in addresses {
             let probation = self.rotation.begin(address);
             match timeout(limit, self.dial(address)).await {
                 Ok(Ok(stream)) => {
-                    self.note(host, port, false);
+                    self.record_attempt(host, port, false);
                     probation.hand_over();
                     return Ok(stream);
                 }
@@ -147,22 +147,22 @@ impl TcpConnect {
         let options = &self.options;
         let doublings = self.failures(host, port).min(16);
         let grown = options.setup_timeout.saturating_mul(1 << doublings);
-        // a maximum below the first timeout would shorten it
+        // A maximum below the initial timeout must not shorten that timeout.
         grown.min(options.setup_timeout_max.max(options.setup_timeout))
     }
 
-    /// In a row.
+    /// The number of consecutive failed attempts.
     fn failures(&self, host: &str, port: u16) -> u32 {
         let failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.get(&(Box::from(host), port)).copied().unwrap_or(0)
     }
 
-    fn note(&self, host: &str, port: u16, failed: bool) {
+    fn record_attempt(&self, host: &str, port: u16, failed: bool) {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (Box::from(host), port);
         if failed {
-            let in_a_row = failures.entry(key).or_default();
-            *in_a_row = in_a_row.saturating_add(1);
+            let consecutive = failures.entry(key).or_default();
+            *consecutive = consecutive.saturating_add(1);
         } else {
             failures.remove(&key);
         }
@@ -183,7 +183,7 @@ impl Connect for TcpConnect {
     }
 }
 
-/// One error that names every address tried; its kind is that of the last.
+/// Builds one error that lists every address tried. It has the kind of the last failure.
 fn all_failed(host: &str, failed: &[(SocketAddr, io::Error)]) -> io::Error {
     let Some((_, last)) = failed.last() else {
         let text = format!("the name {host:?} has no address");

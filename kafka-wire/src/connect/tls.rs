@@ -91,7 +91,7 @@ pub enum TlsOptionsError {
         suites::supported()
     )]
     CipherSuite {
-        /// The name as given.
+        /// The name as configured.
         name: String,
     },
     /// No enabled cipher suite matches an enabled TLS version.
@@ -146,8 +146,8 @@ impl TlsConnect {
             self.below.connect(host, port)
         };
         let below = Ciphertext::new(below.await?);
-        let (shaken, withheld) = Withheld::capture(self.connector.connect(name, below)).await;
-        let inner = shaken.map_err(|error| explain::handshake(error, withheld.as_ref()))?;
+        let (connected, withheld) = Withheld::capture(self.connector.connect(name, below)).await;
+        let inner = connected.map_err(|error| explain::handshake(error, withheld.as_ref()))?;
         Ok(Box::new(TlsStream {
             inner,
             withheld,
@@ -248,7 +248,8 @@ impl TlsConnectBuilder {
     }
 }
 
-/// What a certificate must be for. The dot that ends a name in the DNS, and the zone of a link-local address, are in none.
+/// The name that the broker's certificate must match. Certificates contain neither the trailing dot of a DNS name nor
+/// the zone of a link-local address, so both are removed.
 fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     let address = host.split_once('%').map_or(host, |(address, _)| address);
     if let Ok(address) = address.parse::<IpAddr>() {

@@ -31,7 +31,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// A link outside any pool.
+    /// Creates a link that belongs to no pool.
     pub fn new(peer: Peer, options: LinkOptions) -> Self {
         Self {
             peer,

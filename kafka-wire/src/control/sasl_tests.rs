@@ -1,4 +1,5 @@
-//! Authentication on a control connection: how often, what is asked around it, and what a broker may answer to it.
+//! Tests of authentication on a control connection: when it repeats, how it delays calls, and how invalid responses
+//! fail.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ const METADATA: i16 = 3;
 const HANDSHAKE: i16 = 17;
 const AUTHENTICATE: i16 = 36;
 
-/// A client that has credentials is opened while `open` answers what comes after ApiVersions.
+/// Connects a client with PLAIN credentials. `open` plays the broker after ApiVersions.
 async fn connect<T>(
     open: impl AsyncFnOnce(&mut ScriptedBroker) -> T,
 ) -> (Result<ControlClient, WireError>, ScriptedBroker) {
@@ -37,74 +38,75 @@ async fn connect<T>(
             (HANDSHAKE, 0, 1),
             (AUTHENTICATE, 0, 2),
         ];
-        broker.agree(&apis).await;
+        broker.accept_api_versions(&apis).await;
         open(&mut broker).await;
     };
     let (client, ()) = tokio::join!(connecting, opening);
     (client, broker)
 }
 
-async fn answer(broker: &mut ScriptedBroker, to: &Received, response: &impl Encodable) {
-    // the header of a flexible version ends in tagged fields
+async fn respond(broker: &mut ScriptedBroker, to: &Received, response: &impl Encodable) {
+    // The header of a flexible version ends with tagged fields.
     let mut body = match to.api_key {
         HANDSHAKE => Vec::new(),
         _ => vec![0],
     };
     response.encode(&mut body, to.version).expect("a response");
-    broker.answer(to.correlation_id, &body).await;
+    broker.respond(to.correlation_id, &body).await;
 }
 
-/// Goes on with an authentication, and believes it for so many milliseconds.
-async fn believe(broker: &mut ScriptedBroker, named: &Received, lifetime: i64) {
-    assert_eq!((named.api_key, named.version), (HANDSHAKE, 1));
-    answer(broker, named, &SaslHandshakeResponse::default()).await;
-    let said = broker.receive().await;
-    assert_eq!((said.api_key, said.version), (AUTHENTICATE, 2));
-    assert!(said.rest.ends_with(b"\0user\0pencil\0"), "{said:?}");
-    let believed = SaslAuthenticateResponse::default().with_session_lifetime_ms(lifetime);
-    answer(broker, &said, &believed).await;
+/// Completes the authentication that `handshake` began, with a session lifetime of `lifetime` ms.
+async fn accept_login(broker: &mut ScriptedBroker, handshake: &Received, lifetime: i64) {
+    assert_eq!((handshake.api_key, handshake.version), (HANDSHAKE, 1));
+    respond(broker, handshake, &SaslHandshakeResponse::default()).await;
+    let sent = broker.receive().await;
+    assert_eq!((sent.api_key, sent.version), (AUTHENTICATE, 2));
+    assert!(sent.rest.ends_with(b"\0user\0pencil\0"), "{sent:?}");
+    let accepted = SaslAuthenticateResponse::default().with_session_lifetime_ms(lifetime);
+    respond(broker, &sent, &accepted).await;
 }
 
-/// When a client that asks ten times a second said who it is, by milliseconds, if each time it is believed for the next of `lifetimes`.
+/// Returns the times, in milliseconds, at which a client that sends ten requests a second re-authenticates. The broker
+/// grants the session `lifetimes` in order.
 async fn authentications(lifetimes: &[i64]) -> Vec<u128> {
     let times = RefCell::new(Vec::new());
     let begun = Instant::now();
     let mut lifetimes = lifetimes.iter();
     let (client, mut broker) = connect(async |broker| {
-        let named = broker.receive().await;
-        believe(broker, &named, *lifetimes.next().unwrap()).await;
+        let handshake = broker.receive().await;
+        accept_login(broker, &handshake, *lifetimes.next().unwrap()).await;
     })
     .await;
     let client = client.expect("a connection");
-    let asking = async {
+    let requesting = async {
         while begun.elapsed() < Duration::from_secs(60) {
-            let asked = client.call(&MetadataRequest::default(), LIMIT).await;
-            asked.expect("metadata");
+            let result = client.call(&MetadataRequest::default(), LIMIT).await;
+            result.expect("metadata");
             sleep(Duration::from_millis(100)).await;
         }
     };
-    let answering = async {
+    let responding = async {
         loop {
-            let asked = broker.receive().await;
-            if asked.api_key == METADATA {
-                answer(&mut broker, &asked, &MetadataResponse::default()).await;
+            let request = broker.receive().await;
+            if request.api_key == METADATA {
+                respond(&mut broker, &request, &MetadataResponse::default()).await;
             } else {
                 times.borrow_mut().push(begun.elapsed().as_millis());
                 let lifetime = lifetimes.next().expect("no more authentications");
-                believe(&mut broker, &asked, *lifetime).await;
+                accept_login(&mut broker, &request, *lifetime).await;
             }
         }
     };
     tokio::select! {
-        () = asking => {}
-        () = answering => {}
+        () = requesting => {}
+        () = responding => {}
     }
     times.take()
 }
 
-/// KIP-368: each answer says anew how long it holds, and what is not above 0 is for ever.
+/// Each response sets a new session lifetime, and one of 0 or less never expires (KIP-368).
 #[tokio::test(start_paused = true)]
-async fn f055_each_lifetime_counts_from_its_own_authentication() {
+async fn f055_each_session_lifetime_schedules_the_next_reauthentication() {
     let run = async {
         let times = authentications(&[10_000, 3_000, 0]).await;
         let [first, second] = times[..] else {
@@ -112,7 +114,7 @@ async fn f055_each_lifetime_counts_from_its_own_authentication() {
         };
         assert!((8_500..=9_601).contains(&first), "{first}");
         assert!((2_550..=2_951).contains(&(second - first)), "{times:?}");
-        // no broker is told twice within a second
+        // The client never authenticates twice within a second.
         let times = authentications(&[100, 0]).await;
         assert!(times[0] >= 1_000 && times.len() == 1, "{times:?}");
         assert_eq!(authentications(&[-1]).await, []);
@@ -122,11 +124,11 @@ async fn f055_each_lifetime_counts_from_its_own_authentication() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f054_nothing_is_under_way_while_a_client_authenticates() {
+async fn f054_no_request_is_in_flight_during_reauthentication() {
     let run = async {
         let (client, mut broker) = connect(async |broker| {
-            let named = broker.receive().await;
-            believe(broker, &named, 1_000).await;
+            let handshake = broker.receive().await;
+            accept_login(broker, &handshake, 1_000).await;
         })
         .await;
         let client = client.expect("a connection");
@@ -137,17 +139,17 @@ async fn f054_nothing_is_under_way_while_a_client_authenticates() {
             tokio::join!(client.call(&metadata, LIMIT), client.call(&metadata, LIMIT))
         };
         let script = async {
-            let asked = broker.receive().await;
-            // the others wait for the answer
+            let request = broker.receive().await;
+            // The other calls are held until this response arrives.
             let more = timeout(Duration::from_secs(5), broker.receive()).await;
             assert!(more.is_err(), "{more:?}");
-            answer(&mut broker, &asked, &MetadataResponse::default()).await;
-            let named = broker.receive().await;
-            believe(&mut broker, &named, 0).await;
+            respond(&mut broker, &request, &MetadataResponse::default()).await;
+            let handshake = broker.receive().await;
+            accept_login(&mut broker, &handshake, 0).await;
             for _ in 0..2 {
-                let asked = broker.receive().await;
-                assert_eq!(asked.api_key, METADATA);
-                answer(&mut broker, &asked, &MetadataResponse::default()).await;
+                let request = broker.receive().await;
+                assert_eq!(request.api_key, METADATA);
+                respond(&mut broker, &request, &MetadataResponse::default()).await;
             }
         };
         let (first, (second, third), ()) = tokio::join!(first, others, script);
@@ -156,21 +158,21 @@ async fn f054_nothing_is_under_way_while_a_client_authenticates() {
     LocalSet::new().run_until(run).await;
 }
 
-/// An authentication that fails takes with it who waits for it, and whoever comes later.
+/// A failed re-authentication fails the waiting call and all later calls.
 #[tokio::test(start_paused = true)]
-async fn f054_an_answer_to_something_else_ends_the_connection() {
+async fn f054_a_wrong_correlation_id_during_reauthentication_ends_the_connection() {
     let run = async {
         let (client, mut broker) = connect(async |broker| {
-            let named = broker.receive().await;
-            believe(broker, &named, 1_000).await;
+            let handshake = broker.receive().await;
+            accept_login(broker, &handshake, 1_000).await;
         })
         .await;
         let client = client.expect("a connection");
         sleep(Duration::from_secs(1)).await;
         let metadata = MetadataRequest::default();
         let script = async {
-            let named = broker.receive().await;
-            broker.answer(named.correlation_id - 1, &[0; 8]).await;
+            let handshake = broker.receive().await;
+            broker.respond(handshake.correlation_id - 1, &[0; 8]).await;
         };
         let (waited, ()) = tokio::join!(client.call(&metadata, LIMIT), script);
         assert!(
@@ -187,11 +189,11 @@ async fn f054_an_answer_to_something_else_ends_the_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_waits_for_an_authentication_no_longer_than_for_an_answer() {
+async fn the_timeout_of_a_call_covers_reauthentication() {
     let run = async {
         let (client, _broker) = connect(async |broker| {
-            let named = broker.receive().await;
-            believe(broker, &named, 1_000).await;
+            let handshake = broker.receive().await;
+            accept_login(broker, &handshake, 1_000).await;
         })
         .await;
         let client = client.expect("a connection");
@@ -210,10 +212,10 @@ async fn a_call_waits_for_an_authentication_no_longer_than_for_an_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whatever_is_said_in_place_of_an_answer_is_an_error() {
+async fn a_malformed_sasl_handshake_response_is_an_error() {
     type Expected = fn(&WireError) -> bool;
     let cases: [(&[u8], Expected); 5] = [
-        // a frame of 256 MB, one that is shorter than a correlation id, and no frame
+        // The first cases are a 256 MB frame, a frame shorter than a correlation id, and HTTP.
         (&[16, 0, 0, 0], |error| {
             matches!(error, WireError::FrameLength { .. })
         }),
@@ -223,7 +225,7 @@ async fn whatever_is_said_in_place_of_an_answer_is_an_error() {
         (b"HTTP/1.1 400", |error| {
             matches!(error, WireError::FrameLength { .. })
         }),
-        // two billion mechanisms
+        // This response claims two billion mechanisms.
         (
             &[
                 0, 0, 0, 10, 0x7f, 0xff, 0xff, 0xf8, 0, 0, 0x7f, 0xff, 0xff, 0xff,
@@ -234,14 +236,14 @@ async fn whatever_is_said_in_place_of_an_answer_is_an_error() {
             matches!(error, WireError::Malformed { .. })
         }),
     ];
-    for (said, expected) in cases {
+    for (sent, expected) in cases {
         let (client, _broker) = connect(async |broker| {
             broker.receive().await;
-            broker.write(said).await;
+            broker.write(sent).await;
         })
         .await;
         let error = client.expect_err("no connection");
-        assert!(expected(&error), "{said:?}: {error}");
+        assert!(expected(&error), "{sent:?}: {error}");
     }
 }
 
@@ -274,15 +276,15 @@ async fn a_provider_that_panics_or_never_completes_fails_the_connection() {
         let connecting = ControlClient::connect(&connector, peer(), "tests", 1 << 20, LIMIT);
         let responding = async {
             broker
-                .agree(&[(18, 0, 4), (HANDSHAKE, 0, 1), (AUTHENTICATE, 0, 2)])
+                .accept_api_versions(&[(18, 0, 4), (HANDSHAKE, 0, 1), (AUTHENTICATE, 0, 2)])
                 .await;
             let handshake = broker.receive().await;
             assert!(handshake.rest.ends_with(b"GSSAPI"));
-            answer(&mut broker, &handshake, &SaslHandshakeResponse::default()).await;
+            respond(&mut broker, &handshake, &SaslHandshakeResponse::default()).await;
             let response = SaslAuthenticateResponse::default().with_auth_bytes(challenge.into());
             for _ in 0..messages {
                 let request = broker.receive().await;
-                answer(&mut broker, &request, &response).await;
+                respond(&mut broker, &request, &response).await;
             }
         };
         let error = tokio::join!(connecting, responding).0.unwrap_err();

@@ -10,44 +10,45 @@ use tokio::io::AsyncRead;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-/// A request on its way, and what becomes of its answer.
+/// A pending request, with the callback for its response.
 pub(super) struct Call {
-    /// The whole frame.
+    /// The encoded request, including its length.
     pub(super) frame: BytesMut,
     pub(super) correlation_id: i32,
     pub(super) api: &'static str,
     pub(super) deadline: Instant,
-    /// What the deadline was made of.
+    /// The timeout from which `deadline` was computed, for the error message.
     pub(super) limit: Duration,
-    /// Told the answer, without its correlation id, or why there is none. Its own error is one of the connection.
+    /// Receives the response without its correlation id, or the connection's error. An error that it returns ends the
+    /// connection.
     pub(super) finish: Finish,
 }
 
 type Finish = Box<dyn FnOnce(Result<Bytes, WireError>) -> Result<(), WireError> + Send>;
 
-/// Owns a connection until it fails or nobody can call any more.
+/// Owns a connection until it fails or the last client is dropped.
 pub(super) async fn run(
     opened: Connection,
     mut calls: mpsc::UnboundedReceiver<Call>,
     failed: watch::Sender<Option<WireError>>,
 ) {
-    let mut connection = Owned {
+    let mut connection = ConnectionTask {
         reader: opened.reader,
         writer: opened.writer,
         authenticator: opened.authenticator,
         authenticate_at: opened.authenticate_at,
         held: None,
-        has_answered: false,
+        has_responded: false,
         waiting: VecDeque::new(),
-        answer: Vec::new(),
+        response: Vec::new(),
     };
     let Err(error) = connection.serve(&mut calls).await else {
         return;
     };
-    let error = connection.explained(error);
+    let error = connection.explain_close(error);
     tracing::debug!(target: "session_actor::wire::control::task", peer = %connection.reader.peer(), %error, "control connection ended");
     let waiting = connection.waiting.into_iter().chain(connection.held);
-    // told first, so that whoever learns of a failed call finds the client failed
+    // Publish the failure first, so that a caller whose call fails also sees the client as failed.
     failed.send_replace(Some(error.clone()));
     calls.close();
     for call in waiting {
@@ -58,46 +59,47 @@ pub(super) async fn run(
     }
 }
 
-struct Owned {
+struct ConnectionTask {
     reader: Reader,
     writer: Writer,
     authenticator: Option<Authenticator>,
-    /// From then on nothing may be asked before the broker was told anew who we are (KIP-368).
+    /// The time after which the connection must re-authenticate before its next request (KIP-368).
     authenticate_at: Option<Instant>,
-    /// Came after that time. It goes out when the others are answered and the broker knows us again.
+    /// A call that arrived after `authenticate_at`. It is sent once the calls in flight have completed and the
+    /// connection has re-authenticated.
     held: Option<Call>,
-    /// Anything, so it is a broker that serves us.
-    has_answered: bool,
-    /// In the order of the requests, which is that of the answers.
+    /// Whether any call has received a response, which shows that the listener serves this client.
+    has_responded: bool,
+    /// The calls in flight, in request order, which is also the order of the responses.
     waiting: VecDeque<Call>,
-    /// As much of the next answer as has come.
-    answer: Vec<u8>,
+    /// The bytes of the next response that have arrived so far.
+    response: Vec<u8>,
 }
 
-impl Owned {
-    /// Returns when nobody can call any more. Every branch keeps its progress outside of its future, so none loses anything
-    /// when another one is ready first.
+impl ConnectionTask {
+    /// Serves calls until the last client is dropped. Every `select!` branch keeps its progress outside its future, so
+    /// cancelling a branch loses nothing.
     async fn serve(&mut self, calls: &mut mpsc::UnboundedReceiver<Call>) -> Result<(), WireError> {
         loop {
             if self.held.is_some() && self.waiting.is_empty() {
                 self.authenticate().await?;
             }
-            let next_deadline = self.unanswered().map(|call| call.deadline).min();
+            let next_deadline = self.pending().map(|call| call.deadline).min();
             tokio::select! {
-                // in this order when several are ready: what has come is never late
+                // Reading has priority, so a response that has arrived never times out.
                 biased;
-                read = read_answer(&mut self.reader, &mut self.answer) => {
+                read = read_response(&mut self.reader, &mut self.response) => {
                     read?;
-                    let answer = std::mem::take(&mut self.answer);
-                    self.answered(answer.into())?;
+                    let response = std::mem::take(&mut self.response);
+                    self.handle_response(response.into())?;
                 }
                 call = calls.recv(), if self.held.is_none() => match call {
-                    Some(call) if self.is_doubted() => self.held = Some(call),
+                    Some(call) if self.must_reauthenticate() => self.held = Some(call),
                     Some(call) => self.send(call),
                     None => return Ok(()),
                 },
                 flushed = self.writer.flush(), if !self.writer.is_flushed() => flushed?,
-                () = wait_until(next_deadline) => return Err(self.late()),
+                () = wait_until(next_deadline) => return Err(self.timeout_error()),
             }
         }
     }
@@ -108,12 +110,12 @@ impl Owned {
         self.waiting.push_back(call);
     }
 
-    /// Whether the broker must be told who we are before it is asked anything else.
-    fn is_doubted(&self) -> bool {
+    /// Whether the connection must re-authenticate before it sends another request.
+    fn must_reauthenticate(&self) -> bool {
         self.authenticate_at.is_some_and(|at| at <= Instant::now())
     }
 
-    /// Tells it, in the time that the call has which waits for it, and sends that call.
+    /// Re-authenticates within the held call's deadline, and then sends that call.
     async fn authenticate(&mut self) -> Result<(), WireError> {
         if let (Some(authenticator), Some(held)) = (&self.authenticator, &self.held) {
             let (reader, writer) = (&mut self.reader, &mut self.writer);
@@ -124,7 +126,7 @@ impl Owned {
             });
             match authenticated.await {
                 Ok(until) => self.authenticate_at = until?,
-                Err(_) => return Err(self.late()),
+                Err(_) => return Err(self.timeout_error()),
             }
         }
         if let Some(call) = self.held.take() {
@@ -133,21 +135,21 @@ impl Owned {
         Ok(())
     }
 
-    fn unanswered(&self) -> impl Iterator<Item = &Call> {
+    fn pending(&self) -> impl Iterator<Item = &Call> {
         self.waiting.iter().chain(&self.held)
     }
 
-    fn answered(&mut self, mut answer: Bytes) -> Result<(), WireError> {
-        let got = header::take_correlation_id(&mut answer);
+    fn handle_response(&mut self, mut response: Bytes) -> Result<(), WireError> {
+        let got = header::take_correlation_id(&mut response);
         let expected = self.waiting.front().map(|call| call.correlation_id);
         match self.waiting.pop_front() {
             Some(call) if got == expected => {
-                self.has_answered = true;
-                (call.finish)(Ok(answer))
+                self.has_responded = true;
+                (call.finish)(Ok(response))
             }
-            unanswered => {
-                // it waits like the others for the error that ends them all
-                self.waiting.extend(unanswered);
+            mismatched => {
+                // Put the call back, so that it receives the connection's error with the others.
+                self.waiting.extend(mismatched);
                 Err(WireError::Correlation {
                     peer: self.reader.peer().clone(),
                     expected,
@@ -157,10 +159,11 @@ impl Owned {
         }
     }
 
-    /// A listener that wants to know who we are tells its versions to anybody, and closes at the next request.
-    fn explained(&self, error: WireError) -> WireError {
+    /// Recognizes a disconnect at the first request. A SASL listener responds to ApiVersions without authentication,
+    /// and then disconnects at any other request.
+    fn explain_close(&self, error: WireError) -> WireError {
         match (error, self.waiting.front()) {
-            (WireError::Closed { peer }, Some(first)) if !self.has_answered => {
+            (WireError::Closed { peer }, Some(first)) if !self.has_responded => {
                 let to = first.api;
                 WireError::ClosedAtOnce { peer, to }
             }
@@ -168,8 +171,8 @@ impl Owned {
         }
     }
 
-    fn late(&self) -> WireError {
-        let late = self.unanswered().min_by_key(|call| call.deadline);
+    fn timeout_error(&self) -> WireError {
+        let late = self.pending().min_by_key(|call| call.deadline);
         WireError::Timeout {
             peer: self.reader.peer().clone(),
             what: late.map_or("nothing", |call| call.api),
@@ -178,17 +181,17 @@ impl Owned {
     }
 }
 
-async fn read_answer<R: AsyncRead + Unpin>(
+async fn read_response<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
-    answer: &mut Vec<u8>,
+    response: &mut Vec<u8>,
 ) -> Result<(), WireError> {
-    /// Most bytes that are set aside on the word of a length alone.
-    const TRUSTED: usize = 64 * 1024;
+    /// The most bytes to allocate for a declared length before they arrive.
+    const MAX_PREALLOCATION: usize = 64 * 1024;
     let len = reader.read_len().await?;
-    if answer.capacity() == 0 {
-        answer.reserve_exact(len.min(TRUSTED));
+    if response.capacity() == 0 {
+        response.reserve_exact(len.min(MAX_PREALLOCATION));
     }
-    reader.read_body_into(answer).await
+    reader.read_body_into(response).await
 }
 
 async fn wait_until(deadline: Option<Instant>) {

@@ -29,14 +29,14 @@ async fn with_client<F: Future<Output = ()>>(
             (19, 2, 7),
         ];
         let connecting = ControlClient::connect(&pipe, peer(), "tests", MAX_RESPONSE_BYTES, LIMIT);
-        let (client, _) = tokio::join!(connecting, broker.agree(&apis));
+        let (client, _) = tokio::join!(connecting, broker.accept_api_versions(&apis));
         test(client.expect("a connection"), broker).await;
     };
     LocalSet::new().run_until(run).await;
 }
 
-/// An answer in a flexible version, behind its correlation id.
-fn answer(response: &impl Encodable, version: i16) -> Vec<u8> {
+/// Encodes the part of a flexible response that follows the correlation id.
+fn encode_response(response: &impl Encodable, version: i16) -> Vec<u8> {
     let mut bytes = vec![0];
     response.encode(&mut bytes, version).expect("a response");
     bytes
@@ -44,7 +44,7 @@ fn answer(response: &impl Encodable, version: i16) -> Vec<u8> {
 
 fn metadata(node: i32) -> Vec<u8> {
     let broker = MetadataResponseBroker::default().with_node_id(node.into());
-    answer(&MetadataResponse::default().with_brokers(vec![broker]), 12)
+    encode_response(&MetadataResponse::default().with_brokers(vec![broker]), 12)
 }
 
 fn node_of(response: &MetadataResponse) -> i32 {
@@ -52,7 +52,7 @@ fn node_of(response: &MetadataResponse) -> i32 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_go_out_at_once_and_answers_come_back_in_order() {
+async fn requests_are_pipelined_and_responses_return_in_order() {
     with_client(1 << 16, |client, mut broker| async move {
         let metadata_request = MetadataRequest::default();
         let first = client.call(&metadata_request, LIMIT);
@@ -69,11 +69,11 @@ async fn calls_go_out_at_once_and_answers_come_back_in_order() {
                 seen,
                 [(METADATA, 12, 1), (LIST_OFFSETS, 9, 2), (METADATA, 9, 3)]
             );
-            broker.answer(1, &metadata(11)).await;
+            broker.respond(1, &metadata(11)).await;
             let offsets = ListOffsetsResponse::default().with_throttle_time_ms(250);
-            broker.answer(2, &answer(&offsets, 9)).await;
+            broker.respond(2, &encode_response(&offsets, 9)).await;
             let last = MetadataResponse::default().with_controller_id(5.into());
-            broker.answer(3, &answer(&last, 9)).await;
+            broker.respond(3, &encode_response(&last, 9)).await;
         };
         let (first, second, third, ()) = tokio::join!(first, second, third, script);
         assert_eq!(node_of(&first.expect("metadata")), 11);
@@ -85,7 +85,7 @@ async fn calls_go_out_at_once_and_answers_come_back_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_request_is_the_crates() {
+async fn a_sent_request_decodes_with_kafka_protocol() {
     with_client(1 << 16, |client, mut broker| async move {
         let topic = kafka_protocol::messages::metadata_request::MetadataRequestTopic::default()
             .with_name(Some(TopicName(StrBytes::from_static_str("orders"))));
@@ -95,22 +95,22 @@ async fn the_request_is_the_crates() {
             assert_eq!(received.rest.split_to(8), &b"\0\x05tests\0"[..]);
             let decoded = MetadataRequest::decode(&mut received.rest, 12).expect("a request");
             assert_eq!((decoded, received.rest.len()), (request.clone(), 0));
-            broker.answer(received.correlation_id, &metadata(1)).await;
+            broker.respond(received.correlation_id, &metadata(1)).await;
         };
-        let (answer, ()) = tokio::join!(client.call(&request, LIMIT), script);
-        answer.expect("metadata");
+        let (result, ()) = tokio::join!(client.call(&request, LIMIT), script);
+        result.expect("metadata");
     })
     .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_to_another_request_poisons_the_connection() {
+async fn a_wrong_correlation_id_fails_all_calls() {
     with_client(1 << 16, |client, mut broker| async move {
         let request = MetadataRequest::default();
         let script = async {
             broker.receive().await;
             broker.receive().await;
-            broker.answer(2, &metadata(1)).await;
+            broker.respond(2, &metadata(1)).await;
             broker.closed().await;
         };
         let (first, second, ()) = tokio::join!(
@@ -143,9 +143,9 @@ async fn an_answer_to_another_request_poisons_the_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_that_nobody_asked_for_poisons_the_connection() {
+async fn an_unsolicited_response_fails_the_connection() {
     with_client(1 << 16, |client, mut broker| async move {
-        broker.answer(7, &metadata(1)).await;
+        broker.respond(7, &metadata(1)).await;
         let error = client.failed().await;
         assert!(
             matches!(
@@ -163,15 +163,15 @@ async fn an_answer_that_nobody_asked_for_poisons_the_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f017_a_hostile_answer_ends_the_connection_and_nothing_else() {
+async fn f017_a_hostile_response_fails_only_its_connection() {
     with_client(1 << 16, |client, mut broker| async move {
         let request = MetadataRequest::default();
         let script = async {
             broker.receive().await;
             broker.receive().await;
-            // tags, throttle time, 2^32 - 2 brokers
+            // The bytes are the header's tags, the throttle time and a count of 2^32 - 2 brokers.
             broker
-                .answer(1, &[0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f])
+                .respond(1, &[0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f])
                 .await;
             broker.closed().await;
         };
@@ -201,13 +201,13 @@ async fn a_name_that_is_not_utf8_is_an_error_that_names_the_call() {
         let script = async {
             broker.receive().await;
             let mut body = metadata(1);
-            // tags, throttle time, count, node id; then the host, which was empty
+            // The empty host follows the tags, the throttle time, the count and the node id.
             body[10] = 2;
             body.insert(11, 0xff);
-            broker.answer(1, &body).await;
+            broker.respond(1, &body).await;
         };
-        let (answer, ()) = tokio::join!(client.call(&request, LIMIT), script);
-        let error = answer.expect_err("undecodable");
+        let (result, ()) = tokio::join!(client.call(&request, LIMIT), script);
+        let error = result.expect_err("undecodable");
         assert!(
             error
                 .to_string()
@@ -220,7 +220,7 @@ async fn a_name_that_is_not_utf8_is_an_error_that_names_the_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f038_a_peer_that_vanishes_ends_all_calls_at_the_first_deadline() {
+async fn f038_a_silent_broker_fails_all_calls_at_the_first_deadline() {
     with_client(1 << 16, |client, mut broker| async move {
         let started = Instant::now();
         let (metadata_request, list_offsets) =
@@ -247,7 +247,7 @@ async fn f038_a_peer_that_vanishes_ends_all_calls_at_the_first_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn f038_a_write_that_stalls_counts_against_the_deadline() {
-    // room for the connection setup and for no more
+    // The pipe has room for the connection setup only.
     with_client(256, |client, broker| async move {
         let topics = (0..1000).map(|index| {
             kafka_protocol::messages::metadata_request::MetadataRequestTopic::default().with_name(
@@ -281,7 +281,7 @@ async fn f059_calls_dropped_at_any_byte_leave_whole_frames() {
             for _ in 0..20 {
                 tokio::select! {
                     biased;
-                    _ = client.call(&request, LIMIT) => panic!("nobody answers these"),
+                    _ = client.call(&request, LIMIT) => panic!("these calls get no response"),
                     () = std::future::ready(()) => {}
                 }
             }
@@ -295,18 +295,18 @@ async fn f059_calls_dropped_at_any_byte_leave_whole_frames() {
                     (METADATA, correlation_id)
                 );
                 broker
-                    .answer(correlation_id, &metadata(correlation_id))
+                    .respond(correlation_id, &metadata(correlation_id))
                     .await;
             }
         };
         let (last, ()) = tokio::join!(calls, script);
-        assert_eq!(node_of(&last.expect("the answer to the last call")), 21);
+        assert_eq!(node_of(&last.expect("the response to the last call")), 21);
     })
     .await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn b195_a_connection_closed_while_idle_is_found_dead() {
+async fn b195_a_disconnect_is_detected_while_idle() {
     with_client(1 << 16, |client, broker| async move {
         drop(broker);
         assert!(matches!(client.failed().await, WireError::Closed { .. }));
@@ -317,7 +317,7 @@ async fn b195_a_connection_closed_while_idle_is_found_dead() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b195_an_answer_cut_off_says_what_is_missing() {
+async fn b195_a_truncated_response_reports_the_missing_bytes() {
     with_client(1 << 16, |client, mut broker| async move {
         let request = MetadataRequest::default();
         let script = async {
@@ -325,8 +325,8 @@ async fn b195_an_answer_cut_off_says_what_is_missing() {
             broker.write(&[0, 0, 0, 100, 0, 0, 0, 1, 0]).await;
             drop(broker);
         };
-        let (answer, ()) = tokio::join!(client.call(&request, LIMIT), script);
-        let error = answer.expect_err("cut off");
+        let (result, ()) = tokio::join!(client.call(&request, LIMIT), script);
+        let error = result.expect_err("cut off");
         assert!(
             error.to_string().contains("95 of 100 bytes are missing"),
             "{error}"
@@ -336,12 +336,12 @@ async fn b195_an_answer_cut_off_says_what_is_missing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_cannot_be_sent_leaves_the_connection_as_it_was() {
+async fn an_unsendable_request_leaves_the_connection_usable() {
     with_client(1 << 16, |client, mut broker| async move {
-        // no table for its answer
+        // The guard has no schema for this response.
         let error = client.call(&CreateTopicsRequest::default(), LIMIT).await;
         assert!(matches!(error, Err(WireError::Unguarded { .. })));
-        // a field that v0 does not have
+        // ApiVersions has no v5.
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("name"));
         let error = client
@@ -358,10 +358,10 @@ async fn what_cannot_be_sent_leaves_the_connection_as_it_was() {
         let request = MetadataRequest::default();
         let script = async {
             let received = broker.receive().await;
-            broker.answer(received.correlation_id, &metadata(1)).await;
+            broker.respond(received.correlation_id, &metadata(1)).await;
         };
-        let (answer, ()) = tokio::join!(client.call(&request, LIMIT), script);
-        answer.expect("unharmed");
+        let (result, ()) = tokio::join!(client.call(&request, LIMIT), script);
+        result.expect("unharmed");
     })
     .await;
 }
@@ -374,10 +374,10 @@ async fn the_connection_closes_with_the_last_client() {
         let request = MetadataRequest::default();
         let script = async {
             broker.receive().await;
-            broker.answer(1, &metadata(1)).await;
+            broker.respond(1, &metadata(1)).await;
         };
-        let (answer, ()) = tokio::join!(other.call(&request, LIMIT), script);
-        answer.expect("still open");
+        let (result, ()) = tokio::join!(other.call(&request, LIMIT), script);
+        result.expect("still open");
         drop(other);
         broker.closed().await;
     })
@@ -385,12 +385,13 @@ async fn the_connection_closes_with_the_last_client() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_runtime_that_shuts_down_is_told_as_such() {
+async fn a_runtime_shutdown_fails_calls_with_shut_down() {
     let (pipe, mut broker) = ScriptedBroker::new(1 << 16);
     let tasks = LocalSet::new();
     let connecting = ControlClient::connect(&pipe, peer(), "tests", MAX_RESPONSE_BYTES, LIMIT);
-    let agreed =
-        tasks.run_until(async { tokio::join!(connecting, broker.agree(&[(METADATA, 0, 12)])) });
+    let agreed = tasks.run_until(async {
+        tokio::join!(connecting, broker.accept_api_versions(&[(METADATA, 0, 12)]))
+    });
     let client = agreed.await.0.expect("a connection");
     drop(tasks);
     let error = client

@@ -6,13 +6,13 @@ use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::ApiKey;
 use uuid::Uuid;
 
-/// First version with the partition's leader epoch (KIP-320).
+/// The first version with the partition's leader epoch (KIP-320).
 const LEADER_EPOCH_SINCE: i16 = 9;
-/// Last version with a replica id outside of the tagged fields.
+/// The last version whose replica id is not a tagged field.
 const REPLICA_ID_UNTIL: i16 = 14;
-/// Replica id of a consumer.
+/// The replica id that identifies a consumer.
 const CONSUMER: i32 = -1;
-/// Log start offset and last fetched epoch of a consumer, who has neither.
+/// A consumer's value for the log start offset and the last fetched epoch, which only replicas have.
 const NOT_A_REPLICA: i32 = -1;
 
 /// Which records a consumer may see (`isolation.level`).
@@ -21,40 +21,40 @@ pub enum IsolationLevel {
     /// All records up to the high watermark.
     #[default]
     ReadUncommitted = 0,
-    /// Those up to the last stable offset, which excludes open transactions.
+    /// Records up to the last stable offset, which excludes open transactions.
     ReadCommitted = 1,
 }
 
 /// A topic as a request names it: by name up to v12, by id since v13.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchTopic<'a> {
-    /// Name.
+    /// The topic name.
     pub name: &'a str,
-    /// Id; nil if unknown, which v13 and later cannot carry.
+    /// The topic id; nil if unknown. v13 and later require a known id.
     pub id: Uuid,
 }
 
 /// A partition to fetch from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FetchPartition<'a> {
-    /// Its topic. Neighbours of one topic share an entry.
+    /// The topic. Consecutive partitions of one topic share a topic entry in the request.
     pub topic: FetchTopic<'a>,
-    /// Its index.
+    /// The partition index.
     pub partition: i32,
-    /// The leader's epoch as far as we know, -1 for unknown. Sent since v9 (KIP-320).
+    /// The last known leader epoch, or -1. Sent since v9 (KIP-320).
     pub current_leader_epoch: i32,
-    /// The offset to begin at.
+    /// The first offset to fetch.
     pub fetch_offset: i64,
-    /// The most bytes to send, apart from a first batch that is larger (KIP-74).
+    /// The byte limit for this partition. A larger first batch is still returned (KIP-74).
     pub partition_max_bytes: i32,
 }
 
-/// A partition that leaves the session.
+/// A partition to remove from the fetch session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ForgottenPartition<'a> {
-    /// Its topic.
+    /// The topic.
     pub topic: FetchTopic<'a>,
-    /// Its index.
+    /// The partition index.
     pub partition: i32,
 }
 
@@ -63,27 +63,27 @@ pub struct ForgottenPartition<'a> {
 pub struct FetchRequest<'a> {
     /// How long the broker may wait for `min_bytes`, in milliseconds.
     pub max_wait_ms: i32,
-    /// Bytes worth an answer before that.
+    /// The broker responds before `max_wait_ms` once this many bytes are available.
     pub min_bytes: i32,
-    /// The most bytes of the whole answer, apart from a first batch that is larger.
+    /// The byte limit for the whole response. A larger first batch is still returned.
     pub max_bytes: i32,
-    /// Which records to see.
+    /// `isolation.level`.
     pub isolation_level: IsolationLevel,
-    /// The session, 0 for none. Sent since v7 (KIP-227).
+    /// The fetch session id, or 0 for none. Sent since v7 (KIP-227).
     pub session_id: i32,
-    /// Epoch of the session: 0 to begin one, -1 for none or to end one.
+    /// The session epoch: 0 creates a session, and -1 closes it or fetches without one.
     pub session_epoch: i32,
     /// `client.rack`, empty for none. Sent since v11 (KIP-392).
     pub rack_id: &'a str,
 }
 
 impl FetchRequest<'_> {
-    /// Appends the request to `out` as one frame, length and header included. `partitions` and `forgotten` are walked three
-    /// times, so cloning them should be cheap. Nothing is appended on an error.
+    /// Appends the request to `out` as one frame, including its length and header. `partitions` and `forgotten` are
+    /// traversed three times, so they should be cheap to clone. Nothing is appended on an error.
     ///
     /// # Errors
     ///
-    /// What the version cannot carry.
+    /// The version is unsupported or cannot represent the request; see [`EncodeError`].
     pub fn encode<'p>(
         &self,
         version: i16,
@@ -109,21 +109,21 @@ impl FetchRequest<'_> {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodeError {
-    /// A version that this client does not speak.
+    /// This client does not support the version.
     #[error("this client does not support Fetch v{0}")]
     Version(i16),
-    /// A session needs v7.
+    /// The request has forgotten partitions, which need v7 or later.
     #[error("Fetch v{0} has no sessions to forget partitions from")]
     Forgotten(i16),
-    /// Since v13 topics go by their ids.
+    /// A topic's id is unknown, and v13 and later require it.
     #[error("Fetch v{version} names topics by id, and the id of {topic:?} is not known")]
     NoTopicId {
-        /// The version asked for.
+        /// The version of the request.
         version: i16,
         /// The topic without an id.
         topic: Box<str>,
     },
-    /// Something is longer than its field or the frame.
+    /// A value is too long for its field, or the request for a frame.
     #[error(transparent)]
     TooLong(#[from] TooLong),
 }
@@ -184,7 +184,7 @@ impl Encoder<'_> {
         self.no_tags();
     }
 
-    /// One entry for each run of neighbours of one topic.
+    /// Writes one topic entry for each run of consecutive partitions of the same topic.
     fn topics<'p, P>(
         &mut self,
         partitions: impl Iterator<Item = P> + Clone,
@@ -237,7 +237,7 @@ impl Encoder<'_> {
     }
 
     fn string(&mut self, text: &str, what: &'static str) -> Result<(), EncodeError> {
-        // compact strings are as short as the others (KIP-482)
+        // Compact strings have the same length limit as other strings (KIP-482).
         let len = i16::try_from(text.len()).map_err(|_| TooLong(what))?;
         if self.version >= FLEXIBLE_SINCE {
             self.unsigned_varint(u32::from(len.unsigned_abs()) + 1);

@@ -7,30 +7,30 @@ use crate::malformed::{Malformed, Problem};
 use bytes::Bytes;
 use kafka_types::ErrorCode;
 
-/// Name of the message in Kafka's own schema files.
+/// The message's name in Kafka's schema files.
 pub(super) const NAME: &str = "FetchResponse";
 
-/// First version with the endpoints of new leaders (KIP-951).
+/// The first version with the endpoints of new leaders (KIP-951).
 const NODE_ENDPOINTS_SINCE: i16 = 16;
 
-/// What a response says of one partition, apart from its records.
+/// The fields of one partition in a response, except for its records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionData {
-    /// Its index.
+    /// The partition index.
     pub partition: i32,
-    /// What went wrong.
+    /// The partition's error code.
     pub error_code: ErrorCode,
-    /// End of what consumers may see, -1 for unknown.
+    /// The high watermark, which bounds what consumers can read; -1 if unknown.
     pub high_watermark: i64,
-    /// End of what `read_committed` may see, -1 for unknown.
+    /// The last stable offset, which bounds what `read_committed` can read; -1 if unknown.
     pub last_stable_offset: i64,
-    /// First offset there is, -1 for unknown and before v5.
+    /// The log start offset; -1 if unknown, and before v5.
     pub log_start_offset: i64,
     /// The replica to fetch from in the future, if the broker names one (KIP-392).
     pub preferred_read_replica: Option<i32>,
-    /// The leader, if the broker asked is none and knows who is (KIP-951).
+    /// The current leader, if this broker is not the leader and knows which one is (KIP-951).
     pub current_leader: Option<LeaderIdAndEpoch>,
-    /// Where the broker's log and ours part, if they do (KIP-595).
+    /// The epoch and offset at which the broker's log diverges from the fetcher's, if it does (KIP-595).
     pub diverging_epoch: Option<EpochEndOffset>,
     pub(super) aborted_transactions: Span,
     pub(super) aborted_count: usize,
@@ -40,9 +40,9 @@ pub struct PartitionData {
 /// A leader and its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderIdAndEpoch {
-    /// Node id.
+    /// The leader's node id.
     pub leader_id: i32,
-    /// Its epoch.
+    /// The leader epoch.
     pub leader_epoch: i32,
 }
 
@@ -51,11 +51,11 @@ pub struct LeaderIdAndEpoch {
 pub struct EpochEndOffset {
     /// The largest epoch that both logs have.
     pub epoch: i32,
-    /// Its end in the broker's log.
+    /// The epoch's end offset in the broker's log.
     pub end_offset: i64,
 }
 
-/// A part of the body.
+/// A byte range within the frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Span {
     start: usize,
@@ -63,13 +63,13 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// What the cursor has passed since `start`.
+    /// The bytes from `start` to the cursor's position.
     fn since(start: usize, cursor: &Cursor<'_>) -> Self {
         let len = cursor.position() - start;
         Self { start, len }
     }
 
-    /// The `len` bytes that the cursor passed last.
+    /// The `len` bytes before the cursor's position.
     fn last(len: usize, cursor: &Cursor<'_>) -> Self {
         Self::since(cursor.position() - len, cursor)
     }
@@ -83,10 +83,9 @@ impl Span {
     }
 }
 
-/// Decodes responses into vectors that it uses again.
+/// Decodes Fetch responses into vectors that it reuses.
 ///
-/// A response is taken whole or not at all: every count and length of it was compared with the bytes that are there before any
-/// of it is seen.
+/// Decoding is all or nothing: every count and length is validated before the caller sees any part of the response.
 #[derive(Debug, Default)]
 pub struct FetchDecoder {
     topics: Vec<TopicEntry>,
@@ -95,8 +94,8 @@ pub struct FetchDecoder {
 }
 
 impl FetchDecoder {
-    /// Decodes `frame`, which is a response without its correlation id. `max_partitions` is the most entries it may have, so
-    /// that what is kept of it stays in proportion to what was asked.
+    /// Decodes `frame`, a response without its correlation id. `max_partitions` limits the number of partitions, which
+    /// keeps the decoder's memory proportional to the request.
     ///
     /// ```
     /// use bytes::Bytes;
@@ -124,7 +123,7 @@ impl FetchDecoder {
     ///
     /// # Errors
     ///
-    /// The first field whose claim does not fit into the bytes there are. Trailing bytes are ignored.
+    /// The first field whose count or length exceeds the remaining bytes. Trailing bytes are ignored.
     pub fn decode<'a>(
         &'a mut self,
         version: i16,
@@ -138,14 +137,14 @@ impl FetchDecoder {
         if !(VERSIONS.min..=VERSIONS.max).contains(&version) {
             return Err(cursor.fault(0, "version", Problem::Version));
         }
-        // the response header's
+        // These tagged fields belong to the response header.
         cursor.skip_tags()?;
         let throttle_time_ms = cursor.i32("throttle_time_ms")?;
         let (error_code, session_id) = match version >= SESSIONS_SINCE {
             true => (cursor.i16("error_code")?, cursor.i32("session_id")?),
             false => (0, 0),
         };
-        for _ in 0..list(&mut cursor, least_topic(version), "responses")? {
+        for _ in 0..list(&mut cursor, min_topic_size(version), "responses")? {
             self.topic(&mut cursor, max_partitions)?;
         }
         tagged(&mut cursor, |tag, section| match tag {
@@ -174,7 +173,7 @@ impl FetchDecoder {
             }
         };
         let position = cursor.position();
-        let count = list(cursor, least_partition(version), "partitions")?;
+        let count = list(cursor, min_partition_size(version), "partitions")?;
         let first = self.partitions.len();
         if count > max_partitions - first {
             let limit = max_partitions;
@@ -191,10 +190,10 @@ impl FetchDecoder {
     }
 
     fn node_endpoints(&mut self, cursor: &mut Cursor<'_>) -> Result<(), Malformed> {
-        // node id, host, port, rack, tags
-        const LEAST: usize = 4 + 1 + 4 + 1 + 1;
+        // An entry has a node id, a host, a port, a rack and tagged fields.
+        const MIN_SIZE: usize = 4 + 1 + 4 + 1 + 1;
         self.node_endpoints.clear();
-        for _ in 0..list(cursor, LEAST, "node_endpoints")? {
+        for _ in 0..list(cursor, MIN_SIZE, "node_endpoints")? {
             let node_id = cursor.i32("node_id")?;
             let position = cursor.position();
             let host = required(cursor, "host", Cursor::string)?;
@@ -226,7 +225,7 @@ fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
         true => cursor.i64("log_start_offset")?,
         false => -1,
     };
-    // producer id, first offset, tags
+    // An entry has a producer id, a first offset and tagged fields.
     let least = 16 + usize::from(cursor.is_flexible());
     let aborted_count = cursor.count(least, "aborted_transactions")?.unwrap_or(0);
     let start = cursor.position();
@@ -270,7 +269,7 @@ fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
                 };
                 data.current_leader = (leader_id >= 0 && leader_epoch >= 0).then_some(leader);
             }
-            // for replicas: an end offset and an epoch
+            // The snapshot id, an end offset and an epoch, concerns only replicas.
             2 => {
                 section.take(8 + 4, "snapshot_id")?;
             }
@@ -282,7 +281,8 @@ fn partition(cursor: &mut Cursor<'_>) -> Result<PartitionData, Malformed> {
     Ok(data)
 }
 
-/// Reads the tagged fields at the end of a structure. `known` says whether it reads the field, which must then take all of it.
+/// Reads the tagged fields at the end of a structure. `known` returns whether it read the field; if so, it must have
+/// consumed all of it.
 fn tagged<'a>(
     cursor: &mut Cursor<'a>,
     mut known: impl FnMut(u32, &mut Cursor<'a>) -> Result<bool, Malformed>,
@@ -304,7 +304,7 @@ fn tagged<'a>(
     Ok(())
 }
 
-/// Count of an array. Null counts as empty.
+/// Reads the count of an array, and treats null as empty.
 fn list(cursor: &mut Cursor<'_>, least: usize, field: &'static str) -> Result<usize, Malformed> {
     Ok(cursor.count(least, field)?.unwrap_or(0))
 }
@@ -321,8 +321,8 @@ fn required<'a, T>(
     }
 }
 
-/// Bytes that a topic takes at the least: its key, the count of its partitions, tags.
-fn least_topic(version: i16) -> usize {
+/// The minimum size of a topic entry: its name or id, its partition count and its tagged fields.
+fn min_topic_size(version: i16) -> usize {
     match version {
         TOPIC_IDS_SINCE.. => 16 + 1 + 1,
         FLEXIBLE_SINCE => 1 + 1 + 1,
@@ -330,12 +330,12 @@ fn least_topic(version: i16) -> usize {
     }
 }
 
-/// Bytes that a partition takes at the least.
-fn least_partition(version: i16) -> usize {
+/// The minimum size of a partition entry.
+fn min_partition_size(version: i16) -> usize {
     let fixed = 4 + 2 + 8 + 8;
     let log_start = if version >= LOG_START_SINCE { 8 } else { 0 };
     let replica = if version >= RACKS_SINCE { 4 } else { 0 };
-    // aborted transactions, records, tags
+    // The aborted transactions, the records and any tagged fields each have a count or length.
     let counts = if version >= FLEXIBLE_SINCE {
         1 + 1 + 1
     } else {

@@ -9,11 +9,11 @@ use uuid::Uuid;
 /// A decoded response: views into the decoder and the frame.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchResponse<'a> {
-    /// How long the broker wants to be left alone, in milliseconds (KIP-219).
+    /// The broker's throttle time, in milliseconds (KIP-219).
     pub throttle_time_ms: i32,
-    /// An error of the whole response, since v7. Its partitions are then of no use.
+    /// The top-level error code, since v7. If it is an error, the partitions must be ignored.
     pub error_code: ErrorCode,
-    /// The session, 0 for none. Since v7 (KIP-227).
+    /// The fetch session id, or 0 for none. Since v7 (KIP-227).
     pub session_id: i32,
     pub(super) version: i16,
     pub(super) frame: &'a Bytes,
@@ -42,7 +42,7 @@ pub(super) struct NodeEndpointEntry {
 }
 
 impl<'a> FetchResponse<'a> {
-    /// Its topics in the broker's order. One that comes twice is given twice.
+    /// The topics in the broker's order. A repeated topic is returned each time.
     pub fn topics(self) -> impl ExactSizeIterator<Item = Topic<'a>> {
         self.topics.iter().map(move |entry| Topic {
             response: self,
@@ -50,12 +50,12 @@ impl<'a> FetchResponse<'a> {
         })
     }
 
-    /// Number of partitions in all topics.
+    /// The number of partitions in all topics.
     pub fn partition_count(&self) -> usize {
         self.partitions.len()
     }
 
-    /// Where the new leaders listen that partitions name, since v16 (KIP-951).
+    /// The addresses of the new leaders that the partitions name, since v16 (KIP-951).
     pub fn node_endpoints(self) -> impl ExactSizeIterator<Item = NodeEndpoint<'a>> {
         self.node_endpoints.iter().map(move |entry| NodeEndpoint {
             node_id: entry.node_id,
@@ -65,23 +65,23 @@ impl<'a> FetchResponse<'a> {
     }
 }
 
-/// Where a node listens.
+/// A broker's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeEndpoint<'a> {
-    /// Node id.
+    /// The node id.
     pub node_id: i32,
-    /// Host name or address.
+    /// The host name or IP address.
     pub host: &'a str,
-    /// TCP port.
+    /// The TCP port.
     pub port: i32,
 }
 
-/// What identifies a topic: its name up to v12, its id since v13 (KIP-516).
+/// Identifies a topic: by name up to v12, by id since v13 (KIP-516).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicKey<'a> {
-    /// Bytes of the name, for comparison; not checked for UTF-8.
+    /// The name as bytes, for comparison; it is not validated as UTF-8.
     Name(&'a [u8]),
-    /// Id.
+    /// The topic id.
     Id(Uuid),
 }
 
@@ -93,7 +93,7 @@ pub struct Topic<'a> {
 }
 
 impl<'a> Topic<'a> {
-    /// Which topic.
+    /// The topic's name or id.
     pub fn key(&self) -> TopicKey<'a> {
         match self.entry.key {
             TopicEntryKey::Name(span) => TopicKey::Name(&self.response.frame[span.range()]),
@@ -101,7 +101,7 @@ impl<'a> Topic<'a> {
         }
     }
 
-    /// Its partitions in the broker's order.
+    /// The topic's partitions in the broker's order.
     pub fn partitions(self) -> impl ExactSizeIterator<Item = Partition<'a>> {
         let response = self.response;
         let data = &response.partitions[self.entry.partitions.clone()];
@@ -117,18 +117,18 @@ pub struct Partition<'a> {
 }
 
 impl<'a> Partition<'a> {
-    /// Its record batches, a slice of the frame that shares the frame's memory; empty if there are none. The last one may be
-    /// cut off.
+    /// The record batches, as a slice that shares the frame's memory; empty if there are none. The last batch may be
+    /// truncated.
     pub fn records(&self) -> Bytes {
         self.response.frame.slice(self.data.records.range())
     }
 
-    /// Length of its record batches in bytes.
+    /// The size of the record batches in bytes.
     pub fn records_len(&self) -> usize {
         self.data.records.len()
     }
 
-    /// Aborted transactions that overlap its records, in the broker's order, which need not be that of their offsets. None
+    /// The aborted transactions that overlap the records, in the broker's order, which need not be offset order. Empty
     /// under `read_uncommitted`.
     pub fn aborted_transactions(&self) -> AbortedTransactions<'a> {
         let version = self.response.version;
@@ -151,13 +151,13 @@ impl Deref for Partition<'_> {
 /// A transaction whose records `read_committed` must not see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Its producer.
+    /// The transaction's producer id.
     pub producer_id: i64,
-    /// Its first offset in the partition.
+    /// The transaction's first offset in the partition.
     pub first_offset: i64,
 }
 
-/// Parses aborted transactions one by one, where they are in the frame.
+/// Parses aborted transactions one at a time, directly from the frame.
 #[derive(Debug, Clone)]
 pub struct AbortedTransactions<'a> {
     cursor: Cursor<'a>,
@@ -169,7 +169,7 @@ impl Iterator for AbortedTransactions<'_> {
 
     fn next(&mut self) -> Option<AbortedTransaction> {
         self.left = self.left.checked_sub(1)?;
-        // the decoder has been over these bytes, so none of the errors occurs
+        // The decoder has validated these bytes, so the reads cannot fail.
         let next = AbortedTransaction {
             producer_id: self.cursor.i64("producer_id").ok()?,
             first_offset: self.cursor.i64("first_offset").ok()?,

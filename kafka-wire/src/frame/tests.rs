@@ -32,7 +32,7 @@ async fn body<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Result<Vec<u
 }
 
 #[tokio::test]
-async fn a_body_is_at_hand_once_it_came_whole_with_its_length() {
+async fn a_fully_buffered_body_is_available_without_a_read() {
     let stream = [frame(b"first"), frame(b"second")].concat();
     let second = frame(b"first").len();
     for cut in second + 4..=stream.len() {
@@ -66,7 +66,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for Counted<R> {
 }
 
 #[tokio::test]
-async fn frames_come_out_as_they_went_in() {
+async fn frames_of_any_size_are_read_unchanged() {
     let large: Vec<u8> = (0..3 * READ_AHEAD).map(|at| at.to_le_bytes()[0]).collect();
     let bodies = [
         b"0123".to_vec(),
@@ -84,7 +84,7 @@ async fn frames_come_out_as_they_went_in() {
 }
 
 #[tokio::test]
-async fn a_frame_may_arrive_in_two_parts_cut_anywhere() {
+async fn a_frame_may_be_split_at_any_byte() {
     let stream = [frame(b"first"), frame(b"second"), frame(b"third")].concat();
     for cut in 0..stream.len() {
         let mut reader = reader((&stream[..cut]).chain(&stream[cut..]));
@@ -96,7 +96,7 @@ async fn a_frame_may_arrive_in_two_parts_cut_anywhere() {
 }
 
 #[tokio::test]
-async fn a_small_frame_costs_one_read_and_a_large_one_no_detour() {
+async fn a_small_frame_takes_one_read_and_a_large_one_bypasses_the_buffer() {
     let stream = [frame(&[1; 300]), frame(&vec![2; 10 * READ_AHEAD])].concat();
     let (small, large) = stream.split_at(304);
     let mut reader = reader(Counted {
@@ -106,12 +106,13 @@ async fn a_small_frame_costs_one_read_and_a_large_one_no_detour() {
     body(&mut reader).await.expect("the small one");
     assert_eq!(reader.io.reads, 1);
     body(&mut reader).await.expect("the large one");
-    // the end of the first slice, its head and what came ahead with that, the rest
+    // The bound allows a read each for the small frame, the end of the first slice, the large frame's length with its
+    // read-ahead, and the rest.
     assert!(reader.io.reads <= 4, "{} reads", reader.io.reads);
 }
 
 #[tokio::test]
-async fn a_frame_survives_that_every_one_of_its_futures_is_dropped() {
+async fn reading_a_frame_is_cancel_safe() {
     let (mut broker, client) = duplex(1 << 20);
     let mut reader = reader(client);
     let bodies = [vec![1; 70], vec![2; 40_000]];
@@ -120,7 +121,7 @@ async fn a_frame_survives_that_every_one_of_its_futures_is_dropped() {
         let mut complete = false;
         for byte in frame(expected) {
             broker.write_all(&[byte]).await.expect("room");
-            // polled once, then dropped
+            // The read is polled once and then dropped.
             tokio::select! {
                 biased;
                 read = async { reader.read_len().await?; reader.read_body_into(&mut got).await } => {
@@ -136,7 +137,7 @@ async fn a_frame_survives_that_every_one_of_its_futures_is_dropped() {
 }
 
 #[tokio::test]
-async fn the_length_waits_until_there_is_memory_for_the_body() {
+async fn read_len_repeats_the_length_until_the_body_is_read() {
     let stream = [frame(b"first"), frame(b"second")].concat();
     let mut reader = reader(&stream[..]);
     assert_eq!(reader.read_len().await.expect("a length"), 5);
@@ -146,7 +147,7 @@ async fn the_length_waits_until_there_is_memory_for_the_body() {
 }
 
 #[tokio::test]
-async fn a_large_body_can_be_thrown_away() {
+async fn a_large_body_can_be_discarded() {
     let stream = [frame(&vec![1; 5 * READ_AHEAD + 3]), frame(b"next")].concat();
     let mut reader = reader(&stream[..]);
     reader.read_len().await.expect("a length");
@@ -155,7 +156,7 @@ async fn a_large_body_can_be_thrown_away() {
 }
 
 #[tokio::test]
-async fn a_stream_that_ends_inside_a_frame_says_what_is_missing() {
+async fn a_truncated_frame_reports_the_missing_bytes() {
     let whole = frame(b"0123456789");
     for (cut, missing, of) in [(2, 2, 4), (4, 10, 10), (7, 7, 10)] {
         let mut reader = reader(&whole[..cut]);
@@ -169,7 +170,7 @@ async fn a_stream_that_ends_inside_a_frame_says_what_is_missing() {
 }
 
 #[tokio::test]
-async fn a_body_goes_into_memory_of_fixed_size_or_not_at_all() {
+async fn a_fixed_buffer_must_hold_the_whole_body() {
     let stream = frame(b"0123456789");
     let mut memory = [0; 10];
     let mut reader = reader(&stream[..]);
@@ -189,7 +190,7 @@ async fn a_body_goes_into_memory_of_fixed_size_or_not_at_all() {
 }
 
 #[tokio::test]
-async fn b193_other_servers_are_told_by_their_first_bytes() {
+async fn b193_other_protocols_are_detected_by_their_first_bytes() {
     for (first, words) in [
         (
             &b"HTTP/1.1 400 Bad Request\r\n\r\n"[..],
@@ -207,7 +208,7 @@ async fn b193_other_servers_are_told_by_their_first_bytes() {
 }
 
 #[tokio::test]
-async fn a_later_frame_may_be_as_long_as_tls_bytes_say() {
+async fn only_the_first_frame_is_checked_for_a_tls_header() {
     let stream = [frame(b"0123"), vec![0x16, 3, 3, 0]].concat();
     let mut reader = FrameReader::new(&stream[..], peer(), i32::MAX as usize);
     body(&mut reader).await.expect("a frame");
@@ -215,7 +216,7 @@ async fn a_later_frame_may_be_as_long_as_tls_bytes_say() {
 }
 
 #[tokio::test]
-async fn f017_a_length_above_the_limit_is_refused() {
+async fn f017_a_length_above_the_limit_is_rejected() {
     let stream = [0, 0x10, 0, 1];
     let error = reader(&stream[..]).read_len().await.expect_err("too long");
     assert!(error.to_string().contains("1048577 bytes"), "{error}");
@@ -236,7 +237,7 @@ async fn f059_dropped_writes_leave_whole_frames() {
         let sent = async {
             for body in &bodies {
                 writer.queue().put_slice(&frame(body));
-                // as a caller does that gives up as soon as it has to wait
+                // Cancel the flush as soon as it would block.
                 tokio::select! {
                     biased;
                     flushed = writer.flush() => flushed.expect("no error"),
@@ -262,12 +263,12 @@ async fn f059_dropped_writes_leave_whole_frames() {
 }
 
 #[tokio::test]
-async fn writing_to_a_peer_that_went_away_is_an_error() {
+async fn writing_to_a_disconnected_peer_is_an_error() {
     let (client, broker) = duplex(16);
     drop(broker);
     let mut writer = FrameWriter::new(client, peer());
     writer.queue().put_slice(b"anything");
-    let error = writer.flush().await.expect_err("nobody there");
+    let error = writer.flush().await.expect_err("a closed pipe");
     assert!(
         error
             .to_string()

@@ -1,4 +1,4 @@
-//! The tables of what brokers tell about themselves, their topics and offsets.
+//! The schemas of the responses about brokers, topics and offsets.
 
 use super::schema::{BOOLEAN, Field, INT16, INT32, INT64, Kind, Schema, UUID};
 

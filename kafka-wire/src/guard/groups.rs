@@ -1,4 +1,4 @@
-//! The tables of the group protocols and of SASL.
+//! The schemas of the group protocols and of SASL.
 
 use super::schema::{BOOLEAN, Field, INT16, INT32, INT64, Kind, Schema, UUID};
 
@@ -228,14 +228,14 @@ pub static SASL_AUTHENTICATE: Schema = Schema {
     ],
 };
 
-/// Partitions of a topic in the messages that members of a classic group send each other.
+/// A topic's partitions in the messages that members of a classic group exchange.
 const TOPIC_PARTITION: Kind = Kind::Struct(&[
     Field::new("topic", Kind::String),
     Field::new("partitions", Kind::Array(&INT32)),
 ]);
 
-/// ConsumerProtocolSubscription, v0 to v3: what a member of a classic group tells its leader. Written by another client, so no
-/// safer than what a broker sends; comes behind a version of its own.
+/// ConsumerProtocolSubscription, v0 to v3, which a member of a classic group sends to the leader. Another client writes
+/// it, so it is as untrusted as a broker's response. Its version precedes it and is not part of this schema.
 pub static CONSUMER_PROTOCOL_SUBSCRIPTION: Schema = Schema {
     name: "ConsumerProtocolSubscription",
     versions: (0, 3),
@@ -251,7 +251,8 @@ pub static CONSUMER_PROTOCOL_SUBSCRIPTION: Schema = Schema {
     ],
 };
 
-/// ConsumerProtocolAssignment, v0 to v3: what the leader of a classic group tells a member. Comes behind a version of its own.
+/// ConsumerProtocolAssignment, v0 to v3, which the leader of a classic group sends to a member. Its version precedes it
+/// and is not part of this schema.
 pub static CONSUMER_PROTOCOL_ASSIGNMENT: Schema = Schema {
     name: "ConsumerProtocolAssignment",
     versions: (0, 3),

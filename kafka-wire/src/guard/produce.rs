@@ -1,4 +1,4 @@
-//! The table of the Produce response.
+//! The schema of the Produce response.
 
 use super::schema::{Field, INT16, INT32, INT64, Kind, Schema, UUID};
 

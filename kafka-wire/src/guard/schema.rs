@@ -1,4 +1,4 @@
-/// The layout of a message in all its versions, as Kafka's schema files have it.
+/// The layout of a message in all its versions, as Kafka's schema files define it.
 #[derive(Debug)]
 pub struct Schema {
     pub(super) name: &'static str,
@@ -8,12 +8,12 @@ pub struct Schema {
 }
 
 impl Schema {
-    /// Name of the message in Kafka's own schema files.
+    /// The message's name in Kafka's schema files.
     pub const fn name(&self) -> &'static str {
         self.name
     }
 
-    /// Name of the API whose response this is.
+    /// The name of the API that this response belongs to.
     pub(crate) fn api_name(&self) -> &'static str {
         self.name.strip_suffix("Response").unwrap_or(self.name)
     }
@@ -40,7 +40,7 @@ pub(super) struct Field {
 }
 
 impl Field {
-    /// A field that all versions have, that has no tag and is never null.
+    /// Creates an untagged, non-nullable field that exists in all versions.
     pub(super) const fn new(name: &'static str, kind: Kind) -> Self {
         Self {
             name,
@@ -84,15 +84,16 @@ impl Field {
 /// The type of a value. Counts and lengths are compact in flexible versions (KIP-482).
 #[derive(Debug)]
 pub(super) enum Kind {
-    /// A number, boolean or UUID of so many bytes.
+    /// A number, boolean or UUID of this many bytes.
     Fixed(usize),
     /// A string.
     String,
     /// A byte array.
     Bytes,
-    /// Entries of one type behind their count.
+    /// A count, followed by that many entries of one type.
     Array(&'static Self),
-    /// Fields in order; in flexible versions the tagged ones follow. A nullable one comes behind a byte, 1 or -1 for null.
+    /// Fields in order, followed by tagged fields in flexible versions. A nullable structure starts with a presence
+    /// byte: 1, or -1 for null.
     Struct(&'static [Field]),
 }
 
@@ -103,7 +104,7 @@ pub(super) const INT64: Kind = Kind::Fixed(8);
 pub(super) const UUID: Kind = Kind::Fixed(16);
 
 impl Kind {
-    /// Bytes that a value takes at the least.
+    /// The minimum encoded size of a value, in bytes.
     pub(super) fn least(&self, version: i16, flexible: bool) -> usize {
         match self {
             Self::Fixed(size) => *size,

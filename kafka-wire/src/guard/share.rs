@@ -1,4 +1,4 @@
-//! The tables of the share group responses (KIP-932).
+//! The schemas of the share group responses (KIP-932).
 
 use super::CONSUMER_GROUP_HEARTBEAT;
 use super::schema::{Field, INT16, INT32, INT64, Kind, Schema, UUID};

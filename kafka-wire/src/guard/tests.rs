@@ -6,8 +6,8 @@ use super::{
 use crate::malformed::{Malformed, Problem};
 use kafka_protocol::messages::ApiKey;
 
-/// The layouts that `kafka-clients` 4.4.0 has of these messages, printed from its `SCHEMAS`: name, first version, fields with
-/// their sizes. `?` is nullable, `n#` a tag.
+/// The layouts of these messages in `kafka-clients` 4.4.0, printed from its `SCHEMAS`. Each line has the name, the
+/// first version, and the fields with their sizes. `?` marks a nullable field and `n#` a tag.
 const JAVA: &str = include_str!("schemas.txt");
 
 fn schemas() -> Vec<&'static Schema> {
@@ -52,7 +52,7 @@ fn structure(fields: &[Field], version: i16, flexible: bool) -> String {
 }
 
 #[test]
-fn the_tables_are_those_of_the_java_client() {
+fn the_schemas_match_the_java_client() {
     let schemas = schemas();
     let java: Vec<(&str, i16, &str)> = JAVA
         .lines()
@@ -93,8 +93,8 @@ fn fault(version: i16, body: &[u8]) -> Malformed {
 }
 
 #[test]
-fn a_fault_names_message_version_position_and_claim() {
-    // v9: throttle time, then 2^28 - 1 brokers
+fn an_error_names_the_message_version_position_and_declared_size() {
+    // This v9 body has the throttle time and a count of 2^28 - 1 brokers.
     let error = fault(9, &[0, 0, 0, 0, 0x80, 0x80, 0x80, 0x80, 1, 7]);
     assert_eq!(
         error.to_string(),
@@ -126,7 +126,7 @@ fn a_fault_names_message_version_position_and_claim() {
 }
 
 #[test]
-fn a_known_tagged_field_fills_its_size() {
+fn a_known_tagged_field_must_match_its_declared_size() {
     let api_versions = response(ApiKey::ApiVersions).expect("a table");
     let body = |size: u8, content: &[u8]| {
         let mut body = vec![0, 0, 1, 0, 0, 0, 0, 1, 1, size];
@@ -145,8 +145,8 @@ fn a_known_tagged_field_fills_its_size() {
 }
 
 #[test]
-fn unknown_tagged_fields_are_counted() {
-    // a response of nothing but tagged fields: tag 9 of size 0 each
+fn the_number_of_unknown_tagged_fields_is_limited() {
+    // The response is empty except for `count` tagged fields, each with tag 9 and size 0.
     let tagged = |count: u32| {
         let mut body = vec![0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
         let mut rest = count;
@@ -168,7 +168,7 @@ fn unknown_tagged_fields_are_counted() {
 }
 
 #[test]
-fn a_nullable_structure_is_there_or_null() {
+fn a_presence_byte_must_be_one_or_minus_one() {
     let heartbeat = response(ApiKey::ConsumerGroupHeartbeat).expect("a table");
     let with = |assignment: &[u8]| {
         let mut body = vec![0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1];
@@ -182,7 +182,7 @@ fn a_nullable_structure_is_there_or_null() {
 }
 
 #[test]
-fn a_newer_subscription_may_be_longer_than_we_know() {
+fn a_newer_subscription_may_have_unknown_trailing_fields() {
     let newer = [0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 1, 2, 3];
     let schema = &CONSUMER_PROTOCOL_SUBSCRIPTION;
     assert_eq!(skim_prefix(schema, 0, &newer), Ok(8));
@@ -202,7 +202,7 @@ fn a_newer_subscription_may_be_longer_than_we_know() {
 }
 
 #[test]
-fn an_admitted_response_passes_the_strict_check() {
+fn a_repaired_response_passes_the_strict_check() {
     let handshake = &super::SASL_HANDSHAKE;
     let versions = &super::API_VERSIONS;
     let cases: [(_, _, &[u8], &[u8]); 4] = [

@@ -7,7 +7,7 @@ use kafka_protocol::protocol::{Decodable, Message, VersionRange};
 use kafka_types::ErrorCode;
 use std::time::Duration;
 
-/// What becomes of a connection whose broker does as `script` says.
+/// Opens a connection to a broker that follows `script`, and returns the negotiated versions.
 async fn negotiated<F: Future<Output = ScriptedBroker>>(
     script: impl FnOnce(ScriptedBroker) -> F,
 ) -> Result<ApiVersionsMap, WireError> {
@@ -22,7 +22,7 @@ fn range(min: i16, max: i16) -> VersionRange {
     VersionRange { min, max }
 }
 
-/// UNSUPPORTED_VERSION in the layout of v0, with a list of ApiVersions alone.
+/// An UNSUPPORTED_VERSION response in the v0 layout that lists only ApiVersions.
 fn unsupported(min: i16, max: i16) -> Vec<u8> {
     let words = [35, 0, 1, 18, min, max];
     words
@@ -32,11 +32,11 @@ fn unsupported(min: i16, max: i16) -> Vec<u8> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_newest_version_is_asked_with_and_says_who_we_are() {
+async fn the_first_request_uses_the_newest_version_and_names_the_client() {
     let versions = negotiated(|mut broker| async move {
-        let mut request = broker.agree(&[(1, 4, 17), (11, 2, 9)]).await;
+        let mut request = broker.accept_api_versions(&[(1, 4, 17), (11, 2, 9)]).await;
         assert_eq!((request.version, request.correlation_id), (4, 0));
-        // client id, tagged fields of the header
+        // The header ends with the client id and its tagged fields.
         assert_eq!(request.rest.split_to(8), &b"\0\x05tests\0"[..]);
         let decoded = ApiVersionsRequest::decode(&mut request.rest, 4).expect("a request");
         assert_eq!(&*decoded.client_software_name, "consumer-app");
@@ -49,9 +49,9 @@ async fn the_newest_version_is_asked_with_and_says_who_we_are() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f044_a_broker_with_fetch_4_to_17_and_join_group_2_to_9_only() {
+async fn f044_the_newest_common_version_is_chosen() {
     let versions = negotiated(|mut broker| async move {
-        broker.agree(&[(1, 4, 17), (11, 2, 9)]).await;
+        broker.accept_api_versions(&[(1, 4, 17), (11, 2, 9)]).await;
         broker
     });
     let versions = versions.await.expect("agreement");
@@ -91,14 +91,14 @@ async fn f044_a_broker_with_fetch_4_to_17_and_join_group_2_to_9_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f044_an_older_broker_lists_what_it_has() {
+async fn f044_unsupported_version_retries_with_the_listed_version() {
     let versions = negotiated(|mut broker| async move {
         let first = broker.receive().await;
         assert_eq!(first.version, 4);
         broker
-            .answer(first.correlation_id, &unsupported(0, 3))
+            .respond(first.correlation_id, &unsupported(0, 3))
             .await;
-        let second = broker.agree(&[(3, 0, 12)]).await;
+        let second = broker.accept_api_versions(&[(3, 0, 12)]).await;
         assert_eq!((second.version, second.correlation_id), (3, 1));
         broker
     });
@@ -107,8 +107,8 @@ async fn f044_an_older_broker_lists_what_it_has() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f044_a_very_old_broker_lists_nothing() {
-    // an empty list, no list at all, a list that is cut off, one in the layout of v3
+async fn f044_unsupported_version_without_a_list_retries_with_v0() {
+    // The list is empty, missing, truncated, or in the v3 layout.
     for body in [
         &[0, 35, 0, 0, 0, 0][..],
         &[0, 35],
@@ -117,8 +117,8 @@ async fn f044_a_very_old_broker_lists_nothing() {
     ] {
         let versions = negotiated(|mut broker| async move {
             let first = broker.receive().await;
-            broker.answer(first.correlation_id, body).await;
-            let second = broker.agree(&[(1, 0, 5)]).await;
+            broker.respond(first.correlation_id, body).await;
+            let second = broker.accept_api_versions(&[(1, 0, 5)]).await;
             assert_eq!(second.version, 0);
             broker
         });
@@ -130,13 +130,13 @@ async fn f044_a_very_old_broker_lists_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b192_a_broker_that_keeps_lowering_what_it_accepts_ends_it() {
+async fn b192_negotiation_fails_when_the_broker_rejects_every_version() {
     let error = negotiated(|mut broker| async move {
         for expected in [4, 3, 2, 1, 0] {
             let request = broker.receive().await;
             assert_eq!(request.version, expected);
             let body = unsupported(0, (expected - 1).max(0));
-            broker.answer(request.correlation_id, &body).await;
+            broker.respond(request.correlation_id, &body).await;
         }
         broker
     });
@@ -148,14 +148,14 @@ async fn b192_a_broker_that_keeps_lowering_what_it_accepts_ends_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b192_a_broker_that_refuses_what_it_lists_ends_it() {
-    // versions too new for us, a list that contradicts itself, and always the same answer
-    for (listed, asked) in [((5, 7), 1), ((3, 1), 1), ((0, 4), 5)] {
+async fn b192_negotiation_fails_when_no_listed_version_is_usable() {
+    // The broker lists only newer versions, an empty range, or versions that it then rejects.
+    for (listed, attempts) in [((5, 7), 1), ((3, 1), 1), ((0, 4), 5)] {
         let error = negotiated(|mut broker| async move {
-            for _ in 0..asked {
+            for _ in 0..attempts {
                 let request = broker.receive().await;
                 broker
-                    .answer(request.correlation_id, &unsupported(listed.0, listed.1))
+                    .respond(request.correlation_id, &unsupported(listed.0, listed.1))
                     .await;
             }
             broker
@@ -175,11 +175,11 @@ async fn b192_a_broker_that_refuses_what_it_lists_ends_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_error_is_told_as_it_is() {
+async fn other_api_versions_errors_are_returned_with_their_code() {
     let error = negotiated(|mut broker| async move {
         let request = broker.receive().await;
         broker
-            .answer(request.correlation_id, &[0, 42, 1, 0, 0, 0, 0, 0])
+            .respond(request.correlation_id, &[0, 42, 1, 0, 0, 0, 0, 0])
             .await;
         broker
     });
@@ -198,13 +198,13 @@ async fn another_error_is_told_as_it_is() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_to_something_else_is_none() {
+async fn a_wrong_correlation_id_fails_the_negotiation() {
     let error = negotiated(|mut broker| async move {
         let request = broker.receive().await;
-        broker.answer(request.correlation_id + 1, &[0, 0]).await;
+        broker.respond(request.correlation_id + 1, &[0, 0]).await;
         broker
     });
-    let error = error.await.expect_err("no answer");
+    let error = error.await.expect_err("a correlation error");
     assert!(
         matches!(
             error,
@@ -219,11 +219,11 @@ async fn an_answer_to_something_else_is_none() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f017_an_answer_that_claims_billions_is_malformed() {
+async fn f017_a_response_that_declares_billions_of_apis_is_malformed() {
     let error = negotiated(|mut broker| async move {
         let request = broker.receive().await;
         broker
-            .answer(
+            .respond(
                 request.correlation_id,
                 &[0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f],
             )
@@ -239,7 +239,7 @@ async fn f017_an_answer_that_claims_billions_is_malformed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f077_whoever_closes_or_stays_silent_is_named() {
+async fn f077_disconnect_timeout_http_and_tls_have_distinct_errors() {
     let closed = negotiated(|mut broker| async move {
         broker.receive().await;
         ScriptedBroker::new(1).1
@@ -279,7 +279,7 @@ async fn f077_whoever_closes_or_stays_silent_is_named() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f077_a_broker_that_nobody_reaches_is_named() {
+async fn f077_a_connect_error_names_the_broker() {
     let (pipe, broker) = ScriptedBroker::new(16);
     let limit = Duration::from_secs(1);
     drop(Connection::open(&pipe, peer(), "tests", 1 << 20, limit).await);

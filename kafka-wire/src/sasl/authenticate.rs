@@ -1,4 +1,5 @@
-//! How the messages of a mechanism go over a connection: SaslHandshake names it, SaslAuthenticate carries them (KIP-152).
+//! Runs a SASL exchange on a connection: SaslHandshake selects the mechanism, and SaslAuthenticate carries its messages
+//! (KIP-152).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use sha2::{Sha256, Sha512};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-use super::error::shown;
+use super::error::printable;
 use super::oauthbearer::OAuthBearer;
 use super::plain::Plain;
 use super::scram::Scram;
@@ -26,14 +27,15 @@ use crate::connect::Connect;
 use crate::control;
 use crate::frame::{FrameReader, FrameWriter};
 use crate::guarded::guarded;
-use crate::negotiate::{ApiVersionsMap, read_answer};
+use crate::negotiate::{ApiVersionsMap, read_response};
 use crate::{ErrorCode, Peer, RequestHeader, WireError, guard, header};
 
-/// What follows a handshake of version 0 are no frames of Kafka's; brokers from 1.0 on have version 1.
+/// Only v1 is supported, which brokers have since Kafka 1.0. After a v0 handshake, SASL messages would lack Kafka's
+/// request headers.
 const HANDSHAKE: VersionRange = VersionRange { min: 1, max: 1 };
 
-/// The correlation id of a handshake; those of what follows are counted up from it. Requests begin at the other end, so that no answer is
-/// taken for another one's (KAFKA-9854). This limits an exchange to seven messages.
+/// The handshake's correlation id; the following messages count up from it. Other requests count up from 0, so their
+/// responses cannot be mistaken for these (KAFKA-9854). This limits an exchange to seven messages.
 const FIRST_ID: i32 = i32::MAX - 7;
 
 /// How a connector authenticates.
@@ -62,9 +64,9 @@ pub struct Authenticator {
     peer: Peer,
     method: Method,
     client_id: Box<str>,
-    /// The frame that names the mechanism.
+    /// The encoded SaslHandshake request.
     handshake: Bytes,
-    /// Of SaslAuthenticate.
+    /// The negotiated version of SaslAuthenticate.
     version: i16,
 }
 
@@ -109,10 +111,10 @@ impl Authenticator {
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let body = read_answer(reader, FIRST_ID).await?;
-        let named: SaslHandshakeResponse =
+        let body = read_response(reader, FIRST_ID).await?;
+        let handshake: SaslHandshakeResponse =
             self.decode(ApiKey::SaslHandshake, HANDSHAKE.max, body)?;
-        self.judge(&named)?;
+        self.check_handshake(&handshake)?;
         let authenticating = pin!(self.authenticate(reader, writer));
         guarded(|| authenticating).await.map_err(|panic| {
             self.failed(AuthenticationError::Provider(format!(
@@ -173,29 +175,31 @@ impl Authenticator {
                     "the SASL exchange has too many steps",
                 ))
             })?;
-            let response = self.say(reader, writer, correlation_id, message).await?;
+            let response = self
+                .round_trip(reader, writer, correlation_id, message)
+                .await?;
             next = conversation.step(Some(&response.auth_bytes)).await;
             lifetime = response.session_lifetime_ms;
         }
         let lifetime = u64::try_from(lifetime).ok().filter(|ms| *ms > 0);
         let renewal = lifetime.map(|ms| renewal(Duration::from_millis(ms), fastrand::f64()));
-        // a time that no clock can hold does not come
+        // A lifetime that overflows the clock never expires.
         Ok(renewal.and_then(|after| Instant::now().checked_add(after)))
     }
 
-    fn judge(&self, answer: &SaslHandshakeResponse) -> Result<(), WireError> {
-        match ErrorCode(answer.error_code) {
+    fn check_handshake(&self, response: &SaslHandshakeResponse) -> Result<(), WireError> {
+        match ErrorCode(response.error_code) {
             ErrorCode::NONE => Ok(()),
             ErrorCode::UNSUPPORTED_SASL_MECHANISM => {
-                let offered = answer.mechanisms.iter().take(20);
-                let offered = offered.map(|name| shown(name)).collect();
+                let offered = response.mechanisms.iter().take(20);
+                let offered = offered.map(|name| printable(name)).collect();
                 Err(self.failed(AuthenticationError::Mechanism { offered }))
             }
-            code => Err(self.failed(refusal(code, None))),
+            code => Err(self.failed(error_for_code(code, None))),
         }
     }
 
-    async fn say<R, W>(
+    async fn round_trip<R, W>(
         &self,
         reader: &mut FrameReader<R>,
         writer: &mut FrameWriter<W>,
@@ -215,11 +219,11 @@ impl Authenticator {
         let out = writer.queue();
         header::append_request(&self.peer, api, version, header, &request, out)?;
         writer.flush().await?;
-        let body = read_answer(reader, correlation_id).await?;
-        let answer: SaslAuthenticateResponse = self.decode(api, version, body)?;
-        match ErrorCode(answer.error_code) {
-            ErrorCode::NONE => Ok(answer),
-            code => Err(self.failed(refusal(code, answer.error_message.as_deref()))),
+        let body = read_response(reader, correlation_id).await?;
+        let response: SaslAuthenticateResponse = self.decode(api, version, body)?;
+        match ErrorCode(response.error_code) {
+            ErrorCode::NONE => Ok(response),
+            code => Err(self.failed(error_for_code(code, response.error_message.as_deref()))),
         }
     }
 
@@ -257,25 +261,27 @@ async fn obtain(source: &dyn TokenSource) -> Result<Token, AuthenticationError> 
     })?
 }
 
-/// After how much of the time for which a broker believes us we tell it anew: 85 to 95 %, as the Java client does, so that it is not too
-/// late, and not all clients come at once. `random` is from 0 to 1. A broker refuses to be told twice within a second, as would happen with a
-/// token that is about to end: then the connection may be closed, and another one is opened.
+/// The time until re-authentication, for a `random` between 0 and 1. As in the Java client it is 85 to 95 % of the
+/// session's lifetime, which leaves a margin and spreads the clients out.
+///
+/// The minimum is one second, because a broker rejects faster re-authentication. With a token that is about to expire,
+/// the broker may therefore close the connection, and the client opens another.
 fn renewal(lifetime: Duration, random: f64) -> Duration {
     let after = lifetime.mul_f64(0.85 + 0.1 * random);
     after.max(Duration::from_secs(1))
 }
 
-fn refusal(code: ErrorCode, message: Option<&str>) -> AuthenticationError {
+fn error_for_code(code: ErrorCode, message: Option<&str>) -> AuthenticationError {
     match code {
         ErrorCode::SASL_AUTHENTICATION_FAILED => {
-            AuthenticationError::Refused(shown(message.unwrap_or("no error message")))
+            AuthenticationError::Refused(printable(message.unwrap_or("no error message")))
         }
         ErrorCode::ILLEGAL_SASL_STATE => AuthenticationError::NotWanted,
         code => AuthenticationError::Failed(code),
     }
 }
 
-/// Text that nobody can guess, of 192 bits.
+/// Generates an unpredictable nonce of 192 bits.
 fn nonce() -> String {
     use base64::prelude::{BASE64_STANDARD, Engine as _};
     let mut random = [0; 24];

@@ -1,4 +1,4 @@
-//! Who this client is.
+//! The client's SASL credentials.
 
 use std::fmt;
 use std::pin::Pin;

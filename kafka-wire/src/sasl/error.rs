@@ -65,11 +65,11 @@ fn listed(names: &[String]) -> String {
     }
 }
 
-/// What a broker says, for a message: printable and no longer than a few lines.
-pub(super) fn shown(said: &str) -> String {
+/// Escapes control characters in a broker's text and truncates it, for use in an error message.
+pub(super) fn printable(raw: &str) -> String {
     const LONGEST: usize = 300;
     let mut text = String::new();
-    for character in said.chars().take(LONGEST) {
+    for character in raw.chars().take(LONGEST) {
         if character.is_control() {
             let _ = write!(text, "{}", character.escape_default());
         } else {

@@ -1,18 +1,18 @@
 //! OAUTHBEARER (RFC 7628, KIP-255).
 
-use super::error::shown;
+use super::error::printable;
 use super::{AuthenticationError, Exchange, Token};
 
 pub(super) struct OAuthBearer<'a> {
     token: &'a Token,
-    refused: bool,
+    rejected: bool,
 }
 
 impl<'a> OAuthBearer<'a> {
     pub(super) const fn new(token: &'a Token) -> Self {
         Self {
             token,
-            refused: false,
+            rejected: false,
         }
     }
 }
@@ -27,16 +27,16 @@ impl Exchange for OAuthBearer<'_> {
         first.into_bytes()
     }
 
-    /// A broker that accepts says nothing. One that does not says why, and waits for a sign that we have heard it before it refuses
-    /// (RFC 7628, section 3.2.3).
-    fn reply(&mut self, said: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError> {
-        match said {
+    /// A broker that accepts the token sends an empty message. Otherwise it sends the reason, and fails the
+    /// authentication after the client has acknowledged it (RFC 7628, section 3.2.3).
+    fn reply(&mut self, received: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError> {
+        match received {
             [] => Ok(None),
-            reason if self.refused => Err(AuthenticationError::Refused(shown(
+            reason if self.rejected => Err(AuthenticationError::Refused(printable(
                 &String::from_utf8_lossy(reason),
             ))),
             _ => {
-                self.refused = true;
+                self.rejected = true;
                 Ok(Some(vec![1]))
             }
         }

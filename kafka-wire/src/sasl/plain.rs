@@ -6,12 +6,12 @@ pub(super) struct Plain<'a>(pub(super) &'a Login);
 
 impl Exchange for Plain<'_> {
     fn begin(&mut self) -> Vec<u8> {
-        // no authorization id: we act for ourselves
+        // The authorization id is empty, because the client acts as itself.
         let parts = [b"", self.0.name().as_bytes(), self.0.password().as_bytes()];
         parts.join(&0)
     }
 
-    fn reply(&mut self, _said: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError> {
+    fn reply(&mut self, _message: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError> {
         Ok(None)
     }
 }

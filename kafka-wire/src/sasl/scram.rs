@@ -1,4 +1,7 @@
-//! SCRAM (RFC 5802, RFC 7677): both sides prove that they know the password, and neither tells it.
+//! SCRAM (RFC 5802, RFC 7677): each side proves that it knows the password without sending it.
+//!
+//! [`Scram`] is an [`Exchange`] of two round trips. It sends client-first, turns server-first into client-final with
+//! the proof, and completes once it has verified the signature in server-final.
 
 use std::ops::RangeInclusive;
 
@@ -9,27 +12,28 @@ use sha2::Digest;
 
 use super::{AuthenticationError, Exchange, Login};
 
-/// How often the password is hashed at a broker's word. Below, somebody in its place could find the password by trying (RFC 7677, section
-/// 4: the least); above, it could keep this client's thread busy for as long as it likes. Kafka's brokers keep 4,096 to 16,384.
+/// The accepted iteration counts. With fewer, an impostor could brute-force the password (4,096 is the minimum of RFC
+/// 7677, section 4). With more, it could block the client's thread for as long as it likes. Kafka's brokers use 4,096
+/// to 16,384.
 const ITERATIONS: RangeInclusive<u32> = 4_096..=100_000;
 
-/// Our side. `D` is the hash function.
+/// The client's side of the exchange. `D` is the hash function.
 pub(super) struct Scram<'a, D> {
     login: &'a Login,
-    /// Random, printable, without a comma.
+    /// The client nonce: random, printable and without a comma.
     nonce: String,
     state: State,
     hash: std::marker::PhantomData<D>,
 }
 
 enum State {
-    /// Our first message was made.
-    Asked,
-    /// We have proved it, and the broker has to: so it must sign.
-    Proved {
+    /// The client waits for the server-first message.
+    AwaitingServerFirst,
+    /// The client has sent its proof, and the server-final message must carry `signature`.
+    AwaitingServerFinal {
         signature: Vec<u8>,
     },
-    Sure,
+    Complete,
 }
 
 impl<'a, D: EagerHash + Digest> Scram<'a, D> {
@@ -37,19 +41,19 @@ impl<'a, D: EagerHash + Digest> Scram<'a, D> {
         Self {
             login,
             nonce,
-            state: State::Asked,
+            state: State::AwaitingServerFirst,
             hash: std::marker::PhantomData,
         }
     }
 
-    /// The first message without its header, which is signed with the others.
+    /// The client-first message without its GS2 header. Both signatures cover it.
     fn first_bare(&self) -> String {
         let name = self.login.name().replace('=', "=3D").replace(',', "=2C");
         format!("n={name},r={}", self.nonce)
     }
 
-    fn prove(&mut self, said: &[u8]) -> Result<Vec<u8>, AuthenticationError> {
-        let challenge = Challenge::parse(said)?;
+    fn prove(&mut self, received: &[u8]) -> Result<Vec<u8>, AuthenticationError> {
+        let challenge = Challenge::parse(received)?;
         let theirs = challenge.nonce.strip_prefix(&*self.nonce);
         if theirs.is_none_or(str::is_empty) {
             return Err(AuthenticationError::Impostor(
@@ -64,7 +68,7 @@ impl<'a, D: EagerHash + Digest> Scram<'a, D> {
         let password = self.login.password().as_bytes();
         pbkdf2::pbkdf2_hmac::<D>(password, &challenge.salt, challenge.iterations, &mut salted);
 
-        // c is the header of our first message
+        // `biws` is the GS2 header `n,,` in Base64.
         let last_bare = format!("c=biws,r={}", challenge.nonce);
         let signed = [self.first_bare().as_str(), challenge.text, &last_bare].join(",");
         let client_key = mac::<D>(&salted, b"Client Key");
@@ -72,7 +76,7 @@ impl<'a, D: EagerHash + Digest> Scram<'a, D> {
         let pairs = client_key.iter().zip(&client_signature);
         let proof: Vec<u8> = pairs.map(|(key, signature)| key ^ signature).collect();
         let server_key = mac::<D>(&salted, b"Server Key");
-        self.state = State::Proved {
+        self.state = State::AwaitingServerFinal {
             signature: mac::<D>(&server_key, signed.as_bytes()),
         };
         Ok(format!("{last_bare},p={}", BASE64_STANDARD.encode(proof)).into_bytes())
@@ -81,35 +85,35 @@ impl<'a, D: EagerHash + Digest> Scram<'a, D> {
 
 impl<D: EagerHash + Digest> Exchange for Scram<'_, D> {
     fn begin(&mut self) -> Vec<u8> {
-        // no channel binding, no authorization id
+        // The header `n,,` requests no channel binding and no authorization id.
         format!("n,,{}", self.first_bare()).into_bytes()
     }
 
-    fn reply(&mut self, said: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError> {
+    fn reply(&mut self, received: &[u8]) -> Result<Option<Vec<u8>>, AuthenticationError> {
         match &self.state {
-            State::Asked => self.prove(said).map(Some),
-            State::Proved { signature } => {
-                verify(signature, said)?;
-                self.state = State::Sure;
+            State::AwaitingServerFirst => self.prove(received).map(Some),
+            State::AwaitingServerFinal { signature } => {
+                verify(signature, received)?;
+                self.state = State::Complete;
                 Ok(None)
             }
-            State::Sure => Err(AuthenticationError::Impostor(
+            State::Complete => Err(AuthenticationError::Impostor(
                 "unexpected extra SCRAM message",
             )),
         }
     }
 }
 
-/// The broker's last word must be signed with what only those know who know the password.
-fn verify(signature: &[u8], said: &[u8]) -> Result<(), AuthenticationError> {
-    let text = str::from_utf8(said).unwrap_or_default();
+/// Checks the signature in the server-final message, which proves that the broker knows the credentials.
+fn verify(signature: &[u8], received: &[u8]) -> Result<(), AuthenticationError> {
+    let text = str::from_utf8(received).unwrap_or_default();
     if let Some(error) = text.strip_prefix("e=") {
-        return Err(AuthenticationError::Refused(super::error::shown(error)));
+        return Err(AuthenticationError::Refused(super::error::printable(error)));
     }
     let theirs = text.strip_prefix("v=").map(first_value);
     let theirs = theirs.and_then(|theirs| BASE64_STANDARD.decode(theirs).ok());
     match theirs {
-        // it is no secret any more, so it does not matter how long this takes
+        // The comparison need not take constant time, because the signature is valid for this exchange only.
         Some(theirs) if theirs == signature => Ok(()),
         _ => Err(AuthenticationError::Impostor("invalid server signature")),
     }
@@ -120,7 +124,7 @@ fn mac<D: EagerHash>(key: &[u8], message: &[u8]) -> Vec<u8> {
     mac.chain_update(message).finalize().into_bytes().to_vec()
 }
 
-/// What the broker answers to our first message.
+/// The server-first message.
 struct Challenge<'a> {
     text: &'a str,
     nonce: &'a str,
@@ -129,9 +133,9 @@ struct Challenge<'a> {
 }
 
 impl<'a> Challenge<'a> {
-    fn parse(said: &'a [u8]) -> Result<Self, AuthenticationError> {
-        let parsed = str::from_utf8(said).ok().and_then(|text| {
-            // a message that begins otherwise has an extension that must be understood (m=)
+    fn parse(received: &'a [u8]) -> Result<Self, AuthenticationError> {
+        let parsed = str::from_utf8(received).ok().and_then(|text| {
+            // A message that starts with a mandatory extension (`m=`) is rejected, since none is supported.
             let (nonce, rest) = text.strip_prefix("r=")?.split_once(",s=")?;
             let (salt, rest) = rest.split_once(",i=")?;
             Some(Self {
@@ -145,7 +149,7 @@ impl<'a> Challenge<'a> {
     }
 }
 
-/// Extensions may follow a value; those that are not known are to be ignored.
+/// Strips the extensions that may follow a value; the RFC requires ignoring unknown ones.
 fn first_value(text: &str) -> &str {
     text.split_once(',').map_or(text, |(value, _)| value)
 }

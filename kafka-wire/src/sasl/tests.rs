@@ -18,7 +18,7 @@ fn text(message: Vec<u8>) -> String {
     String::from_utf8(message).unwrap()
 }
 
-/// What we say to a broker that says `theirs`, and whether we believe it in the end.
+/// Asserts that the client sends `expected` to a broker that sends `theirs`, and then completes.
 fn check(mut ours: impl Exchange, theirs: [&str; 2], expected: [&str; 2]) {
     assert_eq!(text(ours.begin()), expected[0]);
     let proof = ours.reply(theirs[0].as_bytes()).unwrap();
@@ -27,7 +27,7 @@ fn check(mut ours: impl Exchange, theirs: [&str; 2], expected: [&str; 2]) {
 }
 
 #[test]
-fn scram_sha_256_as_in_section_3_of_rfc_7677() {
+fn scram_sha_256_matches_section_3_of_rfc_7677() {
     let login = login("user", "pencil");
     check(
         Scram::<Sha256>::new(&login, NONCE.to_owned()),
@@ -39,10 +39,10 @@ fn scram_sha_256_as_in_section_3_of_rfc_7677() {
     );
 }
 
-/// The values are those of `ScramFormatter` in kafka-clients 4.4.0, which does not prepare names and passwords: SASLprep would make `IX` of
-/// the numeral and leave the soft hyphen out.
+/// The values come from `ScramFormatter` in kafka-clients 4.4.0, which does not normalize names and passwords. SASLprep
+/// would turn the Roman numeral into `IX` and remove the soft hyphen.
 #[test]
-fn scram_sha_512_as_the_java_client_does_it() {
+fn scram_sha_512_matches_the_java_client() {
     let login = login("us,er=\u{fc}", "p\u{2168}\u{ad}ncil");
     check(
         Scram::<Sha512>::new(&login, NONCE.to_owned()),
@@ -58,7 +58,7 @@ fn scram_sha_512_as_the_java_client_does_it() {
 }
 
 #[test]
-fn a_broker_that_does_not_know_the_password_is_found_out() {
+fn scram_rejects_a_wrong_server_signature() {
     let login = login("user", "pencil");
     for wrong in [
         "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G5=",
@@ -79,16 +79,16 @@ fn a_broker_that_does_not_know_the_password_is_found_out() {
 }
 
 #[test]
-fn a_challenge_that_is_too_easy_too_hard_or_none_is_not_answered() {
+fn scram_rejects_bad_iteration_counts_and_malformed_challenges() {
     let login = login("user", "pencil");
-    let asked = |challenge: &str| {
+    let reply_to = |challenge: &str| {
         let mut ours = Scram::<Sha256>::new(&login, NONCE.to_owned());
         ours.begin();
         ours.reply(challenge.as_bytes())
     };
     for iterations in ["4096", "4097", "16384,x=new", "100000"] {
         let challenge = CHALLENGE.replace("4096", iterations);
-        assert!(asked(&challenge).is_ok(), "{iterations}");
+        assert!(reply_to(&challenge).is_ok(), "{iterations}");
     }
     for iterations in [
         "0",
@@ -100,7 +100,7 @@ fn a_challenge_that_is_too_easy_too_hard_or_none_is_not_answered() {
         "-1",
         "",
     ] {
-        let error = asked(&CHALLENGE.replace("4096", iterations)).unwrap_err();
+        let error = reply_to(&CHALLENGE.replace("4096", iterations)).unwrap_err();
         assert!(
             matches!(error, AuthenticationError::Impostor(_)),
             "{iterations}: {error}"
@@ -109,18 +109,18 @@ fn a_challenge_that_is_too_easy_too_hard_or_none_is_not_answered() {
     for challenge in [
         "",
         "e=unknown-user",
-        // ours alone, somebody else's, and an extension that must be understood
+        // These have no server nonce, a wrong client nonce, a mandatory extension and an invalid salt.
         "r=rOprNGfwEbeRWgbNEkqO,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
         "r=another%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
         "m=new,r=rOprNGfwEbeRWgbNEkqO%h,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096",
         "r=rOprNGfwEbeRWgbNEkqO%h,s=***,i=4096",
     ] {
-        assert!(asked(challenge).is_err(), "{challenge}");
+        assert!(reply_to(challenge).is_err(), "{challenge}");
     }
 }
 
 #[test]
-fn plain_tells_name_and_password() {
+fn plain_sends_the_username_and_password() {
     let login = login("alice", "s3cret, \u{fc}");
     let mut ours = Plain(&login);
     assert_eq!(text(ours.begin()), "\0alice\0s3cret, \u{fc}");
@@ -129,7 +129,7 @@ fn plain_tells_name_and_password() {
 }
 
 #[test]
-fn a_token_is_told_with_its_extensions() {
+fn oauthbearer_sends_the_token_with_its_extensions() {
     let token = Token::new("eyJhbGciOiJub25lIn0.e30.").unwrap();
     assert_eq!(
         text(OAuthBearer::new(&token).begin()),
@@ -153,9 +153,9 @@ fn a_token_is_told_with_its_extensions() {
     }
 }
 
-/// RFC 7628, section 3.2.3: the broker refuses only when we have said that we heard why.
+/// The broker fails the authentication only after the client has acknowledged the error (RFC 7628, section 3.2.3).
 #[test]
-fn a_token_that_is_refused_is_given_up_when_the_broker_has_said_why() {
+fn oauthbearer_acknowledges_an_error_before_it_fails() {
     let token = Token::new("t").unwrap();
     let mut ours = OAuthBearer::new(&token);
     ours.begin();
@@ -171,7 +171,7 @@ fn a_token_that_is_refused_is_given_up_when_the_broker_has_said_why() {
 }
 
 #[test]
-fn nothing_secret_is_in_debug() {
+fn debug_output_omits_secrets() {
     let login = || login("alice", "hunter2");
     for credentials in [
         Credentials::Plain(login()),
@@ -184,18 +184,18 @@ fn nothing_secret_is_in_debug() {
 }
 
 proptest! {
-    /// Whatever is said in a broker's place: no panic, and nobody is believed who does not know the password.
+    /// Arbitrary server messages neither cause a panic nor complete the authentication.
     #[test]
-    fn no_stranger_is_believed(said in prop::collection::vec(any::<Vec<u8>>(), 1..4), begins_well: bool) {
+    fn scram_never_accepts_arbitrary_server_messages(messages in prop::collection::vec(any::<Vec<u8>>(), 1..4), valid_challenge: bool) {
         let login = login("user", "pencil");
         let mut ours = Scram::<Sha256>::new(&login, NONCE.to_owned());
         ours.begin();
-        if begins_well {
+        if valid_challenge {
             ours.reply(CHALLENGE.as_bytes()).unwrap();
         }
-        for said in said {
-            match ours.reply(&said) {
-                Ok(None) => prop_assert!(false, "{said:?} was believed"),
+        for message in messages {
+            match ours.reply(&message) {
+                Ok(None) => prop_assert!(false, "{message:?} was accepted"),
                 Ok(Some(_)) => {}
                 Err(_) => break,
             }

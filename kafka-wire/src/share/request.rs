@@ -16,13 +16,13 @@ const GAP: i8 = 0;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum AcknowledgeType {
-    /// It was processed.
+    /// The record was processed.
     Accept = 1,
-    /// Deliver it again, unless it has reached the group's `share.delivery.count.limit`.
+    /// Redeliver the record, unless it has reached the group's `share.delivery.count.limit`.
     Release = 2,
-    /// It cannot be processed; do not deliver it again.
+    /// The record cannot be processed; do not redeliver it.
     Reject = 3,
-    /// It is still being processed; restart its lock. Requires Kafka 4.2.
+    /// The record is still being processed; restart its lock. Requires Kafka 4.2.
     Renew = 4,
 }
 
@@ -49,9 +49,9 @@ pub struct FetchLimits {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShareRequest {
-    /// 0 opens the session and -1 closes it.
+    /// The share session epoch: 0 opens the session and -1 closes it.
     pub epoch: i32,
-    /// `None` makes it a ShareAcknowledge.
+    /// The limits of a ShareFetch; `None` makes the request a ShareAcknowledge.
     pub fetch: Option<FetchLimits>,
     /// Acknowledgements in ascending order. A ShareFetch adds all these partitions to the session.
     pub partitions: BTreeMap<PartitionKey, Vec<AcknowledgementBatch>>,

@@ -35,13 +35,13 @@ pub struct PartitionResponse {
     pub key: PartitionKey,
     /// Why nothing was fetched.
     pub fetch_error: ErrorCode,
-    /// The result of all its acknowledgements.
+    /// The result of all acknowledgements for this partition.
     pub acknowledge_error: ErrorCode,
     /// The current leader and its epoch. Meaningful only with a leadership error (KIP-951).
     pub leader: Option<(NodeId, i32)>,
     /// Whole batches, which may include records that were not acquired.
     pub records: Bytes,
-    /// Ascending, disjoint, non-empty and non-negative.
+    /// The acquired offset ranges: ascending, disjoint, non-empty and non-negative.
     pub acquired: Vec<AcquiredRange>,
 }
 
@@ -49,9 +49,9 @@ pub struct PartitionResponse {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AcquiredRange {
-    /// They may include transaction markers and compacted offsets.
+    /// The offsets, which may include transaction markers and compacted records.
     pub offsets: Range<i64>,
-    /// 1 for the first delivery.
+    /// The delivery attempt, starting at 1.
     pub delivery_count: u16,
 }
 

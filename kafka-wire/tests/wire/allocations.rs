@@ -1,4 +1,4 @@
-//! Counts what the current thread allocates, so that tests can say how much a hostile input made us ask for.
+//! Counts the current thread's allocations, so that tests can bound what a hostile input allocates.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -13,7 +13,7 @@ thread_local! {
 }
 
 fn count(bytes: usize) {
-    // the thread's own end may allocate after the counter is gone
+    // A thread that is exiting may allocate after the counter has been destroyed.
     let _ = ALLOCATED.try_with(|allocated| allocated.set(allocated.get().saturating_add(bytes)));
 }
 
@@ -43,7 +43,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// What `work` returns, and the bytes it asked for in all, freed ones included.
+/// Returns the result of `work` and the total bytes that it allocated, including those freed again.
 pub(crate) fn allocated<T>(work: impl FnOnce() -> T) -> (T, usize) {
     let before = ALLOCATED.get();
     let done = work();
@@ -51,7 +51,7 @@ pub(crate) fn allocated<T>(work: impl FnOnce() -> T) -> (T, usize) {
 }
 
 #[test]
-fn the_counter_counts() {
+fn the_allocation_counter_reports_exact_bytes() {
     let (kept, bytes) = allocated(|| Vec::<u8>::with_capacity(12_345));
     assert_eq!((kept.capacity(), bytes), (12_345, 12_345));
 }

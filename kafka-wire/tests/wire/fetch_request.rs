@@ -1,4 +1,4 @@
-//! Requests byte for byte as the crate encodes them.
+//! Compares Fetch requests byte for byte with those that `kafka-protocol` encodes.
 
 use crate::random::Random;
 use bytes::{BufMut, BytesMut};
@@ -31,7 +31,7 @@ fn topic_of(topic: &Topic) -> wire::fetch::FetchTopic<'_> {
     }
 }
 
-/// Topics in random order, some twice, some often enough that their count needs more than one byte.
+/// Returns runs of topics in random order. Topics may recur, and some runs need a count of more than one byte.
 fn order<'t>(topics: &'t [Topic], random: &mut Random) -> Vec<&'t Topic> {
     let runs = random.0.usize(0..8);
     let mut order = Vec::new();
@@ -117,7 +117,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn requests_are_the_crates_byte_for_byte(seed: u64) {
+    fn requests_match_kafka_protocol_byte_for_byte(seed: u64) {
         let random = &mut Random::new(seed);
         let topics = topics(random);
         for version in VERSIONS.min..=VERSIONS.max {
@@ -175,7 +175,7 @@ proptest! {
 }
 
 #[test]
-fn what_a_version_cannot_carry_is_refused_and_nothing_written() {
+fn an_unencodable_request_fails_and_writes_nothing() {
     let request = wire::fetch::FetchRequest {
         max_wait_ms: 500,
         min_bytes: 1,
@@ -229,7 +229,8 @@ fn what_a_version_cannot_carry_is_refused_and_nothing_written() {
     assert_eq!(error.to_string(), "client.id is too long");
 }
 
-/// Entries for topics in a request for one partition of each of these topics, as the crate reads it.
+/// Encodes a request for one partition of each topic, and returns the number of topic entries that `kafka-protocol`
+/// finds in it.
 fn entries(version: i16, topics: &[Topic]) -> usize {
     let request = wire::fetch::FetchRequest {
         max_wait_ms: 0,
@@ -263,13 +264,13 @@ fn entries(version: i16, topics: &[Topic]) -> usize {
 }
 
 #[test]
-fn a_topic_made_anew_under_its_old_name_is_another_one_where_ids_count() {
+fn a_recreated_topic_gets_its_own_entry_since_v13() {
     let topic = |name: &str, id| Topic {
         name: name.into(),
         id: Uuid::from_u128(id),
     };
-    let anew = [topic("orders", 1), topic("orders", 2)];
-    assert_eq!((entries(12, &anew), entries(13, &anew)), (1, 2));
+    let recreated = [topic("orders", 1), topic("orders", 2)];
+    assert_eq!((entries(12, &recreated), entries(13, &recreated)), (1, 2));
     let unknown_ids = [topic("orders", 0), topic("payments", 0)];
     assert_eq!(entries(12, &unknown_ids), 2);
 }

@@ -1,4 +1,4 @@
-//! Responses as the crate reads them, and hostile ones.
+//! Compares the Fetch decoder with that of `kafka-protocol`, on valid and on hostile responses.
 
 use crate::allocations::allocated;
 use crate::random::Random;
@@ -79,7 +79,7 @@ fn response(random: &mut Random, version: i16) -> FetchResponse {
     }))
 }
 
-/// A response without its correlation id, as the decoder takes it.
+/// Encodes a response without its correlation id, as the decoder expects it.
 fn frame(response: &FetchResponse, random: &mut Random, version: i16) -> Bytes {
     let header = ResponseHeader::default().with_unknown_tagged_fields(random.tags());
     let mut frame = BytesMut::new();
@@ -89,7 +89,7 @@ fn frame(response: &FetchResponse, random: &mut Random, version: i16) -> Bytes {
     frame.split_off(4).freeze()
 }
 
-/// The crate's reading of a frame that our decoder has taken.
+/// Decodes with `kafka-protocol` a frame that `FetchDecoder` has accepted.
 fn oracle(frame: &Bytes, version: i16) -> Option<FetchResponse> {
     let mut whole = BytesMut::from(&[0; 4][..]);
     whole.extend_from_slice(frame);
@@ -181,7 +181,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(300))]
 
     #[test]
-    fn responses_are_read_as_the_crate_reads_them(seed: u64) {
+    fn responses_decode_as_in_kafka_protocol(seed: u64) {
         let random = &mut Random::new(seed);
         let mut decoder = FetchDecoder::default();
         for version in VERSIONS.min..=VERSIONS.max {
@@ -196,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn f017_mutated_responses_are_refused_or_read_alike(seed: u64) {
+    fn f017_mutated_responses_are_rejected_or_decode_as_in_kafka_protocol(seed: u64) {
         let random = &mut Random::new(seed);
         for version in VERSIONS.min..=VERSIONS.max {
             let whole = response(random, version);
@@ -217,9 +217,10 @@ proptest! {
                 let frame = Bytes::from(bytes);
                 let mut decoder = FetchDecoder::default();
                 let (taken, bytes) = allocated(|| decoder.decode(version, &frame, usize::MAX).is_ok());
-                // vectors that double as they grow, of entries four times as large as on the wire
+                // The bound allows for vectors that double, with entries four times their wire size.
                 prop_assert!(bytes <= 8 * 1024 + 16 * frame.len(), "{} bytes", bytes);
-                // the crate is stricter where it does not matter: names that are not UTF-8, a tag ahead of its version
+                // `kafka-protocol` also rejects harmless deviations: names that are not UTF-8, and tags of a later
+                // version.
                 if taken && let Some(expected) = oracle(&frame, version) {
                     assert_same(&frame, version, &mut decoder, &expected);
                 }
@@ -237,7 +238,7 @@ fn fault(version: i16, frame: &[u8]) -> Malformed {
 }
 
 #[test]
-fn f017_a_fetch_response_that_claims_two_billion_entries() {
+fn f017_a_fetch_response_that_declares_two_billion_entries_is_rejected() {
     let error = fault(4, &[0, 0, 0, 0, 0x7f, 0xff, 0xff, 0xff]);
     assert_eq!(
         error.to_string(),
@@ -258,7 +259,7 @@ fn f017_a_fetch_response_that_claims_two_billion_entries() {
 }
 
 #[test]
-fn more_partitions_than_were_asked_for_are_refused() {
+fn more_partitions_than_requested_are_rejected() {
     let random = &mut Random::new(1);
     let topic = |random: &mut Random| {
         FetchableTopicResponse::default()

@@ -1,10 +1,11 @@
-//! Frame lengths that are none, and what they make us allocate.
+//! Tests that invalid frame lengths are rejected without a large allocation.
 
 use crate::allocations::allocated;
 use kafka_wire::frame::FrameReader;
 use kafka_wire::{Address, Peer, WireError};
 
-/// Reads one frame of a stream that consists of `bytes`, with no limit but that of a length itself.
+/// Reads one frame from `bytes`, with the protocol's maximum as the only length limit. Also returns the bytes
+/// allocated.
 fn read(bytes: &[u8]) -> (Result<Vec<u8>, WireError>, usize) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .build()
@@ -25,7 +26,7 @@ fn read(bytes: &[u8]) -> (Result<Vec<u8>, WireError>, usize) {
 }
 
 #[test]
-fn f017_frame_lengths_that_are_negative_absurd_or_too_short() {
+fn f017_invalid_frame_lengths_fail_without_a_large_allocation() {
     for (claimed, words) in [
         (
             0x7fff_ffff,

@@ -1,4 +1,5 @@
-//! The guard against the crate: what it lets through is what the crate reads, and is safe for the crate to read.
+//! Tests that the guard accepts what `kafka-protocol` encodes, and that the crate can safely decode what the guard
+//! accepts.
 
 use crate::allocations::allocated;
 use crate::random::Random;
@@ -6,13 +7,13 @@ use crate::responses::CASES;
 use kafka_wire::guard;
 use proptest::prelude::*;
 
-/// What the crate may allocate for a message of so many bytes that the guard let through. An empty structure with one unknown
-/// tagged field is the worst: a map of some 400 bytes for three.
-pub(crate) fn bearable(len: usize) -> usize {
+/// The most that `kafka-protocol` may allocate for an accepted message of `len` bytes. The worst case is an empty
+/// structure with one unknown tagged field, whose three bytes become a map of about 400.
+pub(crate) fn allocation_bound(len: usize) -> usize {
     16 * 1024 + 250 * len
 }
 
-/// Claims that a hostile broker might make.
+/// Counts and lengths that a hostile broker might declare.
 const CLAIMS: [&[u8]; 9] = [
     &[0x7f, 0xff, 0xff, 0xff],
     &[0xff, 0xff, 0xff, 0xff],
@@ -29,7 +30,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn what_the_crate_encodes_is_let_through(seed: u64) {
+    fn the_guard_accepts_what_kafka_protocol_encodes(seed: u64) {
         let mut random = Random::new(seed);
         for case in &CASES {
             prop_assert!(!case.schema.has(case.versions.min - 1) && !case.schema.has(case.versions.max + 1));
@@ -46,7 +47,7 @@ proptest! {
     }
 
     #[test]
-    fn f017_what_is_let_through_is_safe_to_decode(seed: u64) {
+    fn f017_messages_that_pass_the_guard_are_safe_to_decode(seed: u64) {
         let mut random = Random::new(seed);
         for case in &CASES {
             for version in case.versions.min..=case.versions.max {
@@ -58,7 +59,7 @@ proptest! {
                     }
                     let (left, bytes) = allocated(|| (case.decode)(&body, version));
                     prop_assert!(left.is_none_or(|left| left == 0), "the crate left {left:?} of {body:x?}");
-                    prop_assert!(bytes <= bearable(body.len()), "{bytes} bytes for {body:x?}");
+                    prop_assert!(bytes <= allocation_bound(body.len()), "{bytes} bytes for {body:x?}");
                 }
             }
         }
@@ -86,7 +87,7 @@ pub(crate) fn mutated(whole: &[u8], random: &mut Random) -> Vec<u8> {
 
 #[test]
 fn f017_a_few_bytes_that_claim_billions_allocate_nothing() {
-    // each message cut off behind its first bytes, all of them hostile claims
+    // Each message is a few zero bytes that end in a hostile count or length.
     for case in &CASES {
         for version in case.versions.min..=case.versions.max {
             for fixed in 0..24 {
@@ -97,7 +98,10 @@ fn f017_a_few_bytes_that_claim_billions_allocate_nothing() {
                     assert_eq!(bytes, 0);
                     if skimmed.is_ok() {
                         let (_, bytes) = allocated(|| (case.decode)(&body, version));
-                        assert!(bytes <= bearable(body.len()), "{bytes} bytes for {body:x?}");
+                        assert!(
+                            bytes <= allocation_bound(body.len()),
+                            "{bytes} bytes for {body:x?}"
+                        );
                     }
                 }
             }

@@ -1,5 +1,5 @@
-//! Fetch as `kafka-clients` 4.4.0 writes it: `java_fetch.txt` has one request and one response of each version, printed from
-//! its `FetchRequest` and `FetchResponseData`, headers included.
+//! Compares the Fetch codec with `kafka-clients` 4.4.0. `java_fetch.txt` has one request and one response of each
+//! version, with headers, printed from its `FetchRequest` and `FetchResponseData`.
 
 use bytes::{Buf, Bytes, BytesMut};
 use kafka_wire::fetch::{
@@ -49,7 +49,7 @@ fn partition(partition: i32, topic: FetchTopic<'_>, epoch: i32, offset: i64) -> 
 }
 
 #[test]
-fn requests_are_those_of_the_java_client() {
+fn requests_match_the_java_client() {
     let partitions = [
         partition(0, ORDERS, 5, 1000),
         partition(1, ORDERS, -1, 2000),
@@ -89,7 +89,7 @@ fn requests_are_those_of_the_java_client() {
 }
 
 #[test]
-fn responses_of_the_java_client_are_understood() {
+fn responses_encoded_by_the_java_client_are_decoded() {
     let mut decoder = FetchDecoder::default();
     for (version, mut frame) in vectors("response") {
         assert_eq!(kafka_wire::take_correlation_id(&mut frame), Some(42));

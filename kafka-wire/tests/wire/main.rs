@@ -1,4 +1,4 @@
-//! The wire layer against the crate `kafka-protocol` as an oracle, and against hostile bytes under a counting allocator.
+//! Tests the wire layer with `kafka-protocol` as an oracle, and with hostile input under a counting allocator.
 
 mod allocations;
 mod fetch_request;

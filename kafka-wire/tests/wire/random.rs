@@ -17,7 +17,7 @@ impl Random {
     }
 
     pub(crate) fn i32(&mut self) -> i32 {
-        // small and special values as often as large ones
+        // Small and special values are as likely as large ones.
         match self.0.u8(0..4) {
             0 => -1,
             1 => self.0.i32(0..100),
@@ -42,7 +42,7 @@ impl Random {
     }
 
     pub(crate) fn text(&mut self) -> StrBytes {
-        // now and then longer than one byte of a compact length can say
+        // Some strings are long enough to need a compact length of two bytes.
         let len = if self.0.u8(0..8) == 0 {
             200
         } else {

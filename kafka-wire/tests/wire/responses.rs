@@ -1,16 +1,16 @@
-//! A random response of every API that the guard has a table for.
+//! Generates a random response for every API that the guard has a schema for.
 
 use crate::random::Random;
 use kafka_protocol::messages::*;
 use kafka_protocol::protocol::{Decodable, Encodable, VersionRange};
 use kafka_wire::guard::{self, Schema};
 
-/// One message: how to make one, and how the crate reads it.
+/// One message type, with its generator and its reference decoder.
 pub(crate) struct Case {
     pub(crate) schema: &'static Schema,
     pub(crate) versions: VersionRange,
     pub(crate) encode: fn(&mut Random, i16) -> Vec<u8>,
-    /// Whether the crate takes it, and how many bytes it left.
+    /// Returns the number of unread bytes, or `None` if decoding fails.
     pub(crate) decode: fn(&[u8], i16) -> Option<usize>,
 }
 

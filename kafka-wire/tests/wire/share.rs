@@ -1,4 +1,4 @@
-//! The share codec against the guard, and against `kafka-protocol` in v1.
+//! Checks the share codec against the guard, and against `kafka-protocol` in v1.
 
 use kafka_protocol::messages::{ApiKey, ShareAcknowledgeResponse, ShareFetchResponse};
 use kafka_wire::share::{ShareResponse, VERSIONS};
@@ -6,7 +6,7 @@ use kafka_wire::{Malformed, guard};
 use proptest::prelude::*;
 
 use crate::allocations::allocated;
-use crate::guarded::{bearable, mutated};
+use crate::guarded::{allocation_bound, mutated};
 use crate::random::Random;
 use crate::responses::{Case, encoded};
 
@@ -78,7 +78,7 @@ fn acknowledge(random: &mut Random, version: i16) -> Vec<u8> {
     use kafka_protocol::messages::share_acknowledge_response::{
         PartitionData, ShareAcknowledgeTopicResponse,
     };
-    /// After the throttle time, the error code and a null message.
+    /// The lock timeout follows the throttle time, the error code and a null message.
     const LOCK_TIMEOUT_AT: usize = 7;
     let partition = |random: &mut Random| {
         PartitionData::default()
@@ -130,7 +130,7 @@ proptest! {
             for _ in 0..16 {
                 let body = mutated(&whole, &mut random);
                 let (_, bytes) = allocated(|| decode(api, version, &body));
-                prop_assert!(bytes <= bearable(body.len()), "{bytes} bytes for {body:x?}");
+                prop_assert!(bytes <= allocation_bound(body.len()), "{bytes} bytes for {body:x?}");
             }
         }
     }

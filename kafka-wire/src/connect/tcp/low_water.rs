@@ -1,4 +1,4 @@
-//! Reads of large replies that wake their reader once for many segments.
+//! Uses `SO_RCVLOWAT` so that a large response wakes its reader once for many TCP segments.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,14 +11,15 @@ use tokio::net::TcpStream;
 
 use crate::frame::READ_AHEAD;
 
-/// So much is there before a reader that is promised more is woken. The kernel halves it if its buffer is smaller.
-const MOST: usize = 512 << 10;
+/// The highest low-water mark: a large read wakes after this many bytes. The mark is lower if the socket's receive
+/// buffer is small.
+const MAX_MARK: usize = 512 << 10;
 
-/// The window is to be so wide, while there is a mark.
-const WINDOW: usize = 2 * MOST;
+/// The receive window to request before the first mark is set; see [`reserve_window`].
+const WINDOW: usize = 2 * MAX_MARK;
 
 sockopt_impl!(
-    /// `SO_RCVLOWAT`: the socket counts as readable from so many bytes on, or at its end.
+    /// `SO_RCVLOWAT`: the socket becomes readable when it holds this many bytes, or at end of stream.
     LowWaterMark,
     Both,
     libc::SOL_SOCKET,
@@ -28,14 +29,15 @@ sockopt_impl!(
 
 /// A [`TcpStream`] that is read by a [`FrameReader`](crate::frame::FrameReader), directly or through TLS.
 ///
-/// A broker sends a reply of megabytes as fast as it is read, so who takes what is there is woken some twenty times a reply, and each time is a
-/// system call and mostly a switch of threads. A read with room for more than [`READ_AHEAD`] is one of a body, and as much as there is room for will
-/// come: it may as well wait until there is much.
+/// A broker sends a response of several megabytes as fast as the client reads it. A reader that takes whatever has
+/// arrived wakes about twenty times per response, each time with a system call and usually a context switch. A read of
+/// more than [`READ_AHEAD`] bytes is for a frame's body, so all those bytes will arrive and the read can safely wait
+/// for many of them.
 pub(super) struct LowWater {
     stream: TcpStream,
     mark: usize,
-    /// No mark is greater; `None` before there was one.
-    most: Option<usize>,
+    /// The highest mark that this socket allows; `None` until the first large read.
+    max_mark: Option<usize>,
 }
 
 impl LowWater {
@@ -43,7 +45,7 @@ impl LowWater {
         Self {
             stream,
             mark: 1,
-            most: None,
+            max_mark: None,
         }
     }
 
@@ -51,18 +53,18 @@ impl LowWater {
         if mark == self.mark {
             return Ok(());
         }
-        let most = match self.most {
-            Some(most) => most,
+        let max_mark = match self.max_mark {
+            Some(max_mark) => max_mark,
             None => {
                 self.mark = WINDOW;
-                *self.most.insert(widest(&self.stream)? / 2)
+                *self.max_mark.insert(reserve_window(&self.stream)? / 2)
             }
         };
-        let mark = mark.min(most);
-        if mark == self.mark || most == 0 {
+        let mark = mark.min(max_mark);
+        if mark == self.mark || max_mark == 0 {
             return Ok(());
         }
-        // MOST fits
+        // The cast is lossless, because the mark is at most `MAX_MARK`.
         LowWaterMark.set(&self.stream, &(mark as i32))?;
         self.mark = mark;
         Ok(())
@@ -73,12 +75,14 @@ impl LowWater {
     }
 }
 
-/// Sets a mark of [`WINDOW`], and returns what the kernel made of it: half of the buffer, if that is of a fixed size and smaller; nothing
-/// where there is no such option, so that a reader is woken for each piece.
+/// Sets a mark of [`WINDOW`] and returns the mark that the kernel accepted. That is half of the receive buffer, if the
+/// buffer has a fixed size and is too small. Returns 0 if the option is unsupported; the reader then wakes for every
+/// segment.
 ///
-/// The kernel takes a mark that its buffer is too small for as the most that the sender may have on its way, too, and a sender that waits for
-/// room for a whole segment could meet a reader that waits for that segment. So the first mark is one that no reader waits for.
-fn widest(stream: &TcpStream) -> io::Result<usize> {
+/// When a mark exceeds the buffer, the kernel also clamps the receive window to the mark. A sender that waits for room
+/// for a whole segment could then deadlock with a reader that waits for that segment. The first mark is therefore twice
+/// as high as any that a reader waits for.
+fn reserve_window(stream: &TcpStream) -> io::Result<usize> {
     if LowWaterMark.set(stream, &(WINDOW as i32)).is_err() {
         return Ok(0);
     }
@@ -91,9 +95,13 @@ fn widest(stream: &TcpStream) -> io::Result<usize> {
     }
 }
 
-/// From how many bytes on a read with so much room is to be woken.
+/// The low-water mark for a read into `room` bytes.
 fn mark(room: usize) -> usize {
-    if room > READ_AHEAD { room.min(MOST) } else { 1 }
+    if room > READ_AHEAD {
+        room.min(MAX_MARK)
+    } else {
+        1
+    }
 }
 
 impl AsyncRead for LowWater {

@@ -8,22 +8,22 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::timeout;
 
-/// Gives the answers it was told, one a call.
+/// A resolver that returns one scripted result per call.
 struct Scripted(Mutex<VecDeque<io::Result<Vec<SocketAddr>>>>);
 
 impl Resolve for Scripted {
     fn resolve<'a>(&'a self, _host: &'a str, _port: u16) -> ResolveFuture<'a> {
         let next = self.0.lock().expect("no panic elsewhere").pop_front();
-        Box::pin(async move { next.expect("as many answers as calls") })
+        Box::pin(async move { next.expect("a result for each call") })
     }
 }
 
-fn resolving(answers: impl IntoIterator<Item = io::Result<Vec<SocketAddr>>>) -> TcpConnect {
-    let answers = Scripted(Mutex::new(answers.into_iter().collect()));
-    TcpConnect::with_resolver(TcpOptions::default(), Box::new(answers))
+fn resolving(results: impl IntoIterator<Item = io::Result<Vec<SocketAddr>>>) -> TcpConnect {
+    let results = Scripted(Mutex::new(results.into_iter().collect()));
+    TcpConnect::with_resolver(TcpOptions::default(), Box::new(results))
 }
 
-/// An address at which nobody listens, nor will while the socket that holds it is there.
+/// Returns an address that refuses connections for as long as the returned socket reserves it.
 fn closed() -> (TcpSocket, SocketAddr) {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
@@ -37,7 +37,7 @@ async fn listening() -> (TcpListener, SocketAddr) {
     (listener, address)
 }
 
-/// An address that drops what comes: nobody accepts there, and the queue of those that wait is full.
+/// Returns an address that drops connection attempts, because its listener's backlog is full.
 async fn silent() -> (TcpListener, SocketAddr, Vec<TcpStream>) {
     let socket = TcpSocket::new_v4().expect("a socket");
     socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
@@ -52,7 +52,7 @@ async fn silent() -> (TcpListener, SocketAddr, Vec<TcpStream>) {
     (listener, address, queued)
 }
 
-async fn refusal(connector: &TcpConnect) -> io::Error {
+async fn connect_error(connector: &TcpConnect) -> io::Error {
     match connector.connect("broker.example", 9092).await {
         Ok(_) => panic!("connected"),
         Err(error) => error,
@@ -75,9 +75,9 @@ async fn f037_every_address_is_tried() {
     assert_eq!(&read, b"ping");
 }
 
-/// One that drops what is sent to it takes all the time that an attempt has.
+/// An address that drops packets uses up the whole timeout of the first attempt.
 #[tokio::test]
-async fn f037_an_address_that_does_not_even_refuse_does_not_hide_the_next_one() {
+async fn f037_an_unresponsive_address_does_not_block_the_next_one() {
     let (_busy, silent, _queued) = silent().await;
     let (listener, open) = listening().await;
     let both = || Ok(vec![silent, open]);
@@ -98,7 +98,7 @@ async fn f037_a_name_is_resolved_at_every_attempt() {
     let (_holder, old) = closed();
     let connector = resolving([Ok(vec![old]), Ok(vec![new])]);
     assert_eq!(
-        refusal(&connector).await.kind(),
+        connect_error(&connector).await.kind(),
         io::ErrorKind::ConnectionRefused
     );
     connector
@@ -108,9 +108,9 @@ async fn f037_a_name_is_resolved_at_every_attempt() {
 }
 
 #[tokio::test]
-async fn f077_what_failed_is_named() {
+async fn f077_a_connect_error_names_the_failed_addresses_or_host() {
     let ((_holder, one), (_other_holder, other)) = (closed(), closed());
-    let error = refusal(&resolving([Ok(vec![one, other])])).await;
+    let error = connect_error(&resolving([Ok(vec![one, other])])).await;
     let text = error.to_string();
     assert!(
         text.contains(&one.to_string()) && text.contains(&other.to_string()),
@@ -118,7 +118,7 @@ async fn f077_what_failed_is_named() {
     );
 
     let unknown = io::Error::other("Name or service not known");
-    let error = refusal(&resolving([Err(unknown)])).await;
+    let error = connect_error(&resolving([Err(unknown)])).await;
     assert_eq!(error.kind(), io::ErrorKind::NotFound);
     let text = error.to_string();
     assert!(
@@ -126,7 +126,7 @@ async fn f077_what_failed_is_named() {
         "{text}"
     );
 
-    let error = refusal(&resolving([Ok(vec![])])).await;
+    let error = connect_error(&resolving([Ok(vec![])])).await;
     assert!(error.to_string().contains("has no address"), "{error}");
 }
 
@@ -157,7 +157,7 @@ async fn socket_options_are_set() {
         socket.tcp_keepalive_time().expect("an option"),
         Duration::from_secs(20)
     );
-    // Linux doubles what is asked for
+    // Linux doubles the requested sizes.
     assert!((40_000..=80_000).contains(&socket.send_buffer_size().expect("an option")));
     assert!((50_000..=100_000).contains(&socket.recv_buffer_size().expect("an option")));
 }
@@ -165,19 +165,19 @@ async fn socket_options_are_set() {
 #[tokio::test]
 async fn the_setup_timeout_doubles_with_each_failure_up_to_its_maximum() {
     let (_listener, open) = listening().await;
-    let (_holder, nobody) = closed();
-    let failing = || Ok(vec![nobody]);
+    let (_holder, unreachable) = closed();
+    let failing = || Ok(vec![unreachable]);
     let connector = resolving([failing(), failing(), failing(), Ok(vec![open])]);
     let limit = |port| connector.setup_timeout("broker.example", port).as_secs();
     assert_eq!(limit(9092), 10);
     for expected in [20, 30, 30] {
-        refusal(&connector).await;
+        connect_error(&connector).await;
         assert_eq!((limit(9092), limit(9093)), (expected, 10));
     }
     connector
         .connect("broker.example", 9092)
         .await
-        .expect("somebody there");
+        .expect("a connection");
     assert_eq!(limit(9092), 10);
 }
 

@@ -40,7 +40,7 @@ impl Certificate {
         self.0.version() == Version::V1 && self.0.extensions().is_none()
     }
 
-    /// Java's test for a trust anchor. Version 1 has no way to mark a CA.
+    /// Applies Java's test for a trust anchor. X.509 v1 cannot mark a CA, so any v1 certificate passes.
     pub(super) fn may_issue(&self) -> bool {
         let is_ca = self
             .extension::<BasicConstraints>()

@@ -16,7 +16,8 @@ use super::explain::listed;
 use super::{Identity, LOG_TARGET};
 
 tokio::task_local! {
-    /// Carries the outcome to the connection. All connections share the resolver, as session resumption requires.
+    /// Carries the outcome to the connection. The resolver cannot store it: all connections share one resolver, as
+    /// session resumption requires.
     static WITHHELD: Cell<Option<Withheld>>;
 }
 

@@ -1,4 +1,4 @@
-//! Failures of TLS in words that say what to do about them.
+//! Rewrites TLS errors into messages that name the cause and the remedy.
 
 use std::io;
 
@@ -8,40 +8,41 @@ use super::client_keys::Withheld;
 use super::rejection::Rejection;
 use crate::connect::Refusal;
 
-/// What kept the handshake from its end.
+/// Explains a failed handshake.
 pub(super) fn handshake(error: io::Error, withheld: Option<&Withheld>) -> io::Error {
     if error.kind() == io::ErrorKind::UnexpectedEof {
-        // a plaintext listener takes our greeting for a frame that is too long, and hangs up
+        // A plaintext listener reads the ClientHello as an oversized frame and disconnects.
         let text = "the broker closed the connection during the TLS handshake; is it the port of a plaintext listener \
                     (security.protocol)?";
         return io::Error::new(error.kind(), text);
     }
-    later(error, withheld)
+    rustls_error(error, withheld)
 }
 
-/// What TLS found wrong after it.
-pub(super) fn later(error: io::Error, withheld: Option<&Withheld>) -> io::Error {
+/// Explains a rustls error, and marks a permanent one as a [`Refusal`]. Other I/O errors pass unchanged.
+pub(super) fn rustls_error(error: io::Error, withheld: Option<&Withheld>) -> io::Error {
     let source = error.get_ref().and_then(|source| source.downcast_ref());
     let Some(source) = source else {
         return error;
     };
     let text = match (source, withheld) {
-        (Error::AlertReceived(alert), Some(withheld)) if is_lasting(source) => {
+        (Error::AlertReceived(alert), Some(withheld)) if is_permanent(source) => {
             format!(
                 "TLS: the broker requires a client certificate ({alert:?}), and none was sent: {withheld}"
             )
         }
         _ => format!("TLS: {}", reason(source)),
     };
-    if is_lasting(source) {
+    if is_permanent(source) {
         Refusal::error(text)
     } else {
         io::Error::new(error.kind(), text)
     }
 }
 
-/// Whether it is for what a side is, has or lacks, and not for bytes that were spoilt on the way or a broker that has troubles of its own.
-fn is_lasting(error: &Error) -> bool {
+/// Whether a retry would fail again. Problems with certificates or settings are permanent; corruption in transit and a
+/// broker's internal errors are not.
+fn is_permanent(error: &Error) -> bool {
     match error {
         Error::InvalidCertificate(_)
         | Error::PeerIncompatible(_)
@@ -61,7 +62,7 @@ fn is_lasting(error: &Error) -> bool {
 fn reason(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => certificate(error),
-        Error::AlertReceived(alert) => refused(*alert),
+        Error::AlertReceived(alert) => explain_alert(*alert),
         Error::InvalidMessage(InvalidMessage::InvalidContentType) => {
             "the listener does not use TLS; check the port and security.protocol".to_owned()
         }
@@ -88,7 +89,7 @@ fn certificate(error: &CertificateError) -> String {
             let names = if presented.is_empty() {
                 "for no name or address (it has no subjectAltName)".to_owned()
             } else {
-                let names: Vec<_> = presented.iter().map(|name| bare(name)).collect();
+                let names: Vec<_> = presented.iter().map(|name| bare_name(name)).collect();
                 format!("for {}", listed(&names))
             };
             format!(
@@ -128,8 +129,8 @@ pub(super) fn listed(presented: &[impl AsRef<str>]) -> String {
     text
 }
 
-/// A name as the crate lists it: `DnsName("b1.test")`.
-fn bare(listed: &str) -> &str {
+/// Extracts the name from webpki's notation, such as `DnsName("b1.test")`.
+fn bare_name(listed: &str) -> &str {
     let inner = listed
         .split_once('(')
         .and_then(|(_, rest)| rest.strip_suffix(')'));
@@ -145,8 +146,8 @@ fn span(seconds: u64) -> String {
     }
 }
 
-/// What the broker thinks of us.
-fn refused(alert: AlertDescription) -> String {
+/// Explains an alert from the broker.
+fn explain_alert(alert: AlertDescription) -> String {
     match alert {
         AlertDescription::CertificateRequired => "the broker requires a client certificate (mTLS); set \
                                                   ssl.keystore.location or ssl.keystore.key"
@@ -157,7 +158,7 @@ fn refused(alert: AlertDescription) -> String {
         | AlertDescription::CertificateRevoked
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::AccessDenied
-        // signed with another key than that of the authority of that name
+        // A different CA with the same name as the trusted one signed the certificate.
         | AlertDescription::DecryptError
         | AlertDescription::UnknownCA => format!(
             "the broker rejected the client certificate ({alert:?}); set ssl.keystore.location or ssl.keystore.key, or \

@@ -1,4 +1,4 @@
-//! What is read and written once the handshake is done.
+//! The TLS stream after the handshake.
 
 use std::io;
 use std::pin::Pin;
@@ -15,12 +15,13 @@ use crate::frame::READ_AHEAD;
 /// The most plaintext in one TLS record (RFC 8446, section 5.1).
 const MAX_RECORD: usize = 1 << 14;
 
-/// A stream whose errors say what to do. With TLS 1.3 a broker that does not like our certificate says so only here, since the handshake
-/// is over for us before it has looked (RFC 8446, section 4.4.2.4).
+/// A TLS stream whose errors name the remedy. In TLS 1.3 the client finishes its handshake before the broker has
+/// checked the client certificate, so a rejection appears only here (RFC 8446, section 4.4.2.4).
 pub(super) struct TlsStream {
     pub(super) inner: client::TlsStream<Ciphertext>,
     pub(super) withheld: Option<Withheld>,
-    /// A read with room for more than [`READ_AHEAD`] is for a frame's body, so that much will arrive.
+    /// Whether a read of more than [`READ_AHEAD`] bytes is always for a frame's body, so that all those bytes will
+    /// arrive.
     pub(super) framed: bool,
 }
 
@@ -45,7 +46,7 @@ impl TlsStream {
     }
 
     fn explain(&self, error: io::Error) -> io::Error {
-        explain::later(error, self.withheld.as_ref())
+        explain::rustls_error(error, self.withheld.as_ref())
     }
 }
 
@@ -61,7 +62,7 @@ impl AsyncRead for TlsStream {
             ready!(Pin::new(&mut self.inner).poll_read(context, buf))
         };
         Poll::Ready(match read {
-            // a broker that was killed says no goodbye; frames say their length, so nothing can be cut off unseen
+            // A killed broker sends no `close_notify`. Frames carry their length, so truncation is still detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
             read => read.map_err(|error| self.explain(error)),
         })

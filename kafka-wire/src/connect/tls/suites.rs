@@ -113,7 +113,7 @@ fn is_suite(name: &str) -> bool {
     (is_known && is_complete) || name == "EMPTY_RENEGOTIATION_INFO_SCSV"
 }
 
-/// By OpenSSL's names.
+/// Looks up a key exchange group by its OpenSSL name.
 fn group(name: &str) -> Option<NamedGroup> {
     Some(match name.to_ascii_lowercase().as_str() {
         "p-256" | "prime256v1" | "secp256r1" => NamedGroup::secp256r1,

@@ -15,7 +15,7 @@ use crate::connect::Refusal;
 use crate::connection::Connection;
 use crate::{Address, Peer, WireError};
 
-/// Leads to node 1 of a broker whatever is called, and notes what was.
+/// Connects every host and port to node 1 of a test broker.
 struct Pipe(TestBroker);
 
 impl Connect for Pipe {
@@ -29,7 +29,7 @@ fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     all.collect::<Result<_, _>>().unwrap()
 }
 
-/// As the configuration has it by default.
+/// The default options, with `pem` as the trust store.
 fn trusting(pem: &str) -> TlsOptions {
     TlsOptions {
         trusted: certificates(pem),
@@ -47,7 +47,7 @@ fn identity(certificate: &Certificate) -> Identity {
     }
 }
 
-/// Opens a connection to `host` and does something with it.
+/// Opens a connection to `host`, which a test broker serves with the TLS settings `server`.
 async fn open_to(
     server: Arc<ServerConfig>,
     options: TlsOptions,
@@ -70,16 +70,16 @@ fn authority() -> Authority {
     Authority::new("tests").unwrap()
 }
 
-/// The text of the error, which must be one that waiting does not cure.
+/// Asserts that the connection failed with a non-retriable error, and returns the message.
 #[track_caller]
-fn refused(opened: Result<Connection, WireError>) -> String {
+fn permanent_error(opened: Result<Connection, WireError>) -> String {
     let error = opened.err().expect("no connection");
     assert!(!error.is_retriable(), "{error}");
     error.to_string()
 }
 
 #[tokio::test]
-async fn f057_the_name_is_the_one_that_was_given_without_the_dot_that_ends_it() {
+async fn f057_hostname_verification_uses_the_configured_host_without_a_trailing_dot() {
     let authority = authority();
     let certificate = authority.issue(&["broker.test", "*.example.test", "::1"], Validity::Now);
     let server = certificate.unwrap().server().unwrap();
@@ -96,7 +96,7 @@ async fn f057_the_name_is_the_one_that_was_given_without_the_dot_that_ends_it() 
 }
 
 #[tokio::test]
-async fn f057_an_address_must_be_in_the_certificate_as_one() {
+async fn f057_an_ip_address_needs_an_ip_entry_in_the_certificate() {
     let authority = authority();
     let by_address = authority.issue(&["127.0.0.1"], Validity::Now).unwrap();
     let by_name = authority.issue(&["broker.test"], Validity::Now).unwrap();
@@ -111,7 +111,7 @@ async fn f057_an_address_must_be_in_the_certificate_as_one() {
         trusting(&authority.pem()),
         "127.0.0.1",
     );
-    let error = refused(opened.await);
+    let error = permanent_error(opened.await);
     assert!(
         error.contains("is for broker.test, and not for 127.0.0.1"),
         "{error}"
@@ -119,7 +119,7 @@ async fn f057_an_address_must_be_in_the_certificate_as_one() {
 }
 
 #[tokio::test]
-async fn f057_a_wrong_name_is_told_with_the_right_ones() {
+async fn f057_a_hostname_mismatch_lists_the_names_in_the_certificate() {
     let authority = authority();
     let names = ["b1.test", "b2.test"];
     let server = authority
@@ -128,7 +128,7 @@ async fn f057_a_wrong_name_is_told_with_the_right_ones() {
         .server()
         .unwrap();
     let opened = open_to(Arc::clone(&server), trusting(&authority.pem()), "b3.test").await;
-    let error = refused(opened);
+    let error = permanent_error(opened);
     assert!(error.contains("broker 1 at b3.test:9093"), "{error}");
     assert!(
         error.contains("is for b1.test, b2.test, and not for b3.test"),
@@ -141,33 +141,33 @@ async fn f057_a_wrong_name_is_told_with_the_right_ones() {
         .unwrap()
         .server()
         .unwrap();
-    let error = refused(open_to(many, trusting(&authority.pem()), "b3.test").await);
+    let error = permanent_error(open_to(many, trusting(&authority.pem()), "b3.test").await);
     assert!(error.contains("n9.test and 990 more, and not"), "{error}");
     let nameless = authority
         .issue(&[], Validity::Now)
         .unwrap()
         .server()
         .unwrap();
-    let error = refused(open_to(nameless, trusting(&authority.pem()), "b3.test").await);
+    let error = permanent_error(open_to(nameless, trusting(&authority.pem()), "b3.test").await);
     assert!(error.contains("it has no subjectAltName"), "{error}");
-    let careless = TlsOptions {
+    let unverified = TlsOptions {
         checks_names: false,
         ..trusting(&authority.pem())
     };
-    assert!(open_to(server, careless, "b3.test").await.is_ok());
+    assert!(open_to(server, unverified, "b3.test").await.is_ok());
 }
 
 #[tokio::test]
-async fn who_is_not_trusted_is_refused_also_where_names_are_not_checked() {
+async fn an_untrusted_ca_is_rejected_even_without_hostname_verification() {
     let authority = authority();
-    // the second is what is left when an authority is made anew
+    // The second case is a CA that was regenerated under the same name.
     for (name, expected) in [
         ("another", "signed by an untrusted CA"),
         ("tests", "does not match the trusted CA"),
     ] {
         for checks_names in [true, false] {
-            let stranger = Authority::new(name).unwrap();
-            let server = stranger
+            let other_ca = Authority::new(name).unwrap();
+            let server = other_ca
                 .issue(&["b1.test"], Validity::Now)
                 .unwrap()
                 .server();
@@ -175,7 +175,7 @@ async fn who_is_not_trusted_is_refused_also_where_names_are_not_checked() {
                 checks_names,
                 ..trusting(&authority.pem())
             };
-            let error = refused(open_to(server.unwrap(), options, "b1.test").await);
+            let error = permanent_error(open_to(server.unwrap(), options, "b1.test").await);
             assert!(
                 error.contains(expected) && error.contains("ssl.truststore."),
                 "{error}"
@@ -185,23 +185,23 @@ async fn who_is_not_trusted_is_refused_also_where_names_are_not_checked() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_is_over_is_refused_with_its_age() {
+async fn an_expired_certificate_is_rejected_with_the_time_since_expiry() {
     let authority = authority();
     let server = authority
         .issue(&["b1.test"], Validity::Over)
         .unwrap()
         .server()
         .unwrap();
-    let error = refused(open_to(server, trusting(&authority.pem()), "b1.test").await);
+    let error = permanent_error(open_to(server, trusting(&authority.pem()), "b1.test").await);
     assert!(
         error.contains("expired") && error.contains("days ago"),
         "{error}"
     );
 }
 
-/// Java takes it, and `openssl req -x509` makes it.
+/// The Java client accepts such a certificate, and `openssl req -x509` creates one.
 #[tokio::test]
-async fn a_self_signed_certificate_is_taken_if_it_is_itself_trusted() {
+async fn a_self_signed_certificate_in_the_trust_store_is_accepted() {
     let (trusted, other) = (
         Certificate::self_signed(&["b1.test"]).unwrap(),
         Certificate::self_signed(&["b1.test"]).unwrap(),
@@ -209,12 +209,12 @@ async fn a_self_signed_certificate_is_taken_if_it_is_itself_trusted() {
     let options = || trusting(&trusted.certificate);
     let opened = open_to(trusted.server().unwrap(), options(), "b1.test").await;
     assert!(opened.is_ok(), "{}", opened.err().unwrap());
-    refused(open_to(other.server().unwrap(), options(), "b1.test").await);
-    refused(open_to(trusted.server().unwrap(), options(), "b2.test").await);
+    permanent_error(open_to(other.server().unwrap(), options(), "b1.test").await);
+    permanent_error(open_to(trusted.server().unwrap(), options(), "b2.test").await);
 }
 
 #[tokio::test]
-async fn a_broker_that_wants_a_certificate_is_given_ours() {
+async fn mtls_needs_a_client_certificate_from_an_accepted_ca() {
     let authority = authority();
     let server = authority.issue(&["b1.test"], Validity::Now).unwrap();
     let server = server.mutual_server(&authority).unwrap();
@@ -226,7 +226,7 @@ async fn a_broker_that_wants_a_certificate_is_given_ours() {
     let opened = open_to(Arc::clone(&server), with(Some(identity(&ours))), "b1.test").await;
     assert!(opened.is_ok(), "{}", opened.err().unwrap());
 
-    let error = refused(open_to(Arc::clone(&server), with(None), "b1.test").await);
+    let error = permanent_error(open_to(Arc::clone(&server), with(None), "b1.test").await);
     assert!(error.contains("requires a client certificate"), "{error}");
     assert!(error.contains("ssl.keystore.location"), "{error}");
 
@@ -237,20 +237,20 @@ async fn a_broker_that_wants_a_certificate_is_given_ours() {
         ),
         ("tests", "rejected the client certificate"),
     ] {
-        let stranger = Authority::new(name).unwrap();
-        let theirs = stranger.issue(&["client"], Validity::Now).unwrap();
+        let other_ca = Authority::new(name).unwrap();
+        let theirs = other_ca.issue(&["client"], Validity::Now).unwrap();
         let opened = open_to(
             Arc::clone(&server),
             with(Some(identity(&theirs))),
             "b1.test",
         );
-        let error = refused(opened.await);
+        let error = permanent_error(opened.await);
         assert!(error.contains(expected), "{error}");
     }
 }
 
 #[tokio::test]
-async fn expired_and_unusable_client_keys_are_passed_over() {
+async fn expired_and_unusable_client_keys_are_skipped() {
     let authority = authority();
     let server = authority.issue(&["b1.test"], Validity::Now).unwrap();
     let broker = TestBroker::builder().tls(server.mutual_server(&authority).unwrap());
@@ -265,7 +265,7 @@ async fn expired_and_unusable_client_keys_are_passed_over() {
 }
 
 #[tokio::test]
-async fn only_versions_and_suites_that_are_allowed_are_spoken() {
+async fn only_enabled_versions_and_cipher_suites_are_negotiated() {
     let authority = authority();
     let certificate = authority.issue(&["b1.test"], Validity::Now).unwrap();
     let chain = certificates(&certificate.certificate);
@@ -288,16 +288,16 @@ async fn only_versions_and_suites_that_are_allowed_are_spoken() {
     }
     let rsa = "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
     for forbidden in [with(&[Tls13], &[]), with(&[Tls12], &[rsa])] {
-        let error = refused(open_to(Arc::clone(&old), forbidden, "b1.test").await);
+        let error = permanent_error(open_to(Arc::clone(&old), forbidden, "b1.test").await);
         assert!(error.contains("ssl.enabled.protocols"), "{error}");
     }
 }
 
 #[test]
-fn options_that_cannot_work_say_why() {
+fn invalid_tls_options_report_the_cause() {
     let trusted = authority().pem();
     let error = |options| {
-        let broker = Arc::new(Nobody);
+        let broker = Arc::new(Unreachable);
         TlsConnect::new(broker, options)
             .err()
             .expect("an error")
@@ -335,15 +335,15 @@ fn options_that_cannot_work_say_why() {
     assert!(error(mixed).contains("cannot be used together"));
 }
 
-struct Nobody;
+struct Unreachable;
 
-impl Connect for Nobody {
+impl Connect for Unreachable {
     fn connect<'a>(&'a self, _host: &'a str, _port: u16) -> ConnectFuture<'a> {
         Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) })
     }
 }
 
-/// Connects once, to whatever a test does at the other end.
+/// Connects once, to a pipe whose other end the test controls.
 struct Once(Mutex<Option<Stream>>);
 
 impl Once {
@@ -361,26 +361,27 @@ impl Connect for Once {
 }
 
 #[tokio::test]
-async fn what_does_not_speak_tls_is_told_so() {
+async fn tls_to_a_plaintext_port_points_to_security_protocol() {
     let trusted = authority().pem();
-    // a plaintext listener of Kafka takes the greeting for a frame that is too long, and closes; HTTP answers in its own way
-    let answers: [(&[u8], &str); 3] = [
+    // A plaintext Kafka listener reads the ClientHello as an oversized frame and disconnects. Other servers respond in
+    // their own protocol.
+    let responses: [(&[u8], &str); 3] = [
         (b"", "plaintext listener"),
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", "does not use TLS"),
         (b"\0\0\0\x0a\0\0\0\0\0\x23\0\0\0\0", "does not use TLS"),
     ];
-    for (answer, expected) in answers {
+    for (response, expected) in responses {
         let (once, mut other) = Once::new();
         let connect = TlsConnect::new(Arc::new(once), trusting(&trusted)).unwrap();
-        let answering = async move {
-            let mut greeting = [0; 5];
-            other.read_exact(&mut greeting).await.unwrap();
-            assert_eq!(greeting[..2], [0x16, 0x03]);
-            other.write_all(answer).await.unwrap();
+        let responding = async move {
+            let mut client_hello = [0; 5];
+            other.read_exact(&mut client_hello).await.unwrap();
+            assert_eq!(client_hello[..2], [0x16, 0x03]);
+            other.write_all(response).await.unwrap();
             other.shutdown().await.unwrap();
             other
         };
-        let (opened, _other) = tokio::join!(open(&connect, "b1.test"), answering);
+        let (opened, _other) = tokio::join!(open(&connect, "b1.test"), responding);
         let error = opened.err().unwrap().to_string();
         assert!(
             error.contains(expected) && error.contains("security.protocol"),
@@ -390,7 +391,7 @@ async fn what_does_not_speak_tls_is_told_so() {
 }
 
 #[tokio::test]
-async fn plain_spoken_to_a_tls_port_is_told_so() {
+async fn plaintext_to_a_tls_port_reports_a_tls_server() {
     let authority = authority();
     let server = authority
         .issue(&["b1.test"], Validity::Now)
@@ -403,32 +404,33 @@ async fn plain_spoken_to_a_tls_port_is_told_so() {
 }
 
 #[test]
-fn what_is_spoilt_on_the_way_is_tried_again_and_what_a_side_lacks_is_not() {
+fn corruption_is_retriable_and_certificate_errors_are_not() {
     use rustls::{AlertDescription, CertificateError, Error};
-    let found =
-        |error: Error| explain::later(io::Error::new(io::ErrorKind::InvalidData, error), None);
-    for passing in [
+    let found = |error: Error| {
+        explain::rustls_error(io::Error::new(io::ErrorKind::InvalidData, error), None)
+    };
+    for transient in [
         Error::DecryptError,
         Error::AlertReceived(AlertDescription::BadRecordMac),
         Error::AlertReceived(AlertDescription::InternalError),
     ] {
-        let error = found(passing);
+        let error = found(transient);
         assert!(!Refusal::is(&error), "{error}");
         assert!(error.to_string().starts_with("TLS: "), "{error}");
     }
-    for lasting in [
+    for permanent in [
         Error::InvalidCertificate(CertificateError::UnknownIssuer),
         Error::AlertReceived(AlertDescription::CertificateRequired),
     ] {
-        let error = found(lasting);
+        let error = found(permanent);
         assert!(Refusal::is(&error), "{error}");
     }
-    let other = explain::later(io::ErrorKind::ConnectionReset.into(), None);
+    let other = explain::rustls_error(io::ErrorKind::ConnectionReset.into(), None);
     assert_eq!(other.kind(), io::ErrorKind::ConnectionReset);
 }
 
 #[test]
-fn hosts_that_no_certificate_can_be_for_are_refused() {
+fn invalid_tls_server_names_are_rejected() {
     for host in ["", ".", "a b", "\u{fc}ber.test", "a..b", &"a".repeat(300)] {
         let error = server_name(host).unwrap_err();
         assert!(Refusal::is(&error), "{host}");

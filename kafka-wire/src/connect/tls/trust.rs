@@ -20,7 +20,7 @@ use super::{LOG_TARGET, TlsOptionsError};
 /// The certificates that a broker sent.
 pub(super) struct Presented<'a> {
     pub(super) leaf: &'a CertificateDer<'a>,
-    /// `None` if the leaf deviates from RFC 5280, which webpki may still tolerate.
+    /// The parsed leaf; `None` if it deviates from RFC 5280, which webpki may still tolerate.
     pub(super) parsed: Option<Certificate>,
     pub(super) intermediates: &'a [CertificateDer<'a>],
 }
@@ -195,7 +195,7 @@ impl Trust {
         })
     }
 
-    /// Matches by name only.
+    /// The trusted certificates whose subject is the issuer of `issued`. Signatures are not checked.
     fn issuers_of(&self, issued: &Certificate) -> impl Iterator<Item = &Certificate> {
         let trusted = self.certificates.iter().map(|(_, parsed)| parsed);
         trusted.filter(|trusted| trusted.subject() == issued.issuer())

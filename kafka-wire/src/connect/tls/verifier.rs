@@ -52,7 +52,8 @@ impl ServerCertVerifier for BrokerVerifier {
             return verify_tls12_signature(message, certificate, signed, &self.algorithms)
                 .map_err(handshake_error);
         }
-        // X.509 v1. rustls has no raw-key function for TLS 1.2, where one scheme covers several curves.
+        // The certificate is X.509 v1. rustls has no raw-key function for TLS 1.2, where one scheme covers several
+        // curves.
         let key = public_key(certificate)?;
         let key = RawPublicKeyEntity::try_from(&key).map_err(from_webpki)?;
         let schemes = self.algorithms.mapping.iter();

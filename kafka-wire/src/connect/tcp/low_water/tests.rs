@@ -10,21 +10,21 @@ use tokio::net::TcpListener;
 use super::*;
 
 #[test]
-fn a_read_waits_for_no_more_than_will_come() {
+fn the_mark_never_exceeds_the_bytes_certain_to_arrive() {
     for (room, expected) in [
         (0, 1),
         (1, 1),
         (READ_AHEAD, 1),
         (READ_AHEAD + 1, READ_AHEAD + 1),
-        (MOST, MOST),
-        (usize::MAX, MOST),
+        (MAX_MARK, MAX_MARK),
+        (usize::MAX, MAX_MARK),
     ] {
         assert_eq!(mark(room), expected, "{room}");
     }
 }
 
 sockopt_impl!(
-    /// The most that a sender may have on its way, whatever the buffer has room for.
+    /// `TCP_WINDOW_CLAMP`: the most bytes that the sender may have in flight, regardless of the buffer's size.
     WindowClamp,
     GetOnly,
     libc::IPPROTO_TCP,
@@ -32,16 +32,17 @@ sockopt_impl!(
     i32
 );
 
-/// Else a sender that waits for room for a whole segment would meet a reader that waits for that segment.
+/// With a higher mark, a sender that waits for room for a whole segment could deadlock with a reader that waits for
+/// that segment.
 #[tokio::test]
-async fn no_more_is_waited_for_than_half_of_what_may_be_on_its_way() {
+async fn the_mark_is_at_most_half_the_receive_window() {
     for receive_buffer in [None, Some(65_536)] {
         let (mut reader, _writer) = pair().await;
         let socket = SockRef::from(&reader.stream);
         if let Some(bytes) = receive_buffer {
             socket.set_recv_buffer_size(bytes).expect("an option");
         }
-        for room in [READ_AHEAD + 1, MOST, 100] {
+        for room in [READ_AHEAD + 1, MAX_MARK, 100] {
             let mut room = vec![0; room];
             let mut buf = ReadBuf::new(&mut room);
             let mut context = Context::from_waker(Waker::noop());
@@ -50,7 +51,7 @@ async fn no_more_is_waited_for_than_half_of_what_may_be_on_its_way() {
             let mark = LowWaterMark.get(&reader.stream).expect("an option") as usize;
             let window = WindowClamp.get(&reader.stream).expect("an option") as usize;
             let buffer = SockRef::from(&reader.stream).recv_buffer_size();
-            // half of a buffer is for what the kernel needs beside the data
+            // The kernel reserves half of the buffer for its own bookkeeping.
             let fits = buffer.expect("an option") / 2;
             assert!(
                 mark == 1 || 2 * mark <= window.min(fits),
@@ -76,8 +77,8 @@ impl Wake for Count {
     }
 }
 
-/// Waits until the kernel has so many bytes for the reader.
-async fn has_come(reader: &LowWater, bytes: usize) {
+/// Waits until the reader's socket holds `bytes` bytes.
+async fn wait_for_bytes(reader: &LowWater, bytes: usize) {
     let mut room = vec![MaybeUninit::uninit(); bytes];
     let socket = SockRef::from(&reader.stream);
     while socket.peek(&mut room).ok() != Some(bytes) {
@@ -85,33 +86,33 @@ async fn has_come(reader: &LowWater, bytes: usize) {
     }
 }
 
-/// Sees to it that all events until now were told.
-async fn events_are_told() {
+/// Makes Tokio dispatch all pending I/O events, by completing a read on another socket.
+async fn dispatch_io_events() {
     let (mut reader, mut writer) = pair().await;
     writer.write_all(b"x").await.expect("written");
     reader.read_u8().await.expect("read");
 }
 
 #[tokio::test]
-async fn the_reader_of_a_large_body_is_not_woken_for_each_piece() {
+async fn a_large_read_is_not_woken_for_each_segment() {
     const PIECE: usize = 20_000;
     let (mut reader, mut writer) = pair().await;
     let count = Arc::new(Count(AtomicUsize::new(0)));
     let waker = Waker::from(Arc::clone(&count));
-    let mut room = vec![0; MOST];
+    let mut room = vec![0; MAX_MARK];
     let mut buf = ReadBuf::new(&mut room);
     let polled = Pin::new(&mut reader).poll_read(&mut Context::from_waker(&waker), &mut buf);
     assert!(polled.is_pending());
 
     let mut written = 0;
-    while written + PIECE < MOST / 2 {
+    while written + PIECE < MAX_MARK / 2 {
         writer.write_all(&[7; PIECE]).await.expect("written");
         written += PIECE;
-        has_come(&reader, written).await;
-        events_are_told().await;
+        wait_for_bytes(&reader, written).await;
+        dispatch_io_events().await;
         assert_eq!(count.0.load(Ordering::SeqCst), 0, "at {written}");
     }
-    // the end wakes it, whatever is there
+    // End of stream wakes the reader even below the mark.
     drop(writer);
     while count.0.load(Ordering::SeqCst) == 0 {
         tokio::task::yield_now().await;
@@ -121,9 +122,9 @@ async fn the_reader_of_a_large_body_is_not_woken_for_each_piece() {
     assert_eq!(buf.filled().len(), written);
 }
 
-/// Every size of body between two heads, over a socket whose buffer is smaller than what is waited for.
+/// Alternates lengths and bodies of boundary sizes, also with a receive buffer smaller than `MAX_MARK`.
 #[tokio::test]
-async fn bodies_of_all_sizes_come_whole() {
+async fn bodies_of_all_sizes_are_read_completely() {
     for receive_buffer in [None, Some(65_536)] {
         let (mut reader, mut writer) = pair().await;
         if let Some(bytes) = receive_buffer {
@@ -135,10 +136,10 @@ async fn bodies_of_all_sizes_come_whole() {
             READ_AHEAD,
             READ_AHEAD + 1,
             100_000,
-            MOST - 1,
-            MOST,
-            MOST + 1,
-            3 * MOST + 17,
+            MAX_MARK - 1,
+            MAX_MARK,
+            MAX_MARK + 1,
+            3 * MAX_MARK + 17,
             5,
         ];
         let writing = async move {

@@ -84,7 +84,8 @@ mod tests {
 
     use super::*;
 
-    /// Expected: the ECDHE suites with AES-GCM or ChaCha20 in the output of `openssl ciphers LIST` (3.0), sorted and shortened.
+    /// The expected values are the ECDHE suites with AES-GCM or ChaCha20 in the output of `openssl ciphers LIST` (3.0),
+    /// sorted and shortened.
     #[test]
     fn lists_select_what_openssl_selects() {
         for (list, expected) in [
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_that_cannot_be_met_is_an_error() {
+    fn an_unsatisfiable_cipher_list_is_an_error() {
         for (list, part) in [("HIGH:@SECLEVEL=3", "@SECLEVEL=3"), ("HIHG", "HIHG")] {
             assert_eq!(select(list, DEFAULT_CIPHER_SUITES).unwrap_err(), part);
         }
