@@ -4,22 +4,22 @@ use bytes::Buf;
 
 use crate::{BatchError, BatchErrorKind};
 
-/// Bytes of an entry before the part that its length field counts: offset and length.
+/// The size of an entry's offset and length fields, which the length does not count.
 pub(crate) const LOG_OVERHEAD: usize = 12;
-/// Bytes of an entry that must be there to tell its magic.
+/// The size of an entry up to and including its magic byte.
 pub(crate) const UP_TO_MAGIC: usize = 17;
-/// Bytes of a v2 batch before its records.
+/// The size of a v2 batch's header.
 pub(crate) const V2_HEADER: usize = 61;
-/// First byte of a v2 batch that its CRC covers.
+/// The position of the first byte that a v2 batch's CRC covers.
 pub(crate) const V2_CRC_START: usize = 21;
-/// First byte of a message of magic 0 or 1 that its CRC covers: the magic.
+/// The position of the first byte that a v0 or v1 message's CRC covers, which is the magic byte.
 pub(crate) const LEGACY_CRC_START: usize = 16;
-/// Bytes of a message of magic 0 before the length of its key.
+/// The size of a v0 message before its key length.
 pub(crate) const V0_HEADER: usize = 18;
-/// Bytes of a message of magic 1 before the length of its key.
+/// The size of a v1 message before its key length.
 pub(crate) const V1_HEADER: usize = 26;
 
-/// Bytes of the lengths of key and value behind the header of a message of magic 0 or 1.
+/// The size of the key length and the value length in a v0 or v1 message.
 const KEY_AND_VALUE_LENGTH: usize = 8;
 
 pub(crate) const CODEC_MASK: u8 = 0b0000_0111;
@@ -28,24 +28,24 @@ const TRANSACTIONAL: u8 = 0b0001_0000;
 const CONTROL: u8 = 0b0010_0000;
 const DELETE_HORIZON: u8 = 0b0100_0000;
 
-/// The length field of the entry that `bytes` begins with: the bytes of it behind that field.
+/// Reads the length field of the entry at the start of `bytes`. It counts the bytes after that field.
 pub(crate) fn length_field(bytes: &[u8]) -> Option<i32> {
     let (_, rest) = bytes.split_at_checked(size_of::<i64>())?;
     rest.first_chunk().map(|length| i32::from_be_bytes(*length))
 }
 
-/// Compression codec of a batch (`compression.type` of a producer): bits 0 to 2 of its attributes.
+/// A batch's compression codec (the producer's `compression.type`), stored in bits 0 to 2 of its attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Compression {
     /// Not compressed.
     None,
-    /// gzip members.
+    /// One or more gzip members.
     Gzip,
     /// One bare snappy block, or an xerial stream of blocks.
     Snappy,
-    /// lz4 frames.
+    /// One or more lz4 frames.
     Lz4,
-    /// zstd frames; from magic 2 on (KIP-110).
+    /// One or more zstd frames; requires magic 2 (KIP-110).
     Zstd,
 }
 
@@ -107,10 +107,10 @@ impl fmt::Display for TimestampType {
     }
 }
 
-/// The fixed part of an entry of a `records` field: of a v2 batch, or of a message of magic 0 or 1.
+/// The header of one entry in a `records` field: a v2 batch, or a message of magic 0 or 1.
 ///
-/// Nothing in it is verified: the CRC is checked when the batch is decoded. It suffices to step over an entry: one that
-/// is aborted, a control batch, or already consumed.
+/// The header is unverified, since the CRC is checked only when the batch is decoded. It suffices to skip an aborted
+/// batch, a control batch, or one that was already consumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     base_offset: i64,
@@ -129,7 +129,7 @@ pub struct BatchHeader {
 }
 
 impl BatchHeader {
-    /// Reads the header of the entry that `bytes` begins with. The rest of the entry need not be there.
+    /// Reads the header of the entry at the start of `bytes`. The rest of the entry may be missing.
     ///
     /// # Errors
     /// [`BatchErrorKind::UnknownMagic`], [`BatchErrorKind::LengthTooSmall`], or [`BatchErrorKind::Truncated`] if
@@ -153,7 +153,7 @@ impl BatchHeader {
         let length = length_field(bytes).ok_or(truncated(UP_TO_MAGIC))?;
         at_least(length, V0_HEADER + KEY_AND_VALUE_LENGTH - LOG_OVERHEAD)?;
         let magic = *bytes.get(UP_TO_MAGIC - 1).ok_or(truncated(UP_TO_MAGIC))?;
-        let (header, behind) = match magic {
+        let (header, length_fields) = match magic {
             0 => (V0_HEADER, KEY_AND_VALUE_LENGTH),
             1 => (V1_HEADER, KEY_AND_VALUE_LENGTH),
             2 => (V2_HEADER, 0),
@@ -162,7 +162,7 @@ impl BatchHeader {
                 return Err(error(BatchErrorKind::UnknownMagic { found }));
             }
         };
-        at_least(length, header + behind - LOG_OVERHEAD)?;
+        at_least(length, header + length_fields - LOG_OVERHEAD)?;
         let fields = bytes.get(..header).ok_or(truncated(header))?;
         Ok(match magic {
             2 => Self::v2(fields),
@@ -170,7 +170,7 @@ impl BatchHeader {
         })
     }
 
-    /// If `bytes` starts with a whole v2 batch: its header, its bytes, and the bytes after it.
+    /// Splits a complete v2 batch off the start of `bytes`, and returns its header, its bytes and the remainder.
     #[inline(always)]
     pub(crate) fn split_v2(bytes: &[u8]) -> Option<(Self, &[u8], &[u8])> {
         let header = Self::v2(bytes.get(..V2_HEADER)?);
@@ -232,30 +232,32 @@ impl BatchHeader {
         }
     }
 
-    /// Offset of the first record that the batch was written with; compaction may have removed it. Of a message of
-    /// magic 0 or 1: its offset, which for a compressed one is that of its *last* record.
+    /// The offset of the batch's original first record, which compaction may have removed.
+    ///
+    /// For magic 0 or 1 this is the message's offset, which in a compressed message is that of its *last* record.
     pub fn base_offset(&self) -> i64 {
         self.base_offset
     }
 
-    /// Offset of the last record that the batch was written with, whether or not compaction left it there. Below the
-    /// base offset if a faulty producer wrote a negative `lastOffsetDelta`.
+    /// The offset of the batch's original last record, which compaction may have removed. It is below the base offset
+    /// if a faulty producer wrote a negative `lastOffsetDelta`.
     pub fn last_offset(&self) -> i64 {
         self.base_offset
             .saturating_add(i64::from(self.last_offset_delta))
     }
 
-    /// The offset to fetch after this entry: last offset + 1. Never the last record + 1, since compaction may have
-    /// removed records at the end, or all of them.
+    /// The offset to fetch after this entry: the last offset plus 1. The last record's offset cannot be used, because
+    /// compaction may have removed the last records, or all of them.
     pub fn next_offset(&self) -> i64 {
         self.last_offset().saturating_add(1)
     }
 
-    /// Whether all that it holds lies below `position` and was consumed already, so that it need not be decoded. A batch
-    /// with a negative `lastOffsetDelta` is so only if its base offset is: its records must not go missing silently.
+    /// Whether the whole entry lies below `position`, so that it need not be decoded. With a negative `lastOffsetDelta`
+    /// the base offset must be below `position` too, or records could be lost silently.
     ///
-    /// As unverified as the rest of the header. A broker sends such a batch only to somebody who moved on meanwhile; to
-    /// decode it all the same and begin at [`DecodedBatch::cursor_at`](crate::DecodedBatch::cursor_at) costs little.
+    /// The result is as unverified as the header. A consumer receives such a batch only if its position advanced during
+    /// the fetch, so it costs little to decode the batch anyway and start at
+    /// [`DecodedBatch::cursor_at`](crate::DecodedBatch::cursor_at).
     pub fn is_before(&self, position: i64) -> bool {
         self.last_offset().max(self.base_offset) < position
     }
@@ -265,19 +267,19 @@ impl BatchHeader {
         self.last_offset_delta
     }
 
-    /// Size of the whole entry in bytes, its offset and length fields included.
+    /// The size of the whole entry in bytes, including its offset and length fields.
     #[inline]
     pub fn size(&self) -> usize {
         usize::try_from(self.length).map_or(LOG_OVERHEAD, |length| LOG_OVERHEAD + length)
     }
 
-    /// Leader epoch under which a broker appended the batch; `None` if there is none (magic 0 and 1, or -1).
+    /// The leader epoch in which the broker appended the batch; `None` for magic 0 and 1, or if it is -1.
     #[inline]
     pub fn partition_leader_epoch(&self) -> Option<i32> {
         (self.partition_leader_epoch >= 0).then_some(self.partition_leader_epoch)
     }
 
-    /// Version of the entry's format: 0, 1 or 2.
+    /// The version of the entry's format: 0, 1 or 2.
     pub fn magic(&self) -> u8 {
         self.magic
     }
@@ -287,7 +289,7 @@ impl BatchHeader {
         self.crc
     }
 
-    /// The codec, if the attributes name one that exists and that entries of this magic can have.
+    /// The compression codec; `None` if its id is unknown or not allowed with this magic.
     pub fn compression(&self) -> Option<Compression> {
         match Compression::from_id(self.codec_id()) {
             Some(Compression::Zstd) if self.magic < 2 => None,
@@ -295,12 +297,12 @@ impl BatchHeader {
         }
     }
 
-    /// Bits 0 to 2 of the attributes, as they are.
+    /// The raw codec id: bits 0 to 2 of the attributes.
     pub fn codec_id(&self) -> u8 {
         self.attributes & CODEC_MASK
     }
 
-    /// Whose clock the timestamps are from.
+    /// Whether the producer or the broker set the timestamps.
     #[inline]
     pub fn timestamp_type(&self) -> TimestampType {
         if self.magic == 0 {
@@ -312,19 +314,19 @@ impl BatchHeader {
         }
     }
 
-    /// The timestamp from which the records' deltas count, in ms, as stored; -1 if there is none.
+    /// The stored base of the records' timestamp deltas, in milliseconds; -1 if there is none.
     pub fn base_timestamp(&self) -> i64 {
         self.base_timestamp
     }
 
-    /// The largest timestamp of the batch in ms, or under LogAppendTime the one of every record; -1 if there is none.
-    /// Of a message of magic 1: its timestamp.
+    /// The batch's largest timestamp in milliseconds; -1 if there is none. Under LogAppendTime it applies to every
+    /// record. For magic 1 it is the message's timestamp.
     pub fn max_timestamp(&self) -> i64 {
         self.max_timestamp
     }
 
-    /// The time in ms from which the cleaner may remove tombstones and markers of this batch, if it is set (KIP-534).
-    /// It then stands where the base timestamp was.
+    /// The time in milliseconds after which the log cleaner may remove this batch's tombstones and markers, if set
+    /// (KIP-534). It is stored in the base timestamp field.
     pub fn delete_horizon(&self) -> Option<i64> {
         (self.magic == 2 && self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
@@ -334,13 +336,13 @@ impl BatchHeader {
         self.magic == 2 && self.attributes & TRANSACTIONAL != 0
     }
 
-    /// Whether the batch carries a control record, such as the end of a transaction; never given to an application.
+    /// Whether the batch holds a control record, such as a transaction marker. Such records are never delivered.
     #[inline]
     pub fn is_control(&self) -> bool {
         self.magic == 2 && self.attributes & CONTROL != 0
     }
 
-    /// The idempotent or transactional producer, if there is one (KIP-98).
+    /// The id of the idempotent or transactional producer, if any (KIP-98).
     pub fn producer_id(&self) -> Option<i64> {
         (self.producer_id >= 0).then_some(self.producer_id)
     }
@@ -350,13 +352,13 @@ impl BatchHeader {
         self.producer_epoch
     }
 
-    /// The sequence number of the first record, -1 without one; 0 comes after 2^31 - 1.
+    /// The sequence number of the first record, or -1. It wraps to 0 after 2^31 - 1.
     pub fn base_sequence(&self) -> i32 {
         self.base_sequence
     }
 
-    /// The record count as it is stored: unverified, may be negative. `None` for magic 0 and 1, where a compressed
-    /// message does not say how many are in it.
+    /// The stored record count, which is unverified and may be negative. `None` for magic 0 and 1, whose compressed
+    /// messages have no count.
     #[inline]
     pub fn record_count(&self) -> Option<i32> {
         (self.magic == 2).then_some(self.record_count)

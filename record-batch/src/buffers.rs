@@ -1,21 +1,21 @@
 use bytes::Bytes;
 
-/// Where the buffers for decompressed batches come from and go to, so that whoever decodes can recycle them and charge
-/// them to a budget (KIP-81).
+/// Supplies the buffers for decompressed batches, so that the caller can recycle them and charge them to a memory
+/// budget (KIP-81).
 ///
-/// The decoder takes one vector for each compressed batch, fills it, and has it sealed; nothing is taken for a batch
-/// that is not compressed.
+/// For each compressed batch the decoder calls [`take`](Self::take), fills the vector, and calls [`seal`](Self::seal).
+/// An uncompressed batch needs no buffer.
 pub trait Buffers {
-    /// A vector with about `capacity` bytes of room: a guess, the decoder grows it as needed up to its cap.
+    /// Returns a vector with room for about `capacity` bytes. That is an estimate: the decoder grows the vector as
+    /// needed, up to its cap.
     ///
-    /// Its contents do not matter. Hand over a recycled one as it is: clearing it would cost the decoder to
-    /// initialise it again.
+    /// The contents are ignored. Do not clear a recycled vector, or the decoder must initialize it again.
     fn take(&mut self, capacity: usize) -> Vec<u8>;
 
-    /// Makes a filled vector immutable. What it occupies is its capacity.
+    /// Makes a filled vector immutable. Its memory cost is its capacity, not its length.
     fn seal(&mut self, filled: Vec<u8>) -> Bytes;
 
-    /// Takes back a vector that was not needed, since the batch is corrupt.
+    /// Takes back a vector that was not sealed, for example because the batch is corrupt.
     fn give_back(&mut self, unused: Vec<u8>) {
         drop(unused);
     }

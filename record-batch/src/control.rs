@@ -2,7 +2,7 @@ use bytes::Buf;
 
 use crate::{BatchError, BatchErrorKind, DecodedBatch, RecordProblem};
 
-/// What a control record says.
+/// The type of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ControlType {
@@ -20,7 +20,7 @@ pub enum ControlType {
     KRaftVersion,
     /// The voters of the quorum (KIP-853).
     KRaftVoters,
-    /// A type that this crate does not know; to be ignored.
+    /// A type that this crate does not know, and that callers should ignore.
     Unknown(i16),
 }
 
@@ -40,11 +40,11 @@ impl ControlType {
 }
 
 impl DecodedBatch {
-    /// What the record of a control batch says. `None` if this is no control batch, or one without a record, which is
+    /// The type of this batch's control record. `None` for a data batch, and for an empty control batch, which is
     /// legal.
     ///
     /// # Errors
-    /// [`RecordProblem::ControlKey`] if its key is not one of a control record.
+    /// [`RecordProblem::ControlKey`] if the record's key is not a valid control key.
     pub fn control_type(&self) -> Result<Option<ControlType>, BatchError> {
         if !self.header().is_control() {
             return Ok(None);

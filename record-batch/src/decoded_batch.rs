@@ -5,16 +5,16 @@ use bytes::Bytes;
 use crate::marks::Marks;
 use crate::{BatchHeader, Headers, Record, TimestampType, legacy, v2};
 
-/// A batch that was checked and decompressed; iterating over its records cannot fail.
+/// A validated and decompressed batch. Iterating over its records cannot fail.
 ///
-/// It holds the bytes that its records borrow: a slice of the response if the batch was not compressed, a buffer of its
-/// own otherwise. Cloning it copies no record.
+/// It holds the bytes that its records borrow: a slice of the response if the batch was uncompressed, and otherwise its
+/// own buffer. Cloning it copies no record.
 #[derive(Clone, Debug)]
 pub struct DecodedBatch {
     header: BatchHeader,
     bytes: Bytes,
     count: u32,
-    /// What a record's offset counts from.
+    /// The offset to which each record's stored offset is relative.
     base: i64,
     last_offset: i64,
     verified: bool,
@@ -56,44 +56,44 @@ impl DecodedBatch {
         }
     }
 
-    /// The header of the entry it was decoded from.
+    /// The header of the entry that this batch was decoded from.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// Number of its records. 0 is legal: compaction may leave an empty batch.
+    /// The number of records. It may be 0, since compaction can leave an empty batch.
     pub fn len(&self) -> usize {
         self.count as usize
     }
 
-    /// Whether it has no records.
+    /// Whether the batch has no records.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// The last offset that it covers, which need not be that of its last record.
+    /// The last offset that the batch covers, which need not be that of its last record.
     pub fn last_offset(&self) -> i64 {
         self.last_offset
     }
 
-    /// The position behind it: last offset + 1.
+    /// The offset after the batch: the last offset plus 1.
     pub fn next_offset(&self) -> i64 {
         self.last_offset.saturating_add(1)
     }
 
-    /// Whether its CRC was checked.
+    /// Whether the batch's CRC was checked.
     pub fn is_verified(&self) -> bool {
         self.verified
     }
 
-    /// The bytes of its records, decompressed. Dropping all clones of them, of this batch, and of what was made from
-    /// it by [`bytes_of`](Self::bytes_of), releases the buffer.
+    /// The decompressed bytes of the records. The buffer is released when all clones of these bytes, of this batch and
+    /// of slices from [`bytes_of`](Self::bytes_of) are dropped.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// Shares a part of a record of this batch, such as its value, instead of copying it. The part keeps the buffer
-    /// of the whole batch in memory, or of the whole response if the batch was not compressed.
+    /// Shares a part of one of this batch's records, such as its value, without copying it. The result keeps the whole
+    /// batch's buffer in memory, or the whole response if the batch was uncompressed.
     ///
     /// `None` if `part` is not from this batch.
     pub fn bytes_of(&self, part: &[u8]) -> Option<Bytes> {
@@ -107,14 +107,12 @@ impl DecodedBatch {
         self.records_from(RecordCursor::default())
     }
 
-    /// Iterates over the records from `cursor` on, which must be from this batch; with one of another batch it is
-    /// unspecified which records come.
+    /// Iterates over the records from `cursor` on. With a cursor from another batch, the result is unspecified.
     pub fn records_from(&self, cursor: RecordCursor) -> Records<'_> {
         self.records_between(cursor, self.end())
     }
 
-    /// Iterates over the records from the cursor `from` on and before the cursor `to`; see
-    /// [`records_from`](Self::records_from).
+    /// Iterates over the records between the cursors `from` and `to`; see [`records_from`](Self::records_from).
     pub fn records_between(&self, from: RecordCursor, to: RecordCursor) -> Records<'_> {
         Records {
             at: from.at as usize,
@@ -125,14 +123,14 @@ impl DecodedBatch {
         }
     }
 
-    /// The cursor behind all records.
+    /// The cursor after the last record.
     pub fn end(&self) -> RecordCursor {
-        // at most u32::MAX bytes, Decoder sees to it
+        // `Decoder` limits a batch to `u32::MAX` bytes.
         RecordCursor::new(self.bytes.len() as u32, self.count)
     }
 
-    /// The cursor behind `count` records from `cursor` on, which must be from this batch; [`end`](Self::end) if there are
-    /// fewer. In a batch of magic 2 it takes a walk over 32 of its records at most, or an eighth of them.
+    /// The cursor `count` records after `cursor`, which must be from this batch; [`end`](Self::end) if fewer remain. In
+    /// a v2 batch this parses at most 32 records or an eighth of the batch, whichever is more.
     pub fn cursor_after(&self, cursor: RecordCursor, count: usize) -> RecordCursor {
         let index = cursor.index().saturating_add(count);
         if index >= self.len() {
@@ -149,8 +147,8 @@ impl DecodedBatch {
         records.cursor()
     }
 
-    /// The cursor of the first record whose offset is not below `offset`: a broker sends the whole batch that contains
-    /// the offset asked for.
+    /// The cursor of the first record at or after `offset`. A broker sends the whole batch that contains the fetch
+    /// offset, so the consumer must skip the records before it.
     pub fn cursor_at(&self, offset: i64) -> RecordCursor {
         let mut records = self.records();
         loop {
@@ -163,8 +161,8 @@ impl DecodedBatch {
     }
 }
 
-/// A place between the records of a batch: where to go on after some of them were handed out. A plain value, of use
-/// only with the batch it is from. The default is before the first record.
+/// A position between the records of a batch, at which iteration can resume. It is a plain value that is valid only for
+/// its own batch. The default is before the first record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RecordCursor {
     at: u32,
@@ -176,19 +174,19 @@ impl RecordCursor {
         Self { at, index }
     }
 
-    /// Number of records before it.
+    /// The number of records before the cursor.
     pub fn index(&self) -> usize {
         self.index as usize
     }
 
-    /// Bytes of the records before it, decompressed.
+    /// The decompressed size of the records before the cursor.
     pub fn bytes(&self) -> usize {
         self.at as usize
     }
 }
 
-/// Iterates over the records of a batch; see [`DecodedBatch::records`]. [`cursor`](Self::cursor) tells at any time
-/// where to go on.
+/// Iterates over the records of a batch; see [`DecodedBatch::records`]. [`cursor`](Self::cursor) returns the position
+/// at which to resume.
 #[derive(Clone, Debug)]
 pub struct Records<'a> {
     bytes: &'a [u8],
@@ -223,11 +221,11 @@ impl<'a> Records<'a> {
         }
     }
 
-    /// The next record of magic 0 or 1, and where the one after it begins. Out of line, so that the walk over magic 2
-    /// stays small enough to become part of the caller's loop.
+    /// Parses the next record of magic 0 or 1, and returns it with the position of the one after it. Not inlined, so
+    /// that the v2 path stays small enough to be inlined into the caller's loop.
     #[inline(never)]
     fn message(&self) -> Option<(Record<'a>, usize)> {
-        // cannot fail: the batch was validated
+        // Parsing cannot fail, because the batch was validated.
         let (fields, next) = legacy::fields(self.bytes, self.at, self.magic).ok()?;
         let record = Record {
             offset: self.base.wrapping_add(fields.offset),
@@ -241,10 +239,10 @@ impl<'a> Records<'a> {
         Some((record, next))
     }
 
-    /// Where it stands: before the record that comes next.
+    /// The position before the next record.
     pub fn cursor(&self) -> RecordCursor {
         RecordCursor {
-            // a batch has at most u32::MAX bytes, Decoder sees to it
+            // `Decoder` limits a batch to `u32::MAX` bytes.
             at: self.at as u32,
             index: self.index,
         }
@@ -265,7 +263,7 @@ impl<'a> Iterator for Records<'a> {
             self.index += 1;
             return Some(record);
         }
-        // cannot fail: the batch was validated
+        // Parsing cannot fail, because the batch was validated.
         let (fields, next) = v2::fields(self.bytes, self.at).ok()?;
         self.at = next;
         self.index += 1;

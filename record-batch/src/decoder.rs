@@ -14,14 +14,14 @@ use crate::{
 /// How batches are decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DecodeOptions {
-    /// Whether the CRC of each batch, and of each message of magic 0 and 1, is checked: `check.crcs`. On by default.
+    /// `check.crcs`: whether to check the CRC of each batch, and of each message of magic 0 or 1. On by default.
     pub check_crcs: bool,
 
-    /// The most bytes that one batch may have after decompression; a batch that gives more is an error
-    /// ([`BatchErrorKind::TooLarge`]). 64 MiB by default; values above 4 GiB - 1 count as that.
+    /// The cap on one batch's decompressed size; a larger batch fails with [`BatchErrorKind::TooLarge`]. The default is
+    /// 64 MiB, and values above 4 GiB - 1 are treated as that.
     ///
-    /// A batch that is not compressed is as large as it is, and not subject to it. While a buffer grows, an allocator
-    /// that cannot do so in place needs up to twice the cap for a moment.
+    /// Uncompressed batches are exempt. An allocator that cannot grow a buffer in place briefly needs up to twice the
+    /// cap.
     pub max_decompressed_bytes: usize,
 }
 
@@ -34,12 +34,12 @@ impl Default for DecodeOptions {
     }
 }
 
-/// Decodes the batches of a `records` field, one at a time. Keep it: it holds the contexts of the codecs, which are
-/// expensive to make.
+/// Decodes the batches of a `records` field, one at a time. Reuse it, because its codec contexts are expensive to
+/// create.
 pub struct Decoder {
     options: DecodeOptions,
     codecs: Codecs,
-    /// One decompressed batch on its way into a run.
+    /// Holds one decompressed batch until it is copied into a run.
     scratch: Vec<u8>,
 }
 
@@ -52,7 +52,7 @@ impl fmt::Debug for Decoder {
 }
 
 impl Decoder {
-    /// A decoder with nothing allocated yet.
+    /// Creates a decoder without allocating.
     pub fn new(options: DecodeOptions) -> Self {
         Self {
             options,
@@ -61,7 +61,7 @@ impl Decoder {
         }
     }
 
-    /// The options it was made with.
+    /// The decoder's options.
     pub fn options(&self) -> DecodeOptions {
         self.options
     }
@@ -69,15 +69,15 @@ impl Decoder {
     /// Checks the CRC of an entry, decompresses it, and checks each of its records. `entry` must come from
     /// [`entries`](crate::entries) over `records`.
     ///
-    /// A batch that is not compressed is not copied: its records borrow `records`. For one that is, a vector is taken
-    /// from `buffers`, and sealed or, with an error, given back. All memory that is used is bounded by the cap of the
-    /// options, whatever the entry claims.
+    /// An uncompressed batch is not copied: its records borrow `records`. A compressed batch takes a vector from
+    /// `buffers`, which is sealed on success and returned on an error. The options' cap bounds the memory used,
+    /// whatever sizes the entry declares.
     ///
-    /// All or nothing: an error of one record of a batch, or of one message in a compressed message of magic 0 or 1, is
-    /// an error of the whole entry. Messages of magic 0 or 1 that are not compressed are entries of their own.
+    /// One invalid record in a batch, or one invalid message inside a compressed message of magic 0 or 1, fails the
+    /// whole entry. Uncompressed messages of magic 0 or 1 are separate entries.
     ///
     /// # Errors
-    /// What is wrong with the entry, with the offsets that it claims. The entries before and after it are not affected.
+    /// The entry is invalid; the error has the cause and the entry's declared offsets. Other entries are not affected.
     pub fn decode(
         &mut self,
         records: &Bytes,
@@ -156,7 +156,7 @@ impl Decoder {
         Ok(DecodedBatch::legacy(*header, messages, &found, verified))
     }
 
-    /// Decompresses into a buffer and lets `validate` see it before it is sealed.
+    /// Decompresses into a buffer, and seals it if `validate` accepts the contents.
     fn decompress<T>(
         &mut self,
         codec: Compression,
@@ -165,7 +165,7 @@ impl Decoder {
         buffers: &mut dyn Buffers,
         validate: impl FnOnce(&[u8]) -> Result<T, BatchErrorKind>,
     ) -> Result<(Bytes, T), BatchErrorKind> {
-        // positions in a batch are kept in 32 bits
+        // Cursors store byte positions in 32 bits.
         let cap = self.options.max_decompressed_bytes.min(u32::MAX as usize);
         let checksum = match header.magic() {
             0 => HeaderChecksum::Ignore,

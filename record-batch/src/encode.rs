@@ -109,7 +109,7 @@ fn put_nullable(buffer: &mut Vec<u8>, bytes: Option<&[u8]>) {
     }
 }
 
-/// Zigzag, seven bits a byte, least significant first.
+/// Appends a zigzag varint: seven bits per byte, least significant first.
 fn put_varint(buffer: &mut Vec<u8>, value: i64) {
     let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
     while rest >= 0x80 {

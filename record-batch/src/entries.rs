@@ -3,7 +3,7 @@ use std::ops::Range;
 use crate::batch_header::{LOG_OVERHEAD, length_field};
 use crate::{BatchError, BatchErrorKind, BatchHeader};
 
-/// One entry of a `records` field, whole: a v2 batch, or a message of magic 0 or 1.
+/// One complete entry of a `records` field: a v2 batch, or a message of magic 0 or 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
     start: usize,
@@ -11,23 +11,23 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Its header, unverified.
+    /// The entry's unverified header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
 
-    /// Where it stands in the `records` field, in bytes.
+    /// The entry's byte range in the `records` field.
     pub fn range(&self) -> Range<usize> {
         self.start..self.start + self.header.size()
     }
 }
 
-/// The beginning of an entry at the end of a `records` field: a broker cuts at its size limit, not between entries.
+/// A truncated entry at the end of a `records` field. A broker cuts the field at its size limit, not between entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tail {
-    /// Bytes of it that are there, at least 1.
+    /// The number of bytes present, at least 1.
     pub present: usize,
-    /// Bytes that the whole entry has, if enough is there to tell. A claim, and unverified.
+    /// The declared size of the whole entry, if its length field is present. It is unverified.
     pub needed: Option<usize>,
 }
 
@@ -42,12 +42,12 @@ pub struct Entries<'a> {
 
 /// Walks over the entries of the `records` field of one partition in a Fetch response. Versions may be mixed.
 ///
-/// Only headers are read: no CRC, no decompression. A cut entry at the end of the bytes ends the walk without an error
-/// ([`Entries::tail`]); an entry that cannot be right gives an error and ends the walk too, since what comes behind it
-/// cannot be found.
+/// Only headers are read, without CRC checks or decompression. A truncated last entry ends the iteration without an
+/// error ([`Entries::tail`]). An invalid header yields an error and also ends it, because the next entry cannot be
+/// located.
 ///
 /// ```
-/// // the 8 bytes that are here could be the beginning of a batch
+/// // These 8 bytes could be the start of a batch.
 /// let mut walk = record_batch::entries(&[0; 8]);
 /// assert!(walk.next().is_none());
 /// assert_eq!(walk.tail().map(|tail| tail.present), Some(8));
@@ -62,12 +62,12 @@ pub fn entries(records: &[u8]) -> Entries<'_> {
 }
 
 impl Entries<'_> {
-    /// Bytes of whole entries walked over so far.
+    /// The total size of the complete entries returned so far.
     pub fn position(&self) -> usize {
         self.at
     }
 
-    /// The cut entry behind the last whole one. Known when the walk has ended.
+    /// The truncated entry after the last complete one. It is known only after the iteration has ended.
     pub fn tail(&self) -> Option<Tail> {
         self.tail
     }

@@ -2,8 +2,7 @@ use std::fmt;
 
 use crate::{BatchHeader, Compression};
 
-/// An entry of a `records` field that cannot be read: which offsets it covers, what is wrong, and whether the offsets
-/// can be relied on.
+/// An unreadable entry of a `records` field: its offsets, the cause, and whether the offsets are reliable.
 ///
 /// The caller adds the topic and partition. The error repeats until the application seeks to [`step_over`](Self::step_over).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,7 +16,7 @@ pub struct BatchError {
 }
 
 impl BatchError {
-    /// An error of an entry whose header could not be read beyond its first field.
+    /// Creates the error for an entry whose header is unreadable after its offset.
     pub(crate) fn entry(base_offset: i64, kind: BatchErrorKind) -> Self {
         Self {
             base_offset,
@@ -27,7 +26,7 @@ impl BatchError {
         }
     }
 
-    /// An error of an entry with a header; `verified` if its CRC was checked and is right.
+    /// Creates the error for an entry with a readable header. `verified` is whether its CRC was checked and matched.
     pub(crate) fn batch(header: &BatchHeader, verified: bool, kind: BatchErrorKind) -> Self {
         Self {
             base_offset: header.base_offset(),
@@ -37,26 +36,27 @@ impl BatchError {
         }
     }
 
-    /// The first offset that the entry claims: the base offset of a batch, the offset of a message of magic 0 or 1
-    /// (which, for a compressed one, is the offset of its *last* record).
+    /// The entry's declared base offset. For magic 0 or 1 this is the message's offset, which in a compressed message
+    /// is that of its *last* record.
     pub fn base_offset(&self) -> i64 {
         self.base_offset
     }
 
-    /// The last offset that the entry claims; `None` if its header is unreadable.
+    /// The entry's declared last offset; `None` if its header is unreadable.
     pub fn last_offset(&self) -> Option<i64> {
         self.last_offset
     }
 
-    /// Whether a CRC verifies the offsets. False if the CRC is wrong, was not checked, or does not cover them
-    /// (the base offset is never under it; what is wrong there would show as a gap or an overlap).
+    /// Whether a CRC verifies the offsets. False if the CRC is wrong, was not checked, or does not cover them. The base
+    /// offset is never covered; corruption there would appear as a gap or an overlap.
     pub fn offsets_verified(&self) -> bool {
         self.verified
     }
 
     /// The offset after the entry, to which the application may seek to skip it; `None` if the header is unreadable.
+    #[doc(alias = "next_offset")]
     pub fn step_over(&self) -> Option<i64> {
-        // a negative lastOffsetDelta must not lead back into the batch
+        // A negative `lastOffsetDelta` must not lead back into the batch.
         self.last_offset
             .map(|last| last.max(self.base_offset).saturating_add(1))
     }
@@ -99,7 +99,7 @@ impl fmt::Display for Advice<'_> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BatchErrorKind {
-    /// The magic byte is none of 0, 1 and 2.
+    /// The magic byte is not 0, 1 or 2.
     #[error("unknown magic {found}, expected 0, 1 or 2")]
     UnknownMagic {
         /// The magic byte found.
@@ -115,23 +115,23 @@ pub enum BatchErrorKind {
         smallest: i32,
     },
 
-    /// Fewer bytes than the entry's length field says where a whole entry is needed.
+    /// The entry is shorter than its length field declares, and a complete entry is required.
     #[error("{needed} bytes needed, {present} present")]
     Truncated {
-        /// Size of the whole entry in bytes.
+        /// The size of the whole entry in bytes.
         needed: usize,
-        /// Bytes available.
+        /// The number of bytes available.
         present: usize,
     },
 
-    /// More bytes than one batch where exactly one is needed.
+    /// The input continues after the batch, and exactly one batch is required.
     #[error("{extra} trailing bytes after the batch")]
     MoreThanOneBatch {
-        /// Bytes after the first batch.
+        /// The number of bytes after the first batch.
         extra: usize,
     },
 
-    /// The stored checksum is not that of the bytes.
+    /// The stored checksum does not match the bytes.
     #[error("computed CRC {computed:#010x} does not match stored CRC {stored:#010x}")]
     WrongCrc {
         /// The checksum in the header.
@@ -140,7 +140,7 @@ pub enum BatchErrorKind {
         computed: u32,
     },
 
-    /// The codec in the attributes is not one that this magic can have.
+    /// The codec id is unknown, or not allowed with this magic.
     #[error("codec {codec} is not known in entries of magic {magic}")]
     UnknownCompression {
         /// The number in bits 0 to 2 of the attributes.
@@ -154,20 +154,21 @@ pub enum BatchErrorKind {
     ImpossibleRecordCount {
         /// The record count in the header.
         count: i32,
-        /// Bytes of records, after decompression.
+        /// The decompressed size of the records.
         bytes: usize,
-        /// The most records that these can hold.
+        /// The most records that fit into that size.
         most: usize,
     },
 
-    /// The last offset is beyond the range of offsets.
+    /// The last offset overflows an `i64`.
     #[error("lastOffsetDelta {last_offset_delta} overflows the offset")]
     OffsetOverflow {
         /// The last offset delta in the header.
         last_offset_delta: i32,
     },
 
-    /// A produced batch whose record count does not agree with its last offset delta.
+    /// A produced batch's record count does not match its last offset delta.
+    #[doc(alias = "RecordCountMismatch")]
     #[error("record count is {count}, lastOffsetDelta {last_offset_delta}")]
     CountAgainstOffsets {
         /// The record count in the header.
@@ -176,12 +177,12 @@ pub enum BatchErrorKind {
         last_offset_delta: i32,
     },
 
-    /// The compressed bytes are not what their codec writes.
+    /// The compressed bytes are invalid for their codec.
     #[error("cannot decompress {codec}: {reason}")]
     Decompression {
         /// The codec.
         codec: Compression,
-        /// What the codec found.
+        /// The codec's error message.
         reason: String,
     },
 
@@ -199,16 +200,16 @@ pub enum BatchErrorKind {
     /// A record does not parse.
     #[error("record {index} of the batch: {problem}")]
     InvalidRecord {
-        /// Which record of the batch, from 0.
+        /// The record's index in the batch, from 0.
         index: usize,
-        /// What is wrong with it.
+        /// What is wrong with the record.
         problem: RecordProblem,
     },
 
     /// Bytes are left after the last record.
     #[error("{left} trailing bytes after the last of {count} records")]
     BytesLeft {
-        /// Number of bytes.
+        /// The number of trailing bytes.
         left: usize,
         /// The record count in the header.
         count: i32,
@@ -239,53 +240,53 @@ impl BatchErrorKind {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordProblem {
-    /// A varint is longer than its type allows, or its bytes end before it does.
+    /// A varint is truncated, or longer than its type allows.
     #[error("{field}: not a varint")]
     Varint {
         /// The field.
         field: &'static str,
     },
 
-    /// A length is negative where none may be, or longer than what is left.
+    /// A length is negative where that is not allowed, or exceeds the remaining bytes.
     #[error("{field}: {length} bytes claimed, {left} left")]
     Length {
         /// The field.
         field: &'static str,
-        /// The length that it claims.
+        /// The declared length.
         length: i64,
-        /// Bytes left for it.
+        /// The remaining bytes.
         left: usize,
     },
 
     /// The header count is negative, or more than the bytes can hold.
     #[error("{count} headers claimed in {left} bytes")]
     HeaderCount {
-        /// The count.
+        /// The declared header count.
         count: i32,
-        /// Bytes left for them.
+        /// The remaining bytes.
         left: usize,
     },
 
-    /// The record's fields end before its length does.
+    /// The record's fields are shorter than its declared length.
     #[error("{left} trailing bytes after the last field")]
     BytesLeft {
-        /// Number of bytes.
+        /// The number of trailing bytes.
         left: usize,
     },
 
-    /// Offsets within a batch must rise and lie between its base and its last offset: the position of a consumer
-    /// would be ambiguous otherwise.
+    /// A record's offset does not increase, or lies outside the batch's base and last offsets. The consumer's position
+    /// would be ambiguous.
     #[error("offset {offset} is not between {least} and {most}")]
     Offset {
         /// The record's offset.
         offset: i64,
-        /// The smallest that may stand here: the offset before it plus one, or the base offset.
+        /// The smallest valid offset: the previous record's plus one, or the base offset.
         least: i64,
         /// The last offset of the batch.
         most: i64,
     },
 
-    /// The magic of a message in a compressed one is not that of its wrapper.
+    /// A message inside a compressed wrapper has a different magic from the wrapper.
     #[error("magic {found} in a wrapper of magic {wrapper}")]
     InnerMagic {
         /// The magic of the inner message.
@@ -294,14 +295,14 @@ pub enum RecordProblem {
         wrapper: u8,
     },
 
-    /// A message in a compressed one is compressed again.
+    /// A message inside a compressed wrapper is itself compressed.
     #[error("nested compression with codec {codec}")]
     NestedCompression {
         /// The codec of the inner message.
         codec: u8,
     },
 
-    /// The stored checksum of a message of magic 0 or 1 is not that of its bytes.
+    /// The stored checksum of a message of magic 0 or 1 does not match its bytes.
     #[error("computed CRC {computed:#010x} does not match stored CRC {stored:#010x}")]
     WrongCrc {
         /// The checksum in the message.
@@ -313,11 +314,11 @@ pub enum RecordProblem {
     /// The key of a control record is shorter than 4 bytes, or its version is negative.
     #[error("invalid control record key of {length} bytes")]
     ControlKey {
-        /// Length of the key.
+        /// The length of the key.
         length: usize,
     },
 
-    /// A compressed message without messages in it.
+    /// A compressed wrapper contains no messages.
     #[error("empty compressed message set")]
     EmptyWrapper,
 }

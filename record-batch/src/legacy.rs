@@ -1,5 +1,4 @@
-//! Messages of magic 0 and 1 (KIP-32), alone or in a compressed wrapper: where their fields are, and whether they are
-//! what they claim to be.
+//! Parses and validates messages of magic 0 and 1 (KIP-32), alone or in a compressed wrapper.
 
 use bytes::Buf;
 
@@ -8,7 +7,7 @@ use crate::batch_header::{
 };
 use crate::{BatchErrorKind, BatchHeader, RecordProblem, crc};
 
-/// The fields of one message, as they stand in it.
+/// The fields of one message, as stored.
 pub(crate) struct Fields<'a> {
     pub(crate) offset: i64,
     pub(crate) timestamp: i64,
@@ -16,7 +15,7 @@ pub(crate) struct Fields<'a> {
     pub(crate) value: Option<&'a [u8]>,
 }
 
-/// Finds the fields of the message that begins at byte `at`, and the byte at which the next one begins.
+/// Parses the message at byte `at`, and also returns the position of the next one.
 pub(crate) fn fields(
     messages: &[u8],
     at: usize,
@@ -71,7 +70,7 @@ fn message(messages: &[u8], at: usize) -> Result<&[u8], RecordProblem> {
         })
 }
 
-/// Reads a length of 4 bytes and as many bytes; `None` is the length -1.
+/// Reads a four-byte length and that many bytes; `None` for the length -1.
 fn sized<'a>(rest: &mut &'a [u8], field: &'static str) -> Result<Option<&'a [u8]>, RecordProblem> {
     let left = rest.len();
     let (length, bytes) = rest.split_first_chunk().ok_or(RecordProblem::Length {
@@ -96,18 +95,19 @@ fn sized<'a>(rest: &mut &'a [u8], field: &'static str) -> Result<Option<&'a [u8]
     Ok(Some(taken))
 }
 
-/// The messages in a wrapper.
+/// A summary of the validated messages in a wrapper.
 pub(crate) struct Messages {
     pub(crate) count: u32,
-    /// What to add to the offset of a message to get that of its record.
+    /// The amount to add to a message's stored offset to make it absolute.
     pub(crate) base: i64,
     pub(crate) last_offset: i64,
 }
 
-/// Checks all messages that were compressed into the value of a wrapper, so that reading them afterwards cannot fail.
+/// Validates all messages in a wrapper's decompressed value, so that reading them later cannot fail.
 ///
-/// Offsets in a wrapper of magic 1 count from the first message written into it, and the wrapper has the absolute
-/// offset of the last one (KIP-31). Some producers leave the wrapper at 0: what is in it then counts from 0.
+/// In a wrapper of magic 1, offsets are relative to the first message originally written, and the wrapper has the last
+/// message's absolute offset (KIP-31). Some producers leave the wrapper's offset at 0; the inner offsets are then used
+/// as they are.
 pub(crate) fn validate(
     messages: &[u8],
     wrapper: &BatchHeader,
@@ -142,7 +142,7 @@ pub(crate) fn validate(
         return Err(invalid(0, RecordProblem::EmptyWrapper));
     };
     let relative = wrapper.magic() == 1 && most != 0;
-    // both are at least 0, and so is `last`
+    // The inner offsets increase from at least 0, so `last` is not negative.
     let base = if relative {
         most.saturating_sub(last)
     } else {
@@ -163,7 +163,7 @@ pub(crate) fn validate(
     })
 }
 
-/// Checks the message at byte `at`; returns its offset, as it stands there, and where the next one begins.
+/// Validates the message at byte `at`. Returns its stored offset and the position of the next message.
 fn check(
     messages: &[u8],
     at: usize,

@@ -1,30 +1,32 @@
 use crate::RecordCursor;
 
-/// How many places of a batch are kept.
-const PLACES: usize = 8;
-/// A walk over fewer records than this is cheap.
-const LEAST_STRIDE: u32 = 32;
+/// The number of marks per batch.
+const MARKS: usize = 8;
+/// The minimum distance between marks, since parsing fewer records than this is cheap.
+const MIN_STRIDE: u32 = 32;
 
-/// Where every so manieth record of a batch begins. A poll ends in the midst of a batch nearly always (`max.poll.records` is no multiple
-/// of what producers send): the place where the next one goes on is found from the nearest mark, not by a walk over all that was given.
+/// A sparse index of a batch: the byte position of every `stride`-th record.
+///
+/// A poll nearly always ends inside a batch, because `max.poll.records` is not a multiple of the producers' batch
+/// sizes. The next poll's start is found from the nearest mark, without parsing all delivered records.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Marks {
-    /// Records from one mark to the next.
+    /// The number of records between two marks.
     stride: u32,
-    places: [u32; PLACES],
+    positions: [u32; MARKS],
 }
 
 impl Marks {
-    /// Only the beginning.
+    /// An index that knows only the start of the batch.
     pub(crate) const NONE: Self = Self {
         stride: u32::MAX,
-        places: [0; PLACES],
+        positions: [0; MARKS],
     };
 
-    /// For a batch of `count` records. Each place is to be [set](Self::set) when the walk comes there.
+    /// Creates the index for a batch of `count` records. Validation must [set](Self::set) each mark as it reaches it.
     pub(crate) fn new(count: u32) -> Self {
         Self {
-            stride: count.div_ceil(PLACES as u32).max(LEAST_STRIDE),
+            stride: count.div_ceil(MARKS as u32).max(MIN_STRIDE),
             ..Self::NONE
         }
     }
@@ -33,18 +35,18 @@ impl Marks {
         self.stride
     }
 
-    /// The record `index`, which has a mark, begins at byte `at`.
+    /// Stores that record `index`, a multiple of the stride, begins at byte `at`.
     pub(crate) fn set(&mut self, index: u32, at: usize) {
-        if let Some(place) = self.places.get_mut((index / self.stride) as usize) {
-            // a batch has at most u32::MAX bytes, Decoder sees to it
-            *place = at as u32;
+        if let Some(position) = self.positions.get_mut((index / self.stride) as usize) {
+            // `Decoder` limits a batch to `u32::MAX` bytes.
+            *position = at as u32;
         }
     }
 
-    /// The last mark that is not behind the record `index`.
+    /// The last mark at or before record `index`.
     pub(crate) fn before(&self, index: u32) -> RecordCursor {
         let slot = index / self.stride;
-        match self.places.get(slot as usize) {
+        match self.positions.get(slot as usize) {
             Some(at) => RecordCursor::new(*at, slot * self.stride),
             None => RecordCursor::default(),
         }

@@ -1,13 +1,13 @@
-//! What a broker does with a produced batch: checks it and puts it into its log.
+//! The broker's side of a produced batch: validation and offset assignment.
 
 use crate::batch_header::{LOG_OVERHEAD, UP_TO_MAGIC};
 use crate::{BatchError, BatchErrorKind, BatchHeader, crc};
 
-/// Checks what a broker checks before it appends: that `batch` is one whole v2 batch and nothing else, its CRC, and
-/// that its record count agrees with its last offset delta.
+/// Checks what a broker checks before an append: `batch` is exactly one complete v2 batch, its CRC matches, and its
+/// record count matches its last offset delta.
 ///
 /// # Errors
-/// The first thing that is wrong.
+/// The first check that fails.
 pub fn validate(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     let header = one_batch(batch)?;
     let fail = |verified, kind| Err(BatchError::batch(&header, verified, kind));
@@ -30,13 +30,14 @@ pub fn validate(batch: &[u8]) -> Result<BatchHeader, BatchError> {
     }
 }
 
-/// Gives one v2 batch its place in a log: base offset and leader epoch, neither of which is under the CRC, and with
-/// `log_append_time` (in ms) the broker's timestamp for all its records, which is, so that the CRC is computed anew.
+/// Sets the base offset and leader epoch of a v2 batch, as a broker does on append. The CRC covers neither.
+/// `log_append_time`, in milliseconds, also sets the broker's timestamp for all records; the CRC covers that, and is
+/// recomputed.
 ///
-/// Returns the header as it is now.
+/// Returns the updated header.
 ///
 /// # Errors
-/// If `batch` is not one whole v2 batch; it is unchanged then.
+/// `batch` is not exactly one complete v2 batch; it is left unchanged.
 pub fn assign_offsets(
     batch: &mut [u8],
     base_offset: i64,
@@ -58,10 +59,10 @@ pub fn assign_offsets(
     BatchHeader::parse(batch)
 }
 
-/// Computes the CRC of one v2 batch anew and stores it.
+/// Recomputes and stores the CRC of one v2 batch.
 ///
 /// # Errors
-/// If `batch` is not one whole v2 batch; it is unchanged then.
+/// `batch` is not exactly one complete v2 batch; it is left unchanged.
 pub fn write_crc(batch: &mut [u8]) -> Result<(), BatchError> {
     one_batch(batch)?;
     let crc = crc::of_batch(batch);

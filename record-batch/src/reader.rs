@@ -1,5 +1,5 @@
-/// Reads the fields of v2 records off the front of a slice. Their numbers are signed varints: zigzag, 7 bits a byte, the
-/// least significant first.
+/// Reads the fields of v2 records from a slice. Their numbers are zigzag varints: seven bits per byte, least
+/// significant first.
 #[derive(Clone)]
 pub(crate) struct Reader<'a> {
     bytes: &'a [u8],
@@ -13,19 +13,19 @@ impl<'a> Reader<'a> {
         Self { bytes, at }
     }
 
-    /// Position of the next byte in the slice.
+    /// The position of the next byte in the slice.
     #[inline]
     pub(crate) fn at(&self) -> usize {
         self.at
     }
 
-    /// Number of bytes left.
+    /// The number of remaining bytes.
     #[inline]
     pub(crate) fn left(&self) -> usize {
         self.bytes.len().saturating_sub(self.at)
     }
 
-    /// All bytes left.
+    /// The remaining bytes.
     #[inline]
     pub(crate) fn rest(&self) -> &'a [u8] {
         self.bytes.get(self.at..).unwrap_or_default()
@@ -45,7 +45,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    /// At most 5 bytes; bits beyond 32 are dropped, as Java does.
+    /// Reads a varint of at most 5 bytes. As in Java, bits beyond 32 are dropped.
     #[inline]
     pub(crate) fn varint(&mut self) -> Option<i32> {
         let mut value = self.byte()? as u32;
@@ -67,7 +67,7 @@ impl<'a> Reader<'a> {
         Some((value >> 1).cast_signed() ^ -(value & 1).cast_signed())
     }
 
-    /// At most 10 bytes; bits beyond 64 are dropped, as Java does.
+    /// Reads a varlong of at most 10 bytes. As in Java, bits beyond 64 are dropped.
     #[inline]
     pub(crate) fn varlong(&mut self) -> Option<i64> {
         let mut value = self.byte()? as u64;

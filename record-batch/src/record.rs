@@ -2,11 +2,11 @@ use bytes::Bytes;
 
 use crate::{Headers, TimestampType};
 
-/// A record of a decoded batch, borrowed from it: `Copy`, and made without an allocation.
+/// A record that borrows from a decoded batch. It is `Copy`, and creating it does not allocate.
 ///
-/// Keeping something of it longer than the batch: [`to_owned`](Self::to_owned) copies it, so that a small record does
-/// not keep a whole response in memory; [`DecodedBatch::bytes_of`](crate::DecodedBatch::bytes_of) shares the batch's
-/// memory instead.
+/// There are two ways to keep its data after the batch is dropped. [`to_owned`](Self::to_owned) copies it, so that a
+/// small record does not keep a whole response in memory. [`DecodedBatch::bytes_of`](crate::DecodedBatch::bytes_of)
+/// shares the batch's memory instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Record<'a> {
     pub(crate) offset: i64,
@@ -25,43 +25,43 @@ impl<'a> Record<'a> {
         self.offset
     }
 
-    /// Its timestamp in ms since the epoch as it is stored, -1 if it has none. A producer may have set any value.
+    /// The stored Unix time in milliseconds, or -1 if absent. A producer may have set any value.
     #[inline]
     pub fn timestamp(&self) -> i64 {
         self.timestamp
     }
 
-    /// Whose clock the timestamp is from (KIP-32).
+    /// Whether the producer or the broker set the timestamp (KIP-32).
     #[inline]
     pub fn timestamp_type(&self) -> TimestampType {
         self.timestamp_type
     }
 
-    /// Leader epoch under which its batch was appended (KIP-320); `None` for magic 0 and 1.
+    /// The leader epoch in which the record's batch was appended (KIP-320); `None` for magic 0 and 1.
     #[inline]
     pub fn leader_epoch(&self) -> Option<i32> {
         (self.leader_epoch >= 0).then_some(self.leader_epoch)
     }
 
-    /// Its key; `None` is null, which an empty key is not.
+    /// The key; `None` is null, as distinct from empty.
     #[inline]
     pub fn key(&self) -> Option<&'a [u8]> {
         self.key
     }
 
-    /// Its value; `None` is null (a tombstone in a compacted topic), which an empty value is not.
+    /// The value; `None` is null (a tombstone in a compacted topic), as distinct from empty.
     #[inline]
     pub fn value(&self) -> Option<&'a [u8]> {
         self.value
     }
 
-    /// Its headers (KIP-82), parsed when asked for. Magic 0 and 1 have none.
+    /// The headers (KIP-82), which are parsed on demand. Records of magic 0 and 1 have none.
     #[inline]
     pub fn headers(&self) -> Headers<'a> {
         self.headers
     }
 
-    /// Copies the record into memory of its own.
+    /// Copies the record into its own allocation.
     pub fn to_owned(self) -> OwnedRecord {
         let (key, value) = (self.key.unwrap_or_default(), self.value.unwrap_or_default());
         let headers = self.headers.encoded();
@@ -99,7 +99,7 @@ pub struct OwnedRecord {
 }
 
 impl OwnedRecord {
-    /// Its offset in the partition.
+    /// The offset in the partition.
     pub fn offset(&self) -> i64 {
         self.offset
     }
@@ -114,7 +114,7 @@ impl OwnedRecord {
         self.timestamp_type
     }
 
-    /// Leader epoch under which its batch was appended; `None` for magic 0 and 1.
+    /// The leader epoch in which the record's batch was appended; `None` for magic 0 and 1.
     pub fn leader_epoch(&self) -> Option<i32> {
         self.as_record().leader_epoch()
     }

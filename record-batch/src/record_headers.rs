@@ -6,7 +6,7 @@ use crate::v2;
 
 /// The headers of a record (KIP-82), in the order in which they were added; names may repeat, values may be null.
 ///
-/// `Copy`, and parsed as it is iterated.
+/// This view is `Copy`, and parses the headers during iteration.
 ///
 /// ```
 /// fn trace_id<'a>(record: &record_batch::Record<'a>) -> Option<&'a [u8]> {
@@ -18,7 +18,7 @@ use crate::v2;
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Headers<'a> {
-    /// Header count and headers as they stand in a record that was validated; empty if there are none.
+    /// The encoded header count and headers of a validated record; empty for magic 0 and 1.
     encoded: &'a [u8],
 }
 
@@ -32,12 +32,12 @@ impl<'a> Headers<'a> {
         self.encoded
     }
 
-    /// Number of headers.
+    /// The number of headers.
     pub fn len(&self) -> usize {
         self.iter().left
     }
 
-    /// Whether there are none.
+    /// Whether the record has no headers.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
@@ -90,7 +90,7 @@ impl<'a> Iterator for HeadersIter<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         self.left = self.left.checked_sub(1)?;
-        // cannot fail: the record was validated
+        // Parsing cannot fail, because the record was validated.
         let (key, value) = v2::header(&mut self.reader).ok()?;
         Some(RecordHeader { key, value })
     }

@@ -13,20 +13,20 @@ pub struct BatchRun {
     pub(crate) bytes: Bytes,
     /// The number of records, at least 1.
     pub records: usize,
-    /// Their decompressed size, without batch headers.
+    /// The decompressed size of the records, without batch headers.
     pub record_bytes: usize,
-    /// The bytes of the `records` field that it covers.
+    /// The number of bytes of the `records` field that the run covers.
     pub fetched_bytes: usize,
-    /// The offset after its last batch with records.
+    /// The offset after the run's last batch with records.
     pub records_end: i64,
-    /// The position after it, which also passes the skipped batches at its end.
+    /// The offset after the run, including any skipped batches at its end.
     pub next_offset: i64,
-    /// The leader epoch of its last batch, skipped or not, which belongs to `next_offset`.
+    /// The leader epoch that belongs to `next_offset`: that of the run's last batch, even a skipped one.
     pub leader_epoch: Option<i32>,
 }
 
 impl BatchRun {
-    /// The bytes that its records borrow: a slice of the response, or a buffer of decompressed batches.
+    /// The bytes that the records borrow: a slice of the response, or a buffer of decompressed batches.
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
@@ -61,7 +61,7 @@ impl<'a> Iterator for RunBatches<'a> {
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct RunLimits {
-    /// No record has a lower offset.
+    /// The lowest offset that a record of the run may have.
     pub position: i64,
     /// The maximum number of records.
     pub records: usize,

@@ -1,30 +1,30 @@
 use crate::{BatchError, BatchHeader, Tail, entries};
 
-/// What the headers of a `records` field tell; see [`scan`].
+/// A summary of the entry headers in a `records` field; see [`scan`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Scan {
-    /// The offset to fetch next: behind the last whole entry, and never below the offset that was asked for.
+    /// The offset to fetch next: after the last complete entry, and never below the fetch offset.
     pub next_offset: i64,
-    /// Bytes of whole entries.
+    /// The total size of the complete entries.
     pub whole_bytes: usize,
-    /// Number of whole entries.
+    /// The number of complete entries.
     pub entries: usize,
-    /// Size of the largest whole entry in bytes.
+    /// The size of the largest complete entry in bytes.
     pub largest_entry: usize,
-    /// Leader epoch of the last whole entry, if it has one.
+    /// The leader epoch of the last complete entry, if it has one.
     pub last_leader_epoch: Option<i32>,
-    /// The cut entry at the end, if there is one.
+    /// The truncated entry at the end, if any.
     pub tail: Option<Tail>,
-    /// The error that ended the walk, if one did. What stands before it is sound as far as headers tell.
+    /// The error that ended the scan, if any. The entries before it have valid headers.
     pub corrupt: Option<BatchError>,
     fetch_offset: i64,
 }
 
 impl Scan {
-    /// Whether the bytes bring the position forward. If not although there are bytes, asking again for the same offset
-    /// would bring the same bytes again: only the beginning of an entry came, an entry is corrupt, or all entries lie
-    /// below the offset asked for.
+    /// Whether the entries advance the fetch position. If bytes arrived but do not advance it, fetching the same offset
+    /// again would return the same bytes: the first entry is truncated, an entry is corrupt, or all entries lie below
+    /// the fetch offset.
     pub fn progressed(&self) -> bool {
         self.next_offset > self.fetch_offset
     }
@@ -38,14 +38,14 @@ impl Scan {
     }
 }
 
-/// Goes over the headers of a `records` field once: no CRC, no decompression, no record looked at.
+/// Reads the entry headers of a `records` field in one pass, without checking CRCs, decompressing or parsing records.
 ///
-/// `fetch_offset` is the offset that was asked for. A broker answers with the batch that contains it, which may begin
-/// below it.
+/// `fetch_offset` is the requested offset. A broker responds with the batch that contains it, which may begin at a
+/// lower offset.
 ///
 /// ```
 /// let nothing = record_batch::scan(&[], 5);
-/// assert_eq!(nothing.next_offset, 5); // no bytes, no move
+/// assert_eq!(nothing.next_offset, 5); // Without bytes, the position stays.
 ///
 /// let cut = record_batch::scan(&[0; 8], 5);
 /// assert!(cut.entries == 0 && cut.tail.is_some() && !cut.progressed());

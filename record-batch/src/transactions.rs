@@ -5,43 +5,46 @@ use crate::{BatchHeader, ControlType};
 /// An aborted transaction that a Fetch response lists for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Its producer.
+    /// The transaction's producer id.
     pub producer_id: i64,
-    /// Offset of its first record in the partition.
+    /// The offset of the transaction's first record in the partition.
     pub first_offset: i64,
 }
 
 /// What to do with a batch; see [`TransactionFilter::judge`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Its records are for the application.
+    /// Deliver the batch's records to the application.
     Deliver,
-    /// Nothing in it is: step over it, to its [`next_offset`](BatchHeader::next_offset).
+    /// Skip the batch, and continue at its [`next_offset`](BatchHeader::next_offset).
     Skip,
-    /// As [`Skip`](Self::Skip), but decode it first and tell [`TransactionFilter::marker`] what it says.
+    /// Decode the control batch, pass its type to [`TransactionFilter::marker`], and then [skip](Self::Skip) it.
     ReadMarker,
 }
 
-/// Decides batch by batch, from their headers alone, which ones the application sees (`isolation.level`, KIP-98). One
-/// is made for the answer to one partition and sees all batches of it in their order.
+/// A state machine that decides from batch headers alone which batches are delivered (`isolation.level`, KIP-98).
+///
+/// Create one for each partition of each Fetch response, from that partition's aborted transactions. Pass every batch
+/// header to [`judge`](Self::judge) in order, and act on the [`Verdict`]. After [`Verdict::ReadMarker`], call
+/// [`marker`](Self::marker) before the next batch, or the producer's later transactions are skipped too.
 ///
 /// ```
 /// use record_batch::{AbortedTransaction, TransactionFilter};
 ///
-/// // read_committed: the list is the answer's, in any order, and may be null
+/// // read_committed: pass the response's list, in any order; a null list is empty.
 /// let aborted = [AbortedTransaction { producer_id: 5, first_offset: 4 }];
 /// let mut filter = TransactionFilter::read_committed(aborted);
 /// # let _ = &mut filter;
 ///
-/// // read_uncommitted: whatever list a broker sends is of no meaning
+/// // read_uncommitted: any list in the response is ignored.
 /// let mut filter = TransactionFilter::read_uncommitted();
 /// # let _ = &mut filter;
 /// ```
 #[derive(Clone, Debug)]
 pub struct TransactionFilter {
-    /// Transactions that begin further on, the next one last.
+    /// The aborted transactions that have not begun yet, sorted so that the next one is last.
     ahead: Vec<AbortedTransaction>,
-    /// Producers whose current transaction was aborted.
+    /// The producers whose current transaction is aborted.
     aborting: HashSet<i64>,
 }
 
@@ -51,11 +54,11 @@ impl TransactionFilter {
         Self::read_committed([])
     }
 
-    /// Delivers nothing that belongs to the transactions of `aborted`. The broker itself sends nothing beyond the last
-    /// stable offset, so there are no open transactions here.
+    /// Skips the batches of the `aborted` transactions. Open transactions need no handling, because the broker sends
+    /// nothing beyond the last stable offset.
     pub fn read_committed(aborted: impl IntoIterator<Item = AbortedTransaction>) -> Self {
         let mut ahead: Vec<_> = aborted.into_iter().collect();
-        // brokers sort it, other implementations not always
+        // Apache Kafka sorts this list, but other implementations may not.
         ahead.sort_unstable_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
         Self {
             ahead,
@@ -63,7 +66,8 @@ impl TransactionFilter {
         }
     }
 
-    /// Says what to do with the next batch.
+    /// Decides what to do with the next batch.
+    #[doc(alias = "classify")]
     pub fn judge(&mut self, header: &BatchHeader) -> Verdict {
         let Some(producer) = header.producer_id() else {
             return match header.is_control() {
@@ -79,7 +83,7 @@ impl TransactionFilter {
         }
         let aborting = self.aborting.contains(&producer);
         match (header.is_control(), header.is_transactional()) {
-            // a marker can only end what was aborted; others need not be read
+            // A marker matters only if it can end an aborted transaction.
             (true, _) if aborting => Verdict::ReadMarker,
             (true, _) => Verdict::Skip,
             (false, true) if aborting => Verdict::Skip,
@@ -87,8 +91,8 @@ impl TransactionFilter {
         }
     }
 
-    /// Tells what the control batch says for which [`judge`](Self::judge) gave [`Verdict::ReadMarker`]. After an abort
-    /// marker its producer's next transaction is delivered, unless that is listed as aborted too.
+    /// Reports the type of a control batch for which [`judge`](Self::judge) returned [`Verdict::ReadMarker`]. After an
+    /// abort marker, the producer's next transaction is delivered unless it is also listed as aborted.
     pub fn marker(&mut self, header: &BatchHeader, control_type: Option<ControlType>) {
         if control_type == Some(ControlType::Abort)
             && let Some(producer) = header.producer_id()

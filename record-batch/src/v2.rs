@@ -1,28 +1,28 @@
-//! Records of a v2 batch (KIP-98): where their fields are, and whether they are what they claim to be.
+//! Parses and validates the records of a v2 batch (KIP-98).
 
 use crate::marks::Marks;
 use crate::reader::Reader;
 use crate::{BatchErrorKind, BatchHeader, RecordProblem};
 
-/// No record is smaller: seven fields of one byte each.
+/// The minimum size of a record: seven fields of one byte each.
 const SMALLEST_RECORD: usize = 7;
-/// No header of a record is smaller: two lengths of one byte each.
+/// The minimum size of a record header: two lengths of one byte each.
 const SMALLEST_HEADER: usize = 2;
 
-/// Bytes of a record that hold its fields up to the length of its key, if their varints are short.
+/// The bytes that the fast path reads at once. They cover a record up to its key length, if the varints are short.
 const HEAD: usize = 16;
 
-/// The fields of one record, as they stand in the batch.
+/// The fields of one record, as stored.
 pub(crate) struct Fields<'a> {
     pub(crate) timestamp_delta: i64,
     pub(crate) offset_delta: i32,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
-    /// The header count and the headers, not looked at.
+    /// The header count and the headers, unparsed.
     pub(crate) headers: &'a [u8],
 }
 
-/// Finds the fields of the record that begins at byte `at`, and the byte at which the next one begins.
+/// Parses the record at byte `at`, and also returns the position of the next one.
 #[inline(always)]
 pub(crate) fn fields(records: &[u8], at: usize) -> Result<(Fields<'_>, usize), RecordProblem> {
     match short_fields(records, at) {
@@ -31,9 +31,11 @@ pub(crate) fn fields(records: &[u8], at: usize) -> Result<(Fields<'_>, usize), R
     }
 }
 
-/// [`fields`] of the usual record: no varint of it is longer than three bytes. `None` is no verdict.
+/// The fast path of [`fields`], for records whose varints take at most three bytes. `None` means that the slow path
+/// must decide; the record may still be valid.
 ///
-/// The head of a record is taken at once, so that its bytes need no check each; this walk is the cost of a record.
+/// This function dominates the cost per record, so it takes the record's head as one array to avoid a bounds check per
+/// byte.
 #[inline(always)]
 fn short_fields(records: &[u8], at: usize) -> Option<(Fields<'_>, usize)> {
     let record = records.get(at..)?;
@@ -95,7 +97,7 @@ fn short_varint<const N: usize>(head: &[u8; N], at: usize) -> Option<(u32, usize
     None
 }
 
-/// [`fields`] of any record, and what is wrong with one that is none.
+/// The slow path of [`fields`], which parses any valid record and reports what is wrong with an invalid one.
 #[cold]
 #[inline(never)]
 fn any_fields(records: &[u8], at: usize) -> Result<(Fields<'_>, usize), RecordProblem> {
@@ -127,7 +129,7 @@ fn any_fields(records: &[u8], at: usize) -> Result<(Fields<'_>, usize), RecordPr
     Ok((fields, next))
 }
 
-/// Reads a length and as many bytes; `None` is the length -1.
+/// Reads a varint length and that many bytes; `None` for the length -1.
 fn sized<'a>(
     reader: &mut Reader<'a>,
     field: &'static str,
@@ -141,12 +143,12 @@ fn sized<'a>(
         length: i64::from(length),
         left: reader.left(),
     };
-    // a negative length becomes one that is too long
+    // The cast turns a negative length into one that is too long.
     let taken = reader.take(length.cast_unsigned() as usize);
     taken.map(Some).ok_or(problem)
 }
 
-/// Reads the header count that `headers` begins with.
+/// Reads a record's header count, and checks it against the remaining bytes.
 pub(crate) fn header_count(reader: &mut Reader<'_>) -> Result<usize, RecordProblem> {
     let field = "header count";
     let count = reader.varint().ok_or(RecordProblem::Varint { field })?;
@@ -171,7 +173,7 @@ pub(crate) fn header<'a>(
     Ok((key, value))
 }
 
-/// What the records of a batch are found to be.
+/// The result of validating a batch's records.
 pub(crate) struct Validated {
     pub(crate) count: u32,
     pub(crate) marks: Marks,
@@ -221,7 +223,8 @@ pub(crate) fn validate(records: &[u8], header: &BatchHeader) -> Result<Validated
     }
 }
 
-/// Checks the record at byte `at`; returns where the next one begins and the least offset delta it may have.
+/// Validates the record at byte `at`. Returns the position of the next record, and the smallest offset delta that it
+/// may have.
 #[inline(always)]
 fn check(
     records: &[u8],

@@ -1,7 +1,7 @@
-//! Any bytes as the `records` field of a Fetch response: the walk over headers, decoding with every codec, iterating and
-//! the transaction filter must neither panic nor contradict each other.
+//! Treats arbitrary bytes as the `records` field of a Fetch response. The header scan, the decoder with every codec,
+//! the record iterator and the transaction filter must neither panic nor contradict each other.
 //!
-//! Once `cargo install cargo-fuzz --locked` was done, in the folder of the crate `record-batch`:
+//! After `cargo install cargo-fuzz --locked`, run this in the `record-batch` directory:
 //! `fuzz/seed && cargo fuzz run -s none records -- -max_total_time=720 -max_len=65536 -malloc_limit_mb=64`
 
 #![no_main]
@@ -20,7 +20,7 @@ fuzz_target!(|data: &[u8]| {
     let whole = scan(&records, 0);
     let mut next = 0;
     let mut filter = TransactionFilter::read_committed(aborted(data));
-    // what a CRC would hide from the fuzzer is decoded too
+    // The lenient decoder skips CRCs, which would stop almost every mutated input.
     let mut strict = decoder(true);
     let mut lenient = decoder(false);
     for entry in entries(&records) {
@@ -60,7 +60,7 @@ fn decoder(check_crcs: bool) -> Decoder {
     })
 }
 
-/// A list of aborted transactions out of the same bytes, so that it may name the producers in them.
+/// Derives aborted transactions from the input itself, so that they can match its producer ids.
 fn aborted(data: &[u8]) -> impl Iterator<Item = AbortedTransaction> {
     data.windows(61).step_by(61).filter_map(|header| {
         Some(AbortedTransaction {
@@ -70,7 +70,7 @@ fn aborted(data: &[u8]) -> impl Iterator<Item = AbortedTransaction> {
     })
 }
 
-/// All records are there, in order, whole, and again from any place.
+/// Checks that iteration yields every record in offset order, and that it can resume from a cursor.
 fn read(batch: &DecodedBatch) {
     let mut records = batch.records();
     let mut least = i64::MIN;
@@ -96,7 +96,7 @@ fn read(batch: &DecodedBatch) {
     assert_eq!(count, batch.len());
 }
 
-/// What a broker does with them.
+/// Checks `assign_offsets`, which a broker applies to a produced batch.
 fn place(data: &[u8]) {
     let mut batch = data.to_vec();
     if produced::assign_offsets(&mut batch, 5, 1, Some(7)).is_ok() {

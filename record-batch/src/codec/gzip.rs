@@ -3,7 +3,7 @@
 use crc_fast::crc32_iso_hdlc as crc32;
 use flate2::{Decompress, FlushDecompress, Status};
 
-use super::{CodecError, larger, take, take_slice};
+use super::{CodecError, next_capacity, take, take_slice};
 
 /// The magic number and the deflate method, which begin every member.
 const MEMBER_START: [u8; 3] = [0x1f, 0x8b, 8];
@@ -47,7 +47,7 @@ impl Gzip {
         Ok(())
     }
 
-    /// Goes on with a member as far as there is room for its output; says whether it is complete.
+    /// Inflates as much of a member as fits into `output`. Returns whether the member is complete.
     fn step(
         &mut self,
         rest: &mut &[u8],
@@ -55,16 +55,16 @@ impl Gzip {
         output: &mut Vec<u8>,
     ) -> Result<bool, CodecError> {
         if output.len() == output.capacity() {
-            // one byte more than allowed, so that what fits exactly can be told from what does not
+            // Allow one byte over the cap, to distinguish output that fits exactly from output that is too large.
             let needed = output.len() + 1;
-            let capacity = larger(output.capacity(), needed, cap.saturating_add(1));
+            let capacity = next_capacity(output.capacity(), needed, cap.saturating_add(1));
             output.reserve_exact(capacity - output.len());
         }
         let (read, written) = (self.inflate.total_in(), output.len());
         let status = self
             .inflate
             .decompress_vec(rest, output, FlushDecompress::None)
-            .map_err(CodecError::because)?;
+            .map_err(CodecError::corrupt)?;
         if output.len() > cap {
             return Err(CodecError::TooLarge);
         }

@@ -1,5 +1,5 @@
-//! The lz4 frame format as Kafka uses it, over the block decoder of `lz4_flex`; why not its frame decoder:
-//! docs/decisions/records.md.
+//! The lz4 frame format as Kafka uses it, on top of the block decoder of `lz4_flex`. docs/decisions/records.md explains
+//! why that crate's frame decoder is not used.
 
 use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;
@@ -17,11 +17,11 @@ const FLG_DICTIONARY: u8 = 0b0000_0001;
 const FLG_RESERVED: u8 = 0b0000_0010;
 const BD_RESERVED: u8 = 0b1000_1111;
 const STORED: u32 = 0x8000_0000;
-/// No byte of a block gives more than 255 bytes.
-const MOST_OUT_PER_BYTE: usize = 255;
+/// One byte of a block expands to at most 255 bytes.
+const MAX_OUT_PER_BYTE: usize = 255;
 
-/// Whether the header checksum of a frame must be right. Producers before 0.10 computed it wrongly (KAFKA-3160), and
-/// wrote magic 0.
+/// Whether to verify a frame's header checksum. Producers before Kafka 0.10, which wrote magic 0, computed it wrongly
+/// (KAFKA-3160).
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HeaderChecksum {
     Verify,
@@ -34,7 +34,7 @@ struct Frame {
     content_checksum: bool,
 }
 
-/// Decompresses all frames of `input`, of which the output will probably have `guess` bytes.
+/// Decompresses all frames of `input`. `guess` is the estimated size of the output.
 pub(super) fn decompress(
     input: &[u8],
     checksum: HeaderChecksum,
@@ -71,7 +71,7 @@ pub(super) fn decompress(
             }
         }
         if frame.content_checksum {
-            // not compared: the CRC of the batch covers all that is here
+            // The content checksum is skipped, because the batch's CRC covers the same data.
             take::<4>(&mut rest).ok_or("a frame's checksum ends early")?;
         }
         // Kafka ignores what follows a frame, so brokers store batches with padding.
@@ -83,9 +83,9 @@ pub(super) fn decompress(
     Ok(())
 }
 
-/// What a frame of several blocks gives at most. Encoders fill all blocks but the last one, so that is close; of a single block
-/// nothing is known.
-pub(super) fn most_out(input: &[u8]) -> Option<usize> {
+/// An upper bound on the decompressed size of a frame with several blocks. It is close, because encoders fill every
+/// block but the last. Returns `None` for a single block, whose bound is too loose.
+pub(super) fn max_output(input: &[u8]) -> Option<usize> {
     let mut rest = input;
     let frame = header(&mut rest, HeaderChecksum::Ignore, usize::MAX).ok()?;
     let (mut blocks, mut most) = (0, 0_usize);
@@ -105,7 +105,7 @@ pub(super) fn most_out(input: &[u8]) -> Option<usize> {
         } else {
             frame
                 .largest_block
-                .min(length.saturating_mul(MOST_OUT_PER_BYTE))
+                .min(length.saturating_mul(MAX_OUT_PER_BYTE))
         };
     }
 }
@@ -134,7 +134,7 @@ fn header(rest: &mut &[u8], checksum: HeaderChecksum, cap: usize) -> Result<Fram
         _ => return Err("unknown block size".into()),
     };
     if flg & FLG_CONTENT_SIZE != 0 {
-        // a claim; good enough to give up early, and for nothing else
+        // The declared size is untrusted, so it serves only to fail early.
         let claimed = take(rest).map(u64::from_le_bytes).ok_or(EARLY)?;
         if usize::try_from(claimed).map_or(true, |claimed| claimed > cap) {
             return Err(CodecError::TooLarge);
@@ -173,8 +173,8 @@ fn store(
     Ok(())
 }
 
-/// Decompresses one block behind the `filled` bytes of `output`. A block does not say how much it gives, so where the
-/// room is too small it is doubled and the block decoded again.
+/// Decompresses one block into `output`, after its `filled` bytes. A block does not declare its decompressed size, so
+/// if the space is too small it is doubled and the block is decoded again.
 fn decode(
     block: &[u8],
     largest_block: usize,
@@ -182,7 +182,7 @@ fn decode(
     output: &mut Vec<u8>,
     filled: &mut usize,
 ) -> Result<(), CodecError> {
-    let most = largest_block.min(block.len() * MOST_OUT_PER_BYTE);
+    let most = largest_block.min(block.len() * MAX_OUT_PER_BYTE);
     let allowed = most.min(cap - *filled);
     loop {
         let end = output.len().min(*filled + allowed);
@@ -203,7 +203,7 @@ fn decode(
                     return Err("a block decompresses to more than its frame allows".into());
                 }
             }
-            Err(error) => return Err(CodecError::because(error)),
+            Err(error) => return Err(CodecError::corrupt(error)),
         }
     }
 }

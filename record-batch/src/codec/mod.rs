@@ -1,5 +1,4 @@
-//! Decompression of the compressed part of an entry: all chunks or frames of it into one buffer, which is never larger
-//! than the cap, however the input was made.
+//! Decompresses all chunks or frames of an entry into one buffer, which no input can grow beyond the cap.
 
 mod gzip;
 mod lz4;
@@ -15,14 +14,14 @@ pub(crate) use lz4::HeaderChecksum;
 /// Why decompression failed.
 #[derive(Debug)]
 pub(crate) enum CodecError {
-    /// The bytes are not what the codec writes.
+    /// The input is invalid for its codec.
     Corrupt(Cow<'static, str>),
     /// The output would exceed the cap.
     TooLarge,
 }
 
 impl CodecError {
-    fn because(error: impl ToString) -> Self {
+    fn corrupt(error: impl ToString) -> Self {
         Self::Corrupt(Cow::Owned(error.to_string()))
     }
 }
@@ -33,7 +32,7 @@ impl From<&'static str> for CodecError {
     }
 }
 
-/// The codecs with the state that is worth keeping from batch to batch.
+/// The codec contexts and size estimates, which are reused across batches.
 pub(crate) struct Codecs {
     gzip: Option<gzip::Gzip>,
     zstd: Option<zstd::Zstd>,
@@ -45,31 +44,31 @@ impl Codecs {
         Self {
             gzip: None,
             zstd: None,
-            expansion: [Expansion::FIRST; 5],
+            expansion: [Expansion::INITIAL; 5],
         }
     }
 
-    /// How large a buffer `input` will probably need, by the batches before. Where its blocks tell what they give at most, that; but as
-    /// they may lie, no more than batches had.
+    /// Estimates the buffer size for `input` from the previous batches. The bound from an lz4 frame's blocks is
+    /// preferred, but it is untrusted and therefore limited by the size of recent batches.
     pub(crate) fn guess(&self, codec: Compression, input: &[u8]) -> usize {
         let expansion = &self.expansion[codec as usize];
-        let told = match codec {
-            Compression::Lz4 => lz4::most_out(input),
+        let bound = match codec {
+            Compression::Lz4 => lz4::max_output(input),
             _ => None,
         };
-        told.map_or_else(
-            || expansion.of(input.len()),
-            |told| told.min(expansion.credible(input.len())),
+        bound.map_or_else(
+            || expansion.estimate(input.len()),
+            |bound| bound.min(expansion.max_preallocation(input.len())),
         )
     }
 
-    /// The likely output for `input` bytes, judged by the previous batches alone.
+    /// Estimates the decompressed size of `input` bytes from the previous batches alone.
     pub(crate) fn expected(&self, codec: Compression, input: usize) -> usize {
-        self.expansion[codec as usize].of(input).max(input)
+        self.expansion[codec as usize].estimate(input).max(input)
     }
 
-    /// Decompresses `input` into `output`, whose present contents do not matter, and which holds the result and nothing
-    /// else afterwards. Grows it up to `cap` bytes as the output requires; no claim in the input makes it larger.
+    /// Decompresses `input`, replacing the contents of `output`. `output` grows as needed up to `cap` bytes; no size
+    /// that the input declares can make it larger.
     pub(crate) fn decompress(
         &mut self,
         codec: Compression,
@@ -98,59 +97,63 @@ impl Codecs {
                 .decompress(input, guess, cap, output)?;
             }
         }
-        self.expansion[codec as usize].see(input.len(), output.len());
+        self.expansion[codec as usize].observe(input.len(), output.len());
         Ok(())
     }
 }
 
-/// What the batches before tell of the next one.
+/// Estimates a batch's decompressed size from the previous batches.
 #[derive(Clone, Copy)]
 struct Expansion {
-    /// Bytes out per byte in, in sixteenths. It falls gradually, because a small batch compresses worse than its neighbours.
+    /// Output bytes per input byte, in sixteenths. It falls gradually, because a small batch compresses worse than its
+    /// neighbours.
     ratio: usize,
-    /// About the largest of the recent ones. A batch that compressed to nearly nothing has a ratio that says nothing of the next.
+    /// Roughly the largest recent output. It limits the estimate, because the ratio of a batch that compressed to
+    /// almost nothing does not predict the next one.
     largest: Option<usize>,
 }
 
 impl Expansion {
-    const FIRST: Self = Self {
+    const INITIAL: Self = Self {
         ratio: 4 * 16,
         largest: None,
     };
-    const MOST: usize = 1024 * 16;
-    /// An estimate within this ratio and [`ORDINARY_BYTES`](Self::ORDINARY_BYTES) needs no recent batch of its size.
+    const MAX_RATIO: usize = 1024 * 16;
+    /// An estimate within this ratio and [`ORDINARY_BYTES`](Self::ORDINARY_BYTES) is used even if no recent batch was
+    /// that large.
     const ORDINARY_RATIO: usize = 8;
     const ORDINARY_BYTES: usize = 256 << 10;
 
-    /// Takes note of a batch. The next one of the same kind will need an eighth more.
-    fn see(&mut self, input: usize, output: usize) {
+    /// Records a batch's sizes. The ratio includes a margin of one eighth for the next batch.
+    fn observe(&mut self, input: usize, output: usize) {
         let ratio = output.saturating_mul(18) / input.max(1);
-        let ratio = ratio.saturating_add(1).clamp(16, Self::MOST);
+        let ratio = ratio.saturating_add(1).clamp(16, Self::MAX_RATIO);
         self.ratio = (self.ratio - 1).clamp(ratio, ratio + ratio / 2);
         let before = self.largest.unwrap_or(0);
         self.largest = Some(output.max(before - before / 16));
     }
 
-    fn of(&self, input: usize) -> usize {
+    fn estimate(&self, input: usize) -> usize {
         let ordinary = input
             .saturating_mul(Self::ORDINARY_RATIO)
             .min(Self::ORDINARY_BYTES);
-        self.alike(input).min(self.credible(input).max(ordinary))
+        self.by_ratio(input)
+            .min(self.max_preallocation(input).max(ordinary))
     }
 
-    fn alike(&self, input: usize) -> usize {
+    fn by_ratio(&self, input: usize) -> usize {
         (input / 16 + 1).saturating_mul(self.ratio)
     }
 
-    /// The most that is worth a buffer at once.
-    fn credible(&self, input: usize) -> usize {
+    /// The largest buffer that recent batches justify allocating in advance.
+    fn max_preallocation(&self, input: usize) -> usize {
         let most = self.largest.map(|largest| largest + largest / 4);
-        most.unwrap_or_else(|| self.alike(input))
+        most.unwrap_or_else(|| self.by_ratio(input))
     }
 }
 
-/// The next larger capacity for an output of at most `cap` bytes, of which `needed` are needed.
-fn larger(capacity: usize, needed: usize, cap: usize) -> usize {
+/// The next capacity of a growing buffer: doubled and limited to `cap`, but at least `needed`.
+fn next_capacity(capacity: usize, needed: usize, cap: usize) -> usize {
     const SMALLEST: usize = 4096;
     capacity
         .saturating_mul(2)
@@ -159,10 +162,10 @@ fn larger(capacity: usize, needed: usize, cap: usize) -> usize {
         .max(needed)
 }
 
-/// Makes the first `end` bytes of an output of at most `cap` bytes usable.
+/// Grows `output` to at least `end` initialized bytes. Its capacity doubles, up to `cap`.
 fn extend(output: &mut Vec<u8>, end: usize, cap: usize) {
     if output.capacity() < end {
-        let capacity = larger(output.capacity(), end, cap);
+        let capacity = next_capacity(output.capacity(), end, cap);
         output.reserve_exact(capacity - output.len());
     }
     if output.len() < end {
@@ -188,22 +191,22 @@ fn take_slice<'a>(input: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
 mod tests {
     use super::*;
 
-    /// A low estimate makes lz4 and zstd start again.
+    /// An estimate that is too low makes lz4 and zstd decompress again.
     #[test]
     fn the_estimate_covers_a_larger_batch_after_small_ones() {
-        let mut expansion = Expansion::FIRST;
-        expansion.see(4_000, 10_000);
+        let mut expansion = Expansion::INITIAL;
+        expansion.observe(4_000, 10_000);
         for _ in 0..3 {
-            expansion.see(550, 1_000);
+            expansion.observe(550, 1_000);
         }
-        assert!((40_000..50_000).contains(&expansion.of(16_000)));
+        assert!((40_000..50_000).contains(&expansion.estimate(16_000)));
     }
 
     #[test]
     fn an_extreme_ratio_does_not_size_the_next_buffer() {
-        let mut expansion = Expansion::FIRST;
-        expansion.see(100, 50_000);
-        assert!(expansion.of(10_000) <= 80_000);
-        assert!(expansion.of(200_000) <= 256 << 10);
+        let mut expansion = Expansion::INITIAL;
+        expansion.observe(100, 50_000);
+        assert!(expansion.estimate(10_000) <= 80_000);
+        assert!(expansion.estimate(200_000) <= 256 << 10);
     }
 }

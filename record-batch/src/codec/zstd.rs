@@ -1,8 +1,8 @@
 use zstd::zstd_safe::{DCtx, get_error_name, get_frame_content_size, zstd_sys::ZSTD_ErrorCode};
 
-use super::{CodecError, larger};
+use super::{CodecError, next_capacity};
 
-/// How the library says that the output does not fit.
+/// The zstd error code for an output buffer that is too small.
 const TOO_SMALL: usize = (ZSTD_ErrorCode::ZSTD_error_dstSize_tooSmall as usize).wrapping_neg();
 
 pub(super) struct Zstd {
@@ -15,10 +15,10 @@ impl Zstd {
         Ok(Self { context })
     }
 
-    /// Decompresses all frames of `input`, of which the output will probably have `guess` bytes.
+    /// Decompresses all frames of `input`. `guess` is the estimated size of the output.
     ///
-    /// In one call straight into the output: a stream would need a window beside it, as large as a frame claims, and a
-    /// copy out of it. Where the room is too small it is doubled and all decoded again.
+    /// One call decompresses directly into `output`. The streaming API would need an extra copy, and a window as large
+    /// as the frame declares. If `output` is too small, it is doubled and the whole input is decoded again.
     pub(super) fn decompress(
         &mut self,
         input: &[u8],
@@ -26,30 +26,34 @@ impl Zstd {
         cap: usize,
         output: &mut Vec<u8>,
     ) -> Result<(), CodecError> {
-        /// Up to this many times the input a frame's claim is worth a buffer of that size at once.
-        const CREDIBLE: usize = 64;
+        /// A declared size is allocated in advance only up to this multiple of the input.
+        const MAX_TRUSTED_RATIO: usize = 64;
         let claimed = match get_frame_content_size(input) {
             Ok(Some(claimed)) => usize::try_from(claimed).unwrap_or(usize::MAX),
-            // no claim: only what comes out is too large
+            // Without a declared size, only the actual output can exceed the cap.
             _ => guess.min(cap),
         };
         if claimed > cap {
             return Err(CodecError::TooLarge);
         }
         output.clear();
-        output.reserve_exact(claimed.min(input.len().saturating_mul(CREDIBLE)).min(cap));
+        output.reserve_exact(
+            claimed
+                .min(input.len().saturating_mul(MAX_TRUSTED_RATIO))
+                .min(cap),
+        );
         loop {
             match self.context.decompress(output, input) {
                 Ok(written) if written > cap => return Err(CodecError::TooLarge),
                 Ok(_) => return Ok(()),
                 Err(TOO_SMALL) if output.capacity() < cap => {
-                    // nothing in it is needed: freed before the larger one is allocated
-                    let capacity = larger(output.capacity(), 0, cap);
+                    // Free the old buffer first, since its contents are not needed.
+                    let capacity = next_capacity(output.capacity(), 0, cap);
                     *output = Vec::new();
                     output.reserve_exact(capacity);
                 }
                 Err(TOO_SMALL) => return Err(CodecError::TooLarge),
-                Err(code) => return Err(CodecError::because(get_error_name(code))),
+                Err(code) => return Err(CodecError::corrupt(get_error_name(code))),
             }
         }
     }

@@ -54,7 +54,7 @@ impl Decoder {
                 {
                     break;
                 }
-                // Iteration can tell a control batch by its header, but not an aborted one.
+                // Iteration can recognize a control batch by its header, but not an aborted one.
                 Verdict::Skip if run.records > 0 && (copies || header.is_control()) => {}
                 Verdict::Skip | Verdict::ReadMarker => break,
                 Verdict::Deliver => {
@@ -73,7 +73,8 @@ impl Decoder {
                         let size = V2_HEADER + body.len();
                         let output = output.get_or_insert_with(|| {
                             let batches = (limits.records / count).min(rest.len() / batch.len());
-                            // One more, because the estimate for the last batch errs on the large side.
+                            // Add room for one more batch, because the estimate for the last batch errs on the large
+                            // side.
                             let expected =
                                 size.saturating_mul(batches + usize::from(!after.is_empty()));
                             let mut buffer = buffers.take(expected.min(limits.buffer_bytes));
@@ -109,8 +110,9 @@ impl Decoder {
         Some(run)
     }
 
-    /// The decompressed records of a batch, if it is valid and suits a run that `copies` its batches or does not. A batch that
-    /// is unlikely to fit into `free` bytes is left compressed, since the next run would decompress it again.
+    /// Returns a batch's decompressed records if the batch is valid and suits the run; `copies` is whether the run
+    /// copies its batches. A batch that is unlikely to fit into `free` bytes is left compressed, since the next run
+    /// would decompress it again.
     #[inline]
     fn validated_body<'a>(
         &'a mut self,

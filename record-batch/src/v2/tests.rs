@@ -2,13 +2,13 @@ use proptest::prelude::*;
 
 use super::{any_fields, short_fields};
 
-/// Bytes that often are a record: a length that fits what follows, and small numbers in it.
+/// Generates bytes that often form a valid record: a length that fits, followed by mostly small numbers.
 fn almost_a_record() -> impl Strategy<Value = Vec<u8>> {
     let byte = prop_oneof![6 => 0..8u8, 1 => Just(0x80), 1 => any::<u8>()];
     let body = prop::collection::vec(byte, 5..60);
-    (body, 0..4usize, any::<bool>()).prop_map(|(body, behind, wide)| {
-        let length = (body.len() - body.len().min(behind)) as u8 * 2;
-        // the same number in one byte or in two
+    (body, 0..4usize, any::<bool>()).prop_map(|(body, trailing, wide)| {
+        let length = (body.len() - body.len().min(trailing)) as u8 * 2;
+        // The length is encoded in one byte, or overlong in two.
         let mut record = if wide {
             vec![length | 0x80, length >> 7]
         } else {
@@ -22,9 +22,9 @@ fn almost_a_record() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(20_000))]
 
-    /// The fast walk is an optimisation: where it has an answer, it is that of the other one.
+    /// The fast path is only an optimization: whenever it parses a record, the slow path must agree.
     #[test]
-    fn short_walk_agrees_with_the_full_one(record in almost_a_record(), at in 0..3usize) {
+    fn the_fast_path_agrees_with_the_slow_path(record in almost_a_record(), at in 0..3usize) {
         if let Some((short, next)) = short_fields(&record, at) {
             let (full, full_next) = any_fields(&record, at).expect("a record");
             prop_assert_eq!(next, full_next);
@@ -38,8 +38,8 @@ proptest! {
 }
 
 #[test]
-fn usual_records_take_the_short_walk() {
-    // length 27, timestamp delta 300, offset delta 200, key of 3, null value, no header
+fn typical_records_take_the_fast_path() {
+    // The record has length 27, timestamp delta 300, offset delta 200, a three-byte key, a null value and no headers.
     let mut record = vec![
         27 << 1,
         0,
@@ -61,7 +61,7 @@ fn usual_records_take_the_short_walk() {
         (300, 200, 28)
     );
     assert_eq!((fields.key, fields.value), (Some(&b"key"[..]), None));
-    // three bytes: -65,537 and 70,000
+    // These deltas take three bytes each: -65,537 and 70,000.
     record[2..8].copy_from_slice(&[0x81, 0x80, 0x08, 0xe0, 0xc5, 0x08]);
     record[8..10].copy_from_slice(&[1, 1]);
     let (fields, _) = short_fields(&record, 0).expect("the short walk");

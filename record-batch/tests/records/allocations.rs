@@ -46,7 +46,7 @@ fn batch(count: i32) -> TestBatch {
     TestBatch::new(0, &records)
 }
 
-/// Allocations of decoding a batch with a warm decoder and reading all of every record.
+/// Counts the allocations for decoding a batch with a warm decoder and reading every field of its records.
 fn allocations(codec: Codec, count: i32) -> u64 {
     let bytes = Bytes::from(batch(count).codec(codec).encode());
     let mut decoder = Decoder::new(DecodeOptions::default());
@@ -78,7 +78,7 @@ fn allocations(codec: Codec, count: i32) -> u64 {
 fn no_allocation_per_record() {
     for codec in Codec::ALL {
         let (few, many) = (allocations(codec, 100), allocations(codec, 10_000));
-        // what a batch costs (a shared count) does not depend on its records
+        // A batch allocates a reference count, regardless of its number of records.
         assert!(
             many <= few,
             "{codec:?}: {few} for 100 records, {many} for 10,000"
@@ -91,7 +91,7 @@ fn no_allocation_per_record() {
 }
 
 #[test]
-fn headers_and_transactions_are_judged_without_an_allocation() {
+fn scanning_and_transaction_filtering_do_not_allocate() {
     let log: Vec<u8> = (0..1000)
         .flat_map(|i| TestBatch::run(i * 3, 3).of_producer(i % 7).encode())
         .collect();
@@ -106,13 +106,13 @@ fn headers_and_transactions_are_judged_without_an_allocation() {
 }
 
 #[test]
-fn old_messages_share_the_response() {
+fn uncompressed_v1_messages_are_decoded_without_allocating() {
     let log = Bytes::from(
         (0..100)
             .flat_map(|offset| TestMessage::new(1, offset).encode())
             .collect::<Vec<_>>(),
     );
-    // the first clone of these bytes makes their count
+    // The first clone allocates the reference count, which must happen before the measurement.
     let _held = log.clone();
     let mut decoder = Decoder::new(DecodeOptions::default());
     let mut buffers = Recycling::default();
@@ -125,14 +125,14 @@ fn old_messages_share_the_response() {
     assert_eq!(counted.count_total, 0);
 }
 
-/// Notes what is asked of it.
+/// Records the calls that it receives.
 #[derive(Clone, Default)]
-struct Noting(Rc<RefCell<Vec<&'static str>>>);
+struct CallLog(Rc<RefCell<Vec<&'static str>>>);
 
-impl Buffers for Noting {
+impl Buffers for CallLog {
     fn take(&mut self, capacity: usize) -> Vec<u8> {
         self.0.borrow_mut().push("take");
-        // contents of before, and too small
+        // The vector has stale contents and is too small.
         vec![0xee; capacity / 100]
     }
 
@@ -148,10 +148,10 @@ impl Buffers for Noting {
 }
 
 #[test]
-fn every_vector_that_was_taken_is_sealed_or_given_back() {
+fn every_buffer_taken_is_sealed_or_returned() {
     for codec in Codec::ALL {
-        let noting = Noting::default();
-        let mut buffers = noting.clone();
+        let calls = CallLog::default();
+        let mut buffers = calls.clone();
         let good = batch(500).codec(codec);
         let cut = {
             let body = codec.compress(&good.body);
@@ -176,11 +176,11 @@ fn every_vector_that_was_taken_is_sealed_or_given_back() {
             Codec::None => &[],
             _ => &["take", "seal", "take", "give back", "take", "give back"],
         };
-        assert_eq!(*noting.0.borrow(), expected, "{codec:?}");
+        assert_eq!(*calls.0.borrow(), expected, "{codec:?}");
     }
 }
 
-/// Notes how large what it is asked for is, what it seals, and what is in that.
+/// Records the requested capacity, the final capacity and the length of each sealed vector.
 #[derive(Default)]
 struct Sizes {
     taken: usize,
@@ -200,11 +200,12 @@ impl Buffers for Sizes {
     }
 }
 
-/// How much a batch gives is guessed from those before it, and one that compressed to nearly nothing says nothing of the next.
+/// The decompressed size is estimated from earlier batches, but one that compressed to almost nothing must not inflate
+/// the estimate.
 #[test]
-fn f013_a_batch_that_compresses_less_than_the_one_before_gets_no_buffer_many_times_its_size() {
+fn f013_a_highly_compressed_batch_does_not_inflate_the_next_buffer() {
     let values = |compressible: usize| -> Vec<TestRecord> {
-        // Numerical Recipes' generator: no codec finds its high bytes alike
+        // This is the generator of Numerical Recipes, whose high bytes no codec can compress.
         let mut random = 7_u32;
         let mut byte = move || {
             random = random.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -237,7 +238,7 @@ fn f013_a_batch_that_compresses_less_than_the_one_before_gets_no_buffer_many_tim
         }
         for (nth, [taken, capacity, length]) in sizes.sealed.into_iter().enumerate() {
             if nth > 0 && matches!(codec, Codec::Lz4 | Codec::Lz4Checked) {
-                assert_eq!(taken, capacity, "its blocks tell, and nothing has to grow");
+                assert_eq!(taken, capacity, "the blocks bound the size exactly");
             }
             assert!(
                 capacity <= 2 * length + 5_000,
@@ -247,13 +248,14 @@ fn f013_a_batch_that_compresses_less_than_the_one_before_gets_no_buffer_many_tim
     }
 }
 
-/// Blocks tell what they can give at most. Bytes that are none could claim 255 times their size, and get no more than batches had.
+/// The blocks of an lz4 frame bound its output. Garbage blocks can suggest 255 times their size, so the bound is
+/// limited by earlier batches.
 #[test]
-fn f013_lz4_blocks_that_lie_get_no_larger_buffer_than_batches_before() {
+fn f013_the_buffer_for_hostile_lz4_blocks_is_bounded_by_earlier_batches() {
     let frame = lz4(&[], lz4_flex::frame::FrameInfo::new());
     let (header, _) = frame.split_at(7);
-    let lie = [&257_u32.to_le_bytes()[..], &[0xff; 257]].concat();
-    let hostile = [header, &lie.repeat(2_000), &[0; 4]].concat();
+    let garbage_block = [&257_u32.to_le_bytes()[..], &[0xff; 257]].concat();
+    let hostile = [header, &garbage_block.repeat(2_000), &[0; 4]].concat();
     let batch = TestBatch::run(0, 100).codec(Codec::Lz4);
     let mut decoder = Decoder::new(DecodeOptions::default());
     let mut sizes = Sizes::default();
@@ -263,7 +265,7 @@ fn f013_lz4_blocks_that_lie_get_no_larger_buffer_than_batches_before() {
         let decoded = decoder.decode(&bytes, &entry, &mut sizes).map(|_| ());
         (decoded.is_ok(), sizes.taken)
     };
-    // of nothing that came before
+    // The decoder has seen no earlier batch yet.
     assert!(
         matches!(decode(batch.encode_body(&hostile)), (false, taken) if taken <= 5 * hostile.len())
     );

@@ -6,12 +6,12 @@ use crate::support::encoder::{Codec, TestBatch, gzip, xerial};
 use crate::support::vectors;
 
 const CAP: usize = 8 << 20;
-/// This allocator never grows a block in place, so a buffer is there twice while its contents move. The largest state
-/// is that of gzip, of about 50 KB.
-const MOST_MEMORY: u64 = 2 * CAP as u64 + (64 << 10);
+/// The test's allocator never grows a block in place, so a growing buffer briefly exists twice. The largest codec state
+/// is gzip's, of about 50 KB.
+const MAX_MEMORY: u64 = 2 * CAP as u64 + (64 << 10);
 
-/// Decodes a batch with this compressed body: it must be stopped at the cap, with bounded memory.
-fn stopped(codec: Codec, body: &[u8]) {
+/// Asserts that decoding a batch with this compressed body stops at the cap, with bounded memory.
+fn assert_stops_at_cap(codec: Codec, body: &[u8]) {
     let bytes = Bytes::from(TestBatch::run(0, 3).codec(codec).encode_body(body));
     let entry = entries(&bytes).next().unwrap().unwrap();
     let mut decoder = Decoder::new(DecodeOptions {
@@ -23,18 +23,18 @@ fn stopped(codec: Codec, body: &[u8]) {
     let error = error.expect("an error");
     assert!(error.kind().is_too_large(), "{codec:?}: {error}");
     assert_eq!(error.base_offset(), 0);
-    assert!(memory.bytes_max <= MOST_MEMORY, "{codec:?}: {memory:?}");
+    assert!(memory.bytes_max <= MAX_MEMORY, "{codec:?}: {memory:?}");
 }
 
 #[test]
-fn f052_b086_gzip_of_1_gb() {
+fn f052_b086_a_1_gb_gzip_bomb_stops_at_the_cap() {
     let member = gzip(&vec![0; 64 << 20]);
     let bomb = member.repeat(16);
     assert!(bomb.len() < 1_100_000);
-    stopped(Codec::Gzip, &bomb);
+    assert_stops_at_cap(Codec::Gzip, &bomb);
 }
 
-/// A zstd frame with this header behind its magic, of `runs` runs: 4 bytes for 128 KiB each.
+/// Builds a zstd frame from `header` and `runs` RLE blocks, each of which expands 4 bytes to 128 KiB.
 fn zstd_runs(header: &[u8], runs: usize) -> Vec<u8> {
     let mut frame = 0xFD2F_B528u32.to_le_bytes().to_vec();
     frame.extend(header);
@@ -47,28 +47,28 @@ fn zstd_runs(header: &[u8], runs: usize) -> Vec<u8> {
 }
 
 #[test]
-fn f052_b086_zstd_of_4_gb() {
-    // no content size, a window of 128 KiB
+fn f052_b086_a_4_gb_zstd_bomb_stops_at_the_cap() {
+    // The header declares no content size and a window of 128 KiB.
     let header = [0, 0x38];
     let bomb = zstd_runs(&header, 32 << 10);
     assert!(bomb.len() < 1_000_000);
-    stopped(Codec::ZstdNoSize, &bomb);
-    // 128 KiB of it are what the library itself reads
+    assert_stops_at_cap(Codec::ZstdNoSize, &bomb);
+    // The zstd library decodes a frame with one such block, which shows that the frame is valid.
     let small = zstd::stream::decode_all(&zstd_runs(&header, 1)[..]);
     assert_eq!(small.unwrap(), vec![b'x'; 128 << 10]);
 }
 
 #[test]
-fn f052_b086_zstd_that_declares_what_it_gives() {
+fn f052_b086_a_zstd_bomb_with_a_declared_size_stops_at_the_cap() {
     let with_size = |size: u64| [&[0xe0][..], &size.to_le_bytes()].concat();
-    stopped(Codec::Zstd, &zstd_runs(&with_size(1 << 30), 8 << 10));
+    assert_stops_at_cap(Codec::Zstd, &zstd_runs(&with_size(1 << 30), 8 << 10));
     let small = zstd::bulk::decompress(&zstd_runs(&with_size(128 << 10), 1), 1 << 20);
     assert_eq!(small.unwrap(), vec![b'x'; 128 << 10]);
 }
 
 #[test]
-fn f052_b086_lz4_of_250_mb() {
-    // a block of 4 MB: a literal, then a match of 255 bytes for each byte
+fn f052_b086_a_250_mb_lz4_bomb_stops_at_the_cap() {
+    // The block expands to 4 MB: one literal, then a match that grows by 255 bytes per input byte.
     let mut block = vec![0x1f, b'a', 1, 0];
     block.extend([255; 16_448 - 2]);
     block.extend([0, 0x50]);
@@ -81,19 +81,19 @@ fn f052_b086_lz4_of_250_mb() {
     }
     frame.extend([0; 4]);
     assert!(frame.len() < 1_000_000);
-    stopped(Codec::Lz4, &frame);
+    assert_stops_at_cap(Codec::Lz4, &frame);
 }
 
 #[test]
-fn f052_b086_snappy_of_20_mb() {
+fn f052_b086_a_20_mb_snappy_bomb_stops_at_the_cap() {
     let chunk = vec![0; 1 << 20];
     let bomb = xerial(std::iter::repeat_n(&chunk[..], 20));
     assert!(bomb.len() < 1_100_000);
-    stopped(Codec::SnappyXerial, &bomb);
+    assert_stops_at_cap(Codec::SnappyXerial, &bomb);
 }
 
-/// Decodes a batch with this compressed body, which must fail: with what, and the most memory that it took.
-fn failed(codec: Codec, body: &[u8]) -> (BatchErrorKind, u64) {
+/// Decodes a batch with this compressed body, which must fail. Returns the error and the peak memory.
+fn expect_error(codec: Codec, body: &[u8]) -> (BatchErrorKind, u64) {
     let bytes = Bytes::from(TestBatch::run(0, 1).codec(codec).encode_body(body));
     let entry = entries(&bytes).next().unwrap().unwrap();
     let mut decoder = Decoder::new(DecodeOptions::default());
@@ -110,28 +110,28 @@ fn zstd_claim(size: u64) -> Vec<u8> {
 }
 
 #[test]
-fn f052_claims_cost_nothing() {
+fn f052_a_false_decompressed_size_causes_no_large_allocation() {
     let snappy = vectors::bytes("SNAPPY_BOMB");
     for (codec, body) in [
         (Codec::SnappyRaw, &snappy[61..]),
         (Codec::Zstd, &zstd_claim(1 << 63)),
     ] {
-        let (kind, memory) = failed(codec, body);
+        let (kind, memory) = expect_error(codec, body);
         assert!(kind.is_too_large(), "{codec:?}: {kind}");
         assert!(memory < 8192, "{codec:?}: {memory}");
     }
-    // within the cap, but not credible: snappy cannot give so much, zstd could
+    // These sizes are within the cap but false. Snappy cannot expand that much, whereas zstd could.
     for (codec, body) in [
         (Codec::SnappyRaw, &b"\x80\x80\x80\x18\0\0\0\0"[..]),
         (Codec::Zstd, &zstd_claim(50 << 20)),
     ] {
-        let (kind, memory) = failed(codec, body);
+        let (kind, memory) = expect_error(codec, body);
         assert!(kind.is_corrupt(), "{codec:?}: {kind}");
         assert!(memory < 8192, "{codec:?}: {memory}");
     }
 }
 
-/// Hands out vectors that are larger than the cap.
+/// Returns vectors that are larger than the cap.
 struct Large;
 
 impl Buffers for Large {
@@ -165,7 +165,7 @@ fn b086_cap_holds_in_a_large_buffer() {
 }
 
 #[test]
-fn f051_counts_cost_nothing() {
+fn f051_an_impossible_record_count_allocates_nothing() {
     for name in ["NEGCOUNT", "HUGECOUNT"] {
         let bytes = Bytes::from(vectors::bytes(name));
         let entry = entries(&bytes).next().unwrap().unwrap();

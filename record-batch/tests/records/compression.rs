@@ -5,20 +5,20 @@ use crate::support::consume::{consume, consume_with};
 use crate::support::encoder::{Codec, TestBatch, TestRecord, gzip, lz4, snappy_block, xerial};
 use crate::support::vectors;
 
-/// What stands before the records of a v2 batch.
+/// The size of a v2 batch's header.
 const HEADER: usize = 61;
 
 fn three() -> TestBatch {
     TestBatch::run(0, 3)
 }
 
-/// The error of a batch of this codec with these bytes in place of compressed records.
+/// Returns the error for a batch of `codec` whose compressed records are replaced by `body`.
 fn garbage(codec: Codec, body: &[u8]) -> BatchErrorKind {
     let bytes = three().codec(codec).encode_body(body);
     let consumed = consume(&bytes, 0);
     assert!(consumed.records.is_empty());
     assert_eq!(consumed.next, 0);
-    let error = consumed.failed();
+    let error = consumed.expect_error();
     assert_eq!((error.base_offset(), error.last_offset()), (0, Some(2)));
     assert!(error.offsets_verified());
     error.kind().clone()
@@ -35,11 +35,11 @@ fn assert_corrupt(codec: Codec, body: &[u8], because: &str) {
 
 fn assert_reads(codec: Codec, body: &[u8]) {
     let bytes = three().codec(codec).encode_body(body);
-    assert_eq!(consume(&bytes, 0).sound(), (vec![0, 1, 2], 3));
+    assert_eq!(consume(&bytes, 0).expect_ok(), (vec![0, 1, 2], 3));
 }
 
 #[test]
-fn b076_every_codec_gives_the_same_records() {
+fn b076_every_codec_decodes_to_the_same_records() {
     let plain = consume(&TestBatch::run(7, 500).encode(), 7);
     assert_eq!(plain.records.len(), 500);
     for codec in Codec::ALL {
@@ -51,22 +51,22 @@ fn b076_every_codec_gives_the_same_records() {
 }
 
 #[test]
-fn f045_snappy_in_its_wrappings() {
+fn f045_raw_and_xerial_snappy_are_decoded() {
     for name in ["SNAPPY_RAW", "SNAPPY_XERIAL", "SNAPPY_SPLIT"] {
         let read = consume(&vectors::bytes(name), 0);
-        assert_eq!(read.sound(), (vec![0, 1, 2], 3), "{name}");
+        assert_eq!(read.expect_ok(), (vec![0, 1, 2], 3), "{name}");
     }
-    // a bare block shorter than the header of a stream
+    // This bare block is shorter than a xerial header.
     let mut one = TestBatch::run(0, 1).codec(Codec::SnappyRaw);
     one.body = vec![0x0c, 0, 0, 0, 1, 1, 0];
     assert!(snappy_block(&one.body).len() < 16);
-    assert_eq!(consume(&one.encode(), 0).sound(), (vec![0], 1));
+    assert_eq!(consume(&one.encode(), 0).expect_ok(), (vec![0], 1));
 
-    // streams without chunks: nothing in them
+    // A stream without chunks decompresses to nothing.
     let empty = xerial([].into_iter());
     let emptied = TestBatch::emptied(0, 2).codec(Codec::SnappyXerial);
     assert_eq!(
-        consume(&emptied.encode_body(&empty), 0).sound(),
+        consume(&emptied.encode_body(&empty), 0).expect_ok(),
         (vec![], 3)
     );
     let kind = garbage(Codec::SnappyXerial, &empty);
@@ -79,7 +79,7 @@ fn f045_snappy_in_its_wrappings() {
 }
 
 #[test]
-fn f045_xerial_streams_in_a_row_and_other_versions() {
+fn f045_concatenated_xerial_streams_and_unknown_versions_are_decoded() {
     let body = three().body;
     let (a, b) = body.split_at(10);
     let row = [xerial([a].into_iter()), xerial([b].into_iter())].concat();
@@ -91,7 +91,7 @@ fn f045_xerial_streams_in_a_row_and_other_versions() {
 }
 
 #[test]
-fn snappy_refuses_what_is_none() {
+fn malformed_snappy_is_rejected() {
     let stream = xerial([&three().body[..]].into_iter());
     assert_corrupt(Codec::SnappyRaw, b"", "");
     assert_corrupt(Codec::SnappyXerial, &stream[..12], "header ends early");
@@ -104,7 +104,7 @@ fn snappy_refuses_what_is_none() {
     let mut negative = stream.clone();
     negative[16] = 0x80;
     assert_corrupt(Codec::SnappyXerial, &negative, "longer than what is left");
-    // 1 MB claimed by 10 bytes
+    // These 10 bytes declare 1 MB.
     assert_corrupt(
         Codec::SnappyRaw,
         b"\x80\x80\x40\0\0\0\0\0\0\0",
@@ -116,7 +116,7 @@ fn snappy_refuses_what_is_none() {
 fn f046_records_straddle_chunks_and_frames() {
     for name in ["SNAPPY_SPLIT", "ZSTD_2FRAMES"] {
         let read = consume(&vectors::bytes(name), 0);
-        assert_eq!(read.sound(), (vec![0, 1, 2], 3), "{name}");
+        assert_eq!(read.expect_ok(), (vec![0, 1, 2], 3), "{name}");
     }
     let body = three().body;
     for cut in 0..body.len() {
@@ -133,7 +133,7 @@ fn f046_records_straddle_chunks_and_frames() {
 }
 
 #[test]
-fn f046_zstd_without_content_size_at_50_to_1() {
+fn f046_zstd_without_a_content_size_is_decoded_at_a_ratio_of_50() {
     let records: Vec<_> = (0..200)
         .map(|delta| TestRecord::at(delta, &"abcdefghij".repeat(100)))
         .collect();
@@ -141,12 +141,12 @@ fn f046_zstd_without_content_size_at_50_to_1() {
     let compressed = zstd::stream::encode_all(&batch.body[..], 3).unwrap();
     assert!(compressed.len() * 50 < batch.body.len());
     let bytes = batch.codec(Codec::ZstdNoSize).encode_body(&compressed);
-    let (offsets, next) = consume(&bytes, 0).sound();
+    let (offsets, next) = consume(&bytes, 0).expect_ok();
     assert_eq!((offsets.len(), next), (200, 200));
 }
 
 #[test]
-fn empty_frames_and_members_between() {
+fn empty_frames_members_and_chunks_are_skipped() {
     let body = three().body;
     let many = |empty: Vec<u8>, full: Vec<u8>| [empty.repeat(1000), full, empty].concat();
     assert_reads(Codec::Gzip, &many(gzip(b""), gzip(&body)));
@@ -160,11 +160,11 @@ fn empty_frames_and_members_between() {
 }
 
 #[test]
-fn f047_header_checksum_of_old_lz4_producers() {
+fn f047_a_wrong_lz4_header_checksum_is_accepted_only_for_magic_0() {
     let old = vectors::bytes("V0_LZ4_BROKENHC");
-    assert_eq!(consume(&old, 40).sound(), (vec![40, 41, 42], 43));
+    assert_eq!(consume(&old, 40).expect_ok(), (vec![40, 41, 42], 43));
     let right = vectors::bytes("LZ4_V2");
-    assert_eq!(consume(&right, 0).sound(), (vec![0, 1, 2], 3));
+    assert_eq!(consume(&right, 0).expect_ok(), (vec![0, 1, 2], 3));
 
     let mut body = right[HEADER..].to_vec();
     assert_eq!(body[6], 0x82);
@@ -172,7 +172,7 @@ fn f047_header_checksum_of_old_lz4_producers() {
     assert_corrupt(Codec::Lz4, &body, "header checksum");
 }
 
-/// A frame with this descriptor, a right header checksum, and one stored block of the three records.
+/// Builds an lz4 frame with this descriptor, a valid header checksum, and the three records in one uncompressed block.
 fn stored_frame(flg: u8, bd: u8, optional: &[u8]) -> Vec<u8> {
     let descriptor = [&[flg, bd], optional].concat();
     let checksum = twox_hash::XxHash32::oneshot(0, &descriptor).to_be_bytes()[2];
@@ -187,15 +187,15 @@ fn stored_frame(flg: u8, bd: u8, optional: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn lz4_frames_as_java_takes_them() {
+fn lz4_frame_descriptors_are_validated_as_in_java() {
     assert_reads(Codec::Lz4, &stored_frame(0x60, 0x40, b""));
     assert_reads(Codec::Lz4, &stored_frame(0x60, 0x70, b""));
-    // a content size is a claim, right or wrong
+    // A wrong content size is ignored.
     assert_reads(
         Codec::Lz4,
         &stored_frame(0x68, 0x40, &1000u64.to_le_bytes()),
     );
-    // a content checksum is not compared
+    // The content checksum is not verified.
     let checked = [stored_frame(0x64, 0x40, b""), vec![1, 2, 3, 4]].concat();
     assert_reads(Codec::Lz4, &checked);
     assert_corrupt(
@@ -219,21 +219,22 @@ fn lz4_frames_as_java_takes_them() {
 }
 
 #[test]
-fn lz4_blocks_are_checked() {
+fn lz4_block_checksums_and_sizes_are_validated() {
     let good = Codec::Lz4Checked.compress(&three().body);
     assert_reads(Codec::Lz4Checked, &good);
-    // the checksum of the only block stands before the end mark and the content checksum
+    // The only block's checksum precedes the end mark and the content checksum.
     let mut bad = good.clone();
     let at = bad.len() - 9;
     bad[at] ^= 1;
     assert_corrupt(Codec::Lz4Checked, &bad, "block's checksum");
 
-    // a block of more than 64 KiB in a frame that allows no more
+    // The block exceeds the frame's limit of 64 KiB.
     let mut frame = stored_frame(0x60, 0x40, b"");
     frame[7..11].copy_from_slice(&(65_537u32 | 1 << 31).to_le_bytes());
     frame.extend([0; 70_000]);
     assert_corrupt(Codec::Lz4, &frame, "larger than its frame allows");
-    // one that gives more than that: a literal, then a match of 255 bytes for each byte
+    // This block exceeds the limit only when decompressed: one literal, then a match that grows by 255 bytes per input
+    // byte.
     let mut block = vec![0x1f, b'a', 1, 0];
     block.extend([255; 300]);
     block.extend([0, 0x50]);
@@ -246,33 +247,33 @@ fn lz4_blocks_are_checked() {
 }
 
 #[test]
-fn compressed_bytes_cut_anywhere_are_an_error() {
+fn compressed_data_truncated_at_any_byte_is_an_error() {
     for codec in Codec::ALL {
         if codec == Codec::None {
             continue;
         }
         let whole = codec.compress(&three().body);
         for length in 0..whole.len() {
-            // may end between members or frames, whose records are then missing
+            // A cut between members or frames also fails, because records are then missing.
             garbage(codec, &whole[..length]);
         }
     }
 }
 
 #[test]
-fn f050_garbage_as_compressed_bytes() {
+fn f050_invalid_compressed_data_is_corrupt_and_can_be_skipped() {
     for codec in Codec::ALL {
         let garbage = garbage(codec, &[0xa5; 40]);
         assert!(garbage.is_corrupt(), "{codec:?}: {garbage}");
-        // and a good batch behind it is read once the application seeks there
+        // The valid batch after it is read once the application seeks to it.
         let log = [
             three().codec(codec).encode_body(&[0xa5; 40]),
             TestBatch::run(3, 2).codec(codec).encode(),
         ]
         .concat();
-        let step_over = consume(&log, 0).failed().step_over().unwrap();
+        let step_over = consume(&log, 0).expect_error().step_over().unwrap();
         assert_eq!(step_over, 3);
-        assert_eq!(consume(&log, step_over).sound(), (vec![3, 4], 5));
+        assert_eq!(consume(&log, step_over).expect_ok(), (vec![3, 4], 5));
     }
 }
 
@@ -291,14 +292,14 @@ fn bytes_after_the_last_frame_are_an_error_where_java_rejects_them() {
 }
 
 #[test]
-fn b082_unknown_codecs_are_named() {
+fn b082_an_unknown_codec_is_reported_with_its_id() {
     for codec in 5..=7 {
         let batch = TestBatch {
             flags: codec,
             ..three()
         };
         let error = consume(&batch.encode(), 0);
-        let kind = error.failed().kind();
+        let kind = error.expect_error().kind();
         assert_eq!(
             kind,
             &BatchErrorKind::UnknownCompression { codec, magic: 2 }
@@ -311,7 +312,7 @@ fn b082_unknown_codecs_are_named() {
 }
 
 #[test]
-fn decoder_is_as_good_after_an_error() {
+fn the_decoder_is_reusable_after_an_error() {
     let mut decoder = Decoder::new(DecodeOptions::default());
     for codec in Codec::ALL {
         let whole = codec.compress(&three().body);
@@ -326,7 +327,7 @@ fn decoder_is_as_good_after_an_error() {
 
 #[test]
 fn b086_cap_is_exact_and_names_the_offsets() {
-    // what does not compress takes other ways through the codecs
+    // Incompressible data takes different paths through the codecs.
     let mut state = 1u32;
     let noise = (0..20_000).map(|_| {
         state ^= state << 13;
@@ -352,7 +353,7 @@ fn b086_cap_is_exact_and_names_the_offsets() {
             assert_eq!(read(size).records.len(), batch.count as usize, "{codec:?}");
             for cap in [0, 1, size / 2, size - 1] {
                 let consumed = read(cap);
-                let error = consumed.failed();
+                let error = consumed.expect_error();
                 assert!(error.kind().is_too_large(), "{codec:?}: {error}");
                 assert_eq!((error.base_offset(), error.last_offset()), (0, Some(1999)));
             }
@@ -389,7 +390,7 @@ fn gzip_headers_and_trailers_are_checked_as_flate2_checks_them() {
 
     let body = three().body;
     let plain = gzip(&body);
-    // Extra field, name, comment and header checksum.
+    // This header has an extra field, a name, a comment and a checksum.
     let mut full = [&plain[..10], b"\x02\0xyname\0comment\0"].concat();
     full[3] = 0x1e;
     full.extend(&crc32fast::hash(&full).to_le_bytes()[..2]);

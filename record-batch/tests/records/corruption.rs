@@ -4,11 +4,11 @@ use crate::support::consume::{consume, consume_with};
 use crate::support::encoder::{Codec, TestBatch, TestRecord, record, varint};
 use crate::support::vectors;
 
-/// The problem of record 1 of a batch of three whose second record is `bytes`.
+/// Returns the error for a batch of three records whose second record is `bytes`.
 fn second_is(bytes: &[u8]) -> BatchErrorKind {
     let mut batch = TestBatch::run(10, 3);
     batch.body = [
-        // long enough for three records to be possible, whatever `bytes` are
+        // This record is long enough that the count of three stays plausible for any `bytes`.
         record(&TestRecord::at(0, "as long as two records")),
         bytes.to_vec(),
         record(&TestRecord::at(2, "c")),
@@ -17,7 +17,7 @@ fn second_is(bytes: &[u8]) -> BatchErrorKind {
     let consumed = consume(&batch.encode(), 10);
     assert!(consumed.records.is_empty());
     assert_eq!(consumed.next, 10);
-    let error = consumed.failed();
+    let error = consumed.expect_error();
     assert_eq!((error.base_offset(), error.last_offset()), (10, Some(12)));
     assert!(error.offsets_verified() && error.kind().is_corrupt());
     error.kind().clone()
@@ -30,7 +30,7 @@ fn problem_of(bytes: &[u8]) -> RecordProblem {
     }
 }
 
-/// A record with these bytes behind its length.
+/// Prefixes `body` with its length, as in a record.
 fn sized(body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     varint(&mut bytes, body.len() as i64);
@@ -39,12 +39,12 @@ fn sized(body: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn b079_f050_bad_crc() {
+fn b079_f050_a_wrong_crc_is_reported_unless_check_crcs_is_off() {
     let bad = vectors::bytes("BADCRC");
     for _ in 0..3 {
         let consumed = consume(&bad, 0);
         assert_eq!((consumed.offsets(), consumed.next), (vec![], 0));
-        let error = consumed.failed();
+        let error = consumed.expect_error();
         let BatchErrorKind::WrongCrc { stored, computed } = error.kind() else {
             panic!("{error}");
         };
@@ -60,34 +60,37 @@ fn b079_f050_bad_crc() {
         check_crcs: false,
         ..DecodeOptions::default()
     };
-    assert_eq!(consume_with(&bad, 0, unchecked).sound(), (vec![0, 1, 2], 3));
+    assert_eq!(
+        consume_with(&bad, 0, unchecked).expect_ok(),
+        (vec![0, 1, 2], 3)
+    );
 }
 
 #[test]
-fn b080_f050_batch_behind_a_bad_one_is_intact() {
+fn b080_f050_the_batch_after_a_corrupt_one_is_readable() {
     let log = [
         TestBatch::run(0, 3).encode(),
         vectors::bytes("BADCRC"),
         TestBatch::run(6, 2).encode(),
     ];
     let mut log = log.concat();
-    // the bad one is at 3 to 5; the base offset is not under the CRC
+    // Move the corrupt batch to offsets 3 to 5; the CRC does not cover the base offset.
     let at = TestBatch::run(0, 3).encode().len();
     log[at..at + 8].copy_from_slice(&3i64.to_be_bytes());
     let consumed = consume(&log, 0);
     assert_eq!((consumed.offsets(), consumed.next), (vec![0, 1, 2], 3));
-    let error = consumed.failed();
+    let error = consumed.expect_error();
     assert_eq!((error.base_offset(), error.last_offset()), (3, Some(5)));
     assert_eq!(
-        consume(&log, error.step_over().unwrap()).sound(),
+        consume(&log, error.step_over().unwrap()).expect_ok(),
         (vec![6, 7], 8)
     );
-    // headers alone lead past it
+    // A header scan checks no CRC, so it passes the corrupt batch.
     assert_eq!(scan(&log, 0).next_offset, 8);
 }
 
 #[test]
-fn b085_good_records_before_the_bad() {
+fn b085_records_before_a_corrupt_batch_are_delivered() {
     let log = [TestBatch::run(0, 3).encode(), vectors::bytes("NEGCOUNT")].concat();
     let mut log = log;
     let at = TestBatch::run(0, 3).encode().len();
@@ -96,16 +99,16 @@ fn b085_good_records_before_the_bad() {
     assert_eq!((first.offsets(), first.next), (vec![0, 1, 2], 3));
     let second = consume(&log, first.next);
     assert_eq!((second.offsets(), second.next), (vec![], 3));
-    assert_eq!(second.failed().base_offset(), 3);
+    assert_eq!(second.expect_error().base_offset(), 3);
 }
 
 #[test]
-fn f051_counts_that_the_bytes_cannot_hold() {
+fn f051_a_negative_or_huge_record_count_is_rejected() {
     for (name, count) in [("NEGCOUNT", -1), ("HUGECOUNT", i32::MAX)] {
         let consumed = consume(&vectors::bytes(name), 0);
         let (bytes, most) = (10, 1);
         assert_eq!(
-            consumed.failed().kind(),
+            consumed.expect_error().kind(),
             &BatchErrorKind::ImpossibleRecordCount { count, bytes, most },
             "{name}"
         );
@@ -114,13 +117,13 @@ fn f051_counts_that_the_bytes_cannot_hold() {
 }
 
 #[test]
-fn f051_counts_above_and_below_the_records_present() {
+fn f051_the_record_count_must_match_the_records_present() {
     let with_count = |count| {
         let batch = TestBatch {
             count,
             ..TestBatch::run(0, 3)
         };
-        consume(&batch.encode(), 0).failed().kind().clone()
+        consume(&batch.encode(), 0).expect_error().kind().clone()
     };
     assert!(matches!(
         with_count(4),
@@ -137,7 +140,7 @@ fn f051_counts_above_and_below_the_records_present() {
 }
 
 #[test]
-fn f050_garbage_in_the_second_of_three_records() {
+fn f050_one_corrupt_record_fails_its_whole_batch() {
     second_is(&[0xff; 10]);
     second_is(&[]);
     second_is(&sized(&[0x55; 9]));
@@ -149,7 +152,7 @@ fn f050_garbage_in_the_second_of_three_records() {
             flipped[at] ^= 1 << bit;
             let mut batch = TestBatch::run(0, 3);
             batch.body[10..20].copy_from_slice(&flipped);
-            // a flip may hit what means nothing; then all records are there
+            // A flip in an unvalidated field leaves all records readable.
             let consumed = consume(&batch.encode(), 0);
             match consumed.error {
                 None => assert_eq!(consumed.offsets(), [0, 1, 2]),
@@ -160,8 +163,8 @@ fn f050_garbage_in_the_second_of_three_records() {
 }
 
 #[test]
-fn fields_beyond_their_record_are_refused() {
-    // attributes, timestamp delta, offset delta 1, key, value, headers
+fn fields_that_overrun_their_record_are_rejected() {
+    // The bytes are the attributes, the timestamp delta, offset delta 1, the key, the value and the headers.
     assert_eq!(
         problem_of(&sized(&[0, 0, 2, 2])),
         RecordProblem::Length {
@@ -221,11 +224,11 @@ fn fields_beyond_their_record_are_refused() {
 }
 
 #[test]
-fn varints_longer_than_their_type_are_refused() {
+fn varints_longer_than_their_type_are_rejected() {
     let too_long = |bytes: usize| [vec![0x80; bytes], vec![0]].concat();
     let body =
         |timestamp: &[u8], offset: &[u8]| sized(&[&[0], timestamp, offset, &[1, 1, 0]].concat());
-    // overlong and still within its limit is legal
+    // An overlong varint within the size limit is legal.
     assert!(matches!(
         second_is(&body(&too_long(9), &[4])),
         BatchErrorKind::InvalidRecord {
@@ -235,7 +238,7 @@ fn varints_longer_than_their_type_are_refused() {
     ));
     let mut batch = TestBatch::run(0, 1);
     batch.body = body(&too_long(9), &too_long(4));
-    assert_eq!(consume(&batch.encode(), 0).sound(), (vec![0], 1));
+    assert_eq!(consume(&batch.encode(), 0).expect_ok(), (vec![0], 1));
 
     let field = "timestampDelta";
     assert_eq!(
@@ -250,7 +253,7 @@ fn varints_longer_than_their_type_are_refused() {
 }
 
 #[test]
-fn header_counts_are_claims() {
+fn invalid_header_counts_and_null_header_names_are_rejected() {
     let with_headers = |bytes: &[u8]| problem_of(&sized(&[&[0, 0, 2, 1, 1], bytes].concat()));
     assert_eq!(
         with_headers(&[1]),
@@ -264,14 +267,14 @@ fn header_counts_are_claims() {
             left: 0
         }
     );
-    // two headers claimed, one there
+    // The record declares two headers, and the second is incomplete.
     assert_eq!(
         with_headers(&[4, 2, b'h', 1, 0]),
         RecordProblem::Varint {
             field: "header value length"
         }
     );
-    // a null name
+    // The header's name is null.
     assert!(matches!(
         with_headers(&[2, 1, 1]),
         RecordProblem::Length {
@@ -283,7 +286,7 @@ fn header_counts_are_claims() {
 }
 
 #[test]
-fn offsets_must_rise_within_the_batch() {
+fn offsets_must_increase_within_the_batch() {
     let at = |delta| problem_of(&record(&TestRecord::at(delta, "b")));
     let expected = |offset| RecordProblem::Offset {
         offset,
@@ -306,13 +309,13 @@ fn negative_last_offset_delta_hides_no_records() {
     let log = [batch.encode(), TestBatch::run(11, 1).encode()].concat();
     let consumed = consume(&log, 10);
     assert_eq!((consumed.offsets(), consumed.next), (vec![], 10));
-    let error = consumed.failed();
-    // stepping over it does not lead back
+    let error = consumed.expect_error();
+    // Skipping the batch must not move the position backwards.
     assert_eq!(
         (error.last_offset(), error.step_over()),
         (Some(7), Some(11))
     );
-    assert_eq!(consume(&log, 11).sound(), (vec![11], 12));
+    assert_eq!(consume(&log, 11).expect_ok(), (vec![11], 12));
 }
 
 #[test]
@@ -320,6 +323,6 @@ fn unused_attributes_of_records_are_ignored() {
     for codec in [Codec::None, Codec::Gzip] {
         let mut batch = TestBatch::run(0, 1).codec(codec);
         batch.body[1] = 0xff;
-        assert_eq!(consume(&batch.encode(), 0).sound(), (vec![0], 1));
+        assert_eq!(consume(&batch.encode(), 0).expect_ok(), (vec![0], 1));
     }
 }

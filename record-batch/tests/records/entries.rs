@@ -5,7 +5,7 @@ use crate::support::encoder::{TestBatch, TestMessage};
 use crate::support::vectors;
 
 #[test]
-fn f003_no_bytes_move_nothing() {
+fn f003_an_empty_records_field_keeps_the_position() {
     let scan = scan(&[], 5);
     assert_eq!((scan.next_offset, scan.entries, scan.tail), (5, 0, None));
     assert!(!scan.progressed());
@@ -28,7 +28,7 @@ fn b073_eight_zero_bytes_are_no_progress() {
 }
 
 #[test]
-fn f015_beginning_of_a_batch_tells_how_much_it_needs() {
+fn f015_a_truncated_batch_reports_its_full_size() {
     let batch = TestBatch::run(7, 1000).encode();
     let scan = scan(&batch[..100], 7);
     assert!(!scan.progressed());
@@ -49,10 +49,10 @@ fn b039_entries_below_the_position_are_no_progress() {
 }
 
 #[test]
-fn f049_b078_tail_is_left_to_the_next_fetch() {
+fn f049_b078_a_truncated_last_batch_is_left_to_the_next_fetch() {
     for name in ["TRUNCATED", "TRUNC_HDR"] {
         let bytes = vectors::bytes(name);
-        assert_eq!(consume(&bytes, 0).sound(), (vec![0, 1, 2], 3), "{name}");
+        assert_eq!(consume(&bytes, 0).expect_ok(), (vec![0, 1, 2], 3), "{name}");
         let scan = scan(&bytes, 0);
         assert_eq!(
             (scan.next_offset, scan.entries, scan.whole_bytes),
@@ -63,7 +63,7 @@ fn f049_b078_tail_is_left_to_the_next_fetch() {
 }
 
 #[test]
-fn f049_two_batches_cut_at_every_byte() {
+fn f049_truncation_at_any_byte_is_not_corruption() {
     let (first, second) = (TestBatch::run(0, 3).encode(), TestBatch::run(3, 3).encode());
     let both = [first.clone(), second.clone()].concat();
     for length in 0..both.len() {
@@ -89,7 +89,7 @@ fn f049_two_batches_cut_at_every_byte() {
 }
 
 #[test]
-fn b076_versions_in_one_log() {
+fn b076_mixed_magic_versions_are_read_in_order() {
     let log = [
         TestMessage::new(0, 0).encode(),
         TestMessage::new(1, 1).encode(),
@@ -101,11 +101,11 @@ fn b076_versions_in_one_log() {
         .map(|entry| entry.unwrap().header().magic())
         .collect();
     assert_eq!(magics, [0, 1, 2, 0]);
-    assert_eq!(consume(&log, 0).sound(), (vec![0, 1, 2, 3, 4], 5));
+    assert_eq!(consume(&log, 0).expect_ok(), (vec![0, 1, 2, 3, 4], 5));
 }
 
 #[test]
-fn scan_measures_what_is_there() {
+fn scan_reports_offsets_sizes_and_the_last_leader_epoch() {
     let batches = [
         TestBatch::run(0, 3).encode(),
         TestBatch {
@@ -129,7 +129,7 @@ fn scan_measures_what_is_there() {
 }
 
 #[test]
-fn b082_unknown_magic_is_named_with_its_offset() {
+fn b082_an_unknown_magic_is_reported_with_its_offset() {
     let mut bad = TestBatch::run(3, 1).encode();
     bad[16] = 3;
     let log = [TestBatch::run(0, 3).encode(), bad].concat();
@@ -142,17 +142,17 @@ fn b082_unknown_magic_is_named_with_its_offset() {
     assert!(error.kind().is_unsupported());
     assert!(error.to_string().contains("offset 3"), "{error}");
 
-    // what stands before it is delivered, and the walk stops there
+    // The earlier records are delivered, and iteration stops at the invalid entry.
     let consumed = consume(&log, 0);
     assert_eq!((consumed.offsets(), consumed.next), (vec![0, 1, 2], 3));
-    assert_eq!(consumed.failed(), &error);
+    assert_eq!(consumed.expect_error(), &error);
     let mut walk = entries(&log);
     assert_eq!(walk.by_ref().count(), 2);
     assert_eq!(walk.next(), None);
 }
 
 #[test]
-fn impossible_lengths_are_corrupt_whatever_is_behind() {
+fn a_length_below_the_minimum_is_corrupt() {
     for (magic, smallest) in [(0u8, 14), (1, 22), (2, 49)] {
         for length in [i32::MIN, -1, 0, 13, smallest - 1] {
             let mut bytes = 9i64.to_be_bytes().to_vec();
@@ -173,7 +173,7 @@ fn impossible_lengths_are_corrupt_whatever_is_behind() {
 }
 
 #[test]
-fn length_of_two_gigabytes_is_a_tail() {
+fn a_declared_length_of_2_gb_counts_as_truncation() {
     let mut bytes = TestBatch::run(0, 1).encode();
     bytes[8..12].copy_from_slice(&i32::MAX.to_be_bytes());
     let scan = scan(&bytes, 0);

@@ -3,7 +3,7 @@ use record_batch::{DecodeOptions, scan};
 use crate::support::consume::{consume, consume_committed, consume_with};
 use crate::support::vectors::{self, describe};
 
-/// The first offset of a vector: that of its first entry, for wrappers of magic 0 and 1 that of their first record.
+/// The offset of a vector's first entry or, for a wrapper of magic 0 or 1, of its first record.
 fn first_offset(name: &str) -> i64 {
     match name {
         "EMPTY" | "GAP" => 100,
@@ -15,7 +15,7 @@ fn first_offset(name: &str) -> i64 {
 }
 
 #[test]
-fn every_vector_gives_its_result() {
+fn every_vector_decodes_to_its_expected_result() {
     let vectors = vectors::all();
     assert_eq!(vectors.len(), 24);
     for vector in vectors {
@@ -35,15 +35,15 @@ fn every_vector_gives_its_result() {
     }
 }
 
-/// What the remarks say beyond the result.
+/// Checks the further results that the vectors' remarks state.
 #[test]
-fn remarks_of_vectors_hold() {
+fn vectors_match_their_remarks_on_read_committed_and_check_crcs() {
     let remark = |name| {
         let vectors = vectors::all();
         vectors.iter().find(|v| v.name == name).unwrap().remark
     };
     assert!(remark("TXN").contains("read_committed with aborted=[(5,4)]: records=[] next=7"));
-    let (offsets, next) = consume_committed(&vectors::bytes("TXN"), 4, &[(5, 4)]).sound();
+    let (offsets, next) = consume_committed(&vectors::bytes("TXN"), 4, &[(5, 4)]).expect_ok();
     assert_eq!((offsets, next), (vec![], 7));
 
     assert!(remark("BADCRC").contains("check.crcs=false: the three records of SNAPPY_RAW"));
@@ -57,10 +57,10 @@ fn remarks_of_vectors_hold() {
     assert_eq!(read.records.len(), 3);
 }
 
-/// Cutting a vector anywhere must never panic, never give a record that the whole does not have, and never move the
-/// position beyond it.
+/// A truncated vector must not cause a panic, yield a record that the whole vector lacks, or move the position beyond
+/// the vector.
 #[test]
-fn f049_vectors_cut_at_every_byte() {
+fn f049_a_truncated_vector_yields_a_prefix_of_its_records() {
     for vector in vectors::all() {
         let position = first_offset(vector.name);
         let whole = consume(&vector.bytes, position);

@@ -11,12 +11,12 @@ fn relative(offsets: &[i64]) -> Vec<TestMessage> {
     offsets.iter().map(|o| TestMessage::new(1, *o)).collect()
 }
 
-/// The problem of record `index` in a wrapper of magic 1 at offset 42.
+/// Returns the index and the problem of the invalid message in a wrapper of magic 1 at offset 42.
 fn problem(inner: &[TestMessage]) -> (usize, RecordProblem) {
     let bytes = TestMessage::wrapper(1, 42, Codec::Gzip, inner).encode();
     let consumed = consume(&bytes, 40);
     assert_eq!((consumed.offsets(), consumed.next), (vec![], 40));
-    let error = consumed.failed();
+    let error = consumed.expect_error();
     assert_eq!((error.base_offset(), error.step_over()), (42, Some(43)));
     match error.kind() {
         BatchErrorKind::InvalidRecord { index, problem } => (*index, problem.clone()),
@@ -27,18 +27,21 @@ fn problem(inner: &[TestMessage]) -> (usize, RecordProblem) {
 #[test]
 fn f048_inner_offsets_become_absolute() {
     let rel = vectors::bytes("V1_SNAPPY_REL");
-    assert_eq!(consume(&rel, 40).sound(), (vec![40, 41, 42], 43));
-    assert_eq!(consume(&rel, 42).sound(), (vec![42], 43));
+    assert_eq!(consume(&rel, 40).expect_ok(), (vec![40, 41, 42], 43));
+    assert_eq!(consume(&rel, 42).expect_ok(), (vec![42], 43));
 
     let compacted = TestMessage::wrapper(1, 42, Codec::Gzip, &relative(&[0, 2]));
-    assert_eq!(consume(&compacted.encode(), 40).sound(), (vec![40, 42], 43));
-    // a producer that writes absolute offsets into magic 1
+    assert_eq!(
+        consume(&compacted.encode(), 40).expect_ok(),
+        (vec![40, 42], 43)
+    );
+    // Some producers write absolute inner offsets with magic 1.
     let absolute = TestMessage::wrapper(1, 42, Codec::Lz4, &relative(&[40, 41, 42]));
     assert_eq!(
-        consume(&absolute.encode(), 40).sound(),
+        consume(&absolute.encode(), 40).expect_ok(),
         (vec![40, 41, 42], 43)
     );
-    // one that leaves the wrapper at 0
+    // Others leave the wrapper's offset at 0.
     let at_0 = TestMessage::wrapper(1, 0, Codec::Gzip, &relative(&[0, 1, 2]));
     assert_eq!(consume(&at_0.encode(), 0).offsets(), [0, 1, 2]);
     let at_0 = Bytes::from(at_0.encode());
@@ -50,17 +53,20 @@ fn f048_inner_offsets_become_absolute() {
 
     let inner = [40, 41, 42].map(|offset| TestMessage::new(0, offset));
     let v0 = TestMessage::wrapper(0, 42, Codec::SnappyRaw, &inner);
-    assert_eq!(consume(&v0.encode(), 40).sound(), (vec![40, 41, 42], 43));
+    assert_eq!(
+        consume(&v0.encode(), 40).expect_ok(),
+        (vec![40, 41, 42], 43)
+    );
 }
 
 #[test]
-fn f048_inner_offsets_without_sense_are_corrupt() {
+fn f048_unordered_or_out_of_range_inner_offsets_are_corrupt() {
     for (offsets, index) in [
         (&[0, 0][..], 1),
         (&[1, 0], 1),
         (&[-1, 0], 0),
         (&[i64::MIN, 5], 0),
-        // 42 - 100 + 0 is below 0
+        // The first absolute offset would be 42 - 100, which is negative.
         (&[0, 100], 0),
         (&[0, i64::MAX], 0),
         (&[i64::MAX, i64::MAX], 1),
@@ -78,7 +84,7 @@ fn f048_inner_offsets_without_sense_are_corrupt() {
 }
 
 #[test]
-fn f071_append_time_of_a_wrapper_is_that_of_its_records() {
+fn f071_the_log_append_time_of_a_wrapper_applies_to_its_records() {
     let read = consume(&vectors::bytes("V1_APPENDTIME"), 40);
     assert_eq!(read.records.len(), 3);
     for record in read.records {
@@ -106,7 +112,7 @@ fn f071_append_time_of_a_wrapper_is_that_of_its_records() {
 }
 
 #[test]
-fn b077_wrappers_of_every_codec() {
+fn b077_v0_and_v1_wrappers_are_decoded_with_every_codec() {
     for codec in [
         Codec::Gzip,
         Codec::GzipMembers,
@@ -119,7 +125,7 @@ fn b077_wrappers_of_every_codec() {
                 .map(|i| TestMessage::new(magic, if magic == 0 { 100 + i } else { i }))
                 .collect();
             let wrapper = TestMessage::wrapper(magic, 149, codec, &inner);
-            let (offsets, next) = consume(&wrapper.encode(), 100).sound();
+            let (offsets, next) = consume(&wrapper.encode(), 100).expect_ok();
             assert_eq!(offsets, (100..150).collect::<Vec<_>>(), "{codec:?}");
             assert_eq!(next, 150);
         }
@@ -127,7 +133,7 @@ fn b077_wrappers_of_every_codec() {
 }
 
 #[test]
-fn b081_good_messages_before_a_bad_one() {
+fn b081_messages_before_a_corrupt_one_are_delivered() {
     let mut bad = TestMessage::new(1, 1).encode();
     *bad.last_mut().unwrap() ^= 1;
     let log = [
@@ -138,14 +144,14 @@ fn b081_good_messages_before_a_bad_one() {
     .concat();
     let consumed = consume(&log, 0);
     assert_eq!((consumed.offsets(), consumed.next), (vec![0], 1));
-    let error = consumed.failed();
+    let error = consumed.expect_error();
     assert!(matches!(error.kind(), BatchErrorKind::WrongCrc { .. }));
     assert_eq!((error.base_offset(), error.step_over()), (1, Some(2)));
-    // blocked, until the application seeks
-    assert_eq!(consume(&log, 1).failed(), error);
-    assert_eq!(consume(&log, 2).sound(), (vec![2], 3));
+    // The error repeats until the application seeks past it.
+    assert_eq!(consume(&log, 1).expect_error(), error);
+    assert_eq!(consume(&log, 2).expect_ok(), (vec![2], 3));
 
-    // a size that cannot be right: what is behind cannot be found
+    // After an invalid size, the following messages cannot be located.
     let mut sizes = log.clone();
     let at = TestMessage::new(1, 0).encode().len();
     sizes[at + 8..at + 12].copy_from_slice(&5i32.to_be_bytes());
@@ -153,7 +159,7 @@ fn b081_good_messages_before_a_bad_one() {
         let consumed = consume(&sizes, position);
         assert_eq!((consumed.offsets(), consumed.next), (vec![], position));
         assert!(matches!(
-            consumed.failed().kind(),
+            consumed.expect_error().kind(),
             BatchErrorKind::LengthTooSmall { found: 5, .. }
         ));
     }
@@ -202,12 +208,12 @@ fn invalid_wrappers_are_corrupt() {
         let consumed = consume(&empty.encode(), 40);
         let problem = RecordProblem::EmptyWrapper;
         let kind = BatchErrorKind::InvalidRecord { index: 0, problem };
-        assert_eq!(consumed.failed().kind(), &kind);
+        assert_eq!(consumed.expect_error().kind(), &kind);
     }
-    // zstd came with magic 2
+    // zstd requires magic 2.
     let zstd = TestMessage::wrapper(1, 42, Codec::Zstd, &inner);
     let kind = BatchErrorKind::UnknownCompression { codec: 4, magic: 1 };
-    assert_eq!(consume(&zstd.encode(), 40).failed().kind(), &kind);
+    assert_eq!(consume(&zstd.encode(), 40).expect_error().kind(), &kind);
 }
 
 #[test]
@@ -226,7 +232,7 @@ fn inner_crcs_and_lengths_are_checked() {
     let all = encoded.concat();
     assert_eq!(wrapped(&all), None);
     for cut in 1..all.len() {
-        // a cut between messages leaves a wrapper with fewer of them; anything else is corrupt
+        // A cut between messages leaves a valid, shorter wrapper. Any other cut is corruption.
         let between = cut % encoded[0].len() == 0;
         assert_eq!(wrapped(&all[..cut]).is_none(), between, "{cut}");
     }
@@ -242,7 +248,7 @@ fn inner_crcs_and_lengths_are_checked() {
 }
 
 #[test]
-fn key_and_value_lengths_are_claims() {
+fn a_wrong_key_length_is_an_invalid_record() {
     for magic in [0u8, 1] {
         let header = if magic == 0 { 18 } else { 26 };
         for length in [-2, 1000, i32::MAX, i32::MIN, 0, 2] {
@@ -251,7 +257,7 @@ fn key_and_value_lengths_are_claims() {
             let crc = crc32fast::hash(&bytes[16..]);
             bytes[12..16].copy_from_slice(&crc.to_be_bytes());
             let consumed = consume(&bytes, 0);
-            let error = consumed.failed();
+            let error = consumed.expect_error();
             assert!(
                 matches!(error.kind(), BatchErrorKind::InvalidRecord { index: 0, .. }),
                 "{length}: {error}"
@@ -261,19 +267,19 @@ fn key_and_value_lengths_are_claims() {
 }
 
 #[test]
-fn attributes_of_batches_mean_nothing_in_messages() {
+fn v2_attribute_bits_are_ignored_in_v1_messages() {
     let message = TestMessage {
         attributes: 0xf0,
         ..TestMessage::new(1, 5)
     };
-    assert_eq!(consume(&message.encode(), 5).sound(), (vec![5], 6));
+    assert_eq!(consume(&message.encode(), 5).expect_ok(), (vec![5], 6));
     let header = BatchHeader::parse(&message.encode()).unwrap();
     assert!(!header.is_control() && !header.is_transactional());
     assert_eq!(header.delete_horizon(), None);
 }
 
 #[test]
-fn bytes_behind_the_value_are_corrupt() {
+fn bytes_after_the_value_are_corrupt() {
     for magic in [0, 1] {
         let mut bytes = TestMessage::new(magic, 0).encode();
         bytes.extend([7; 3]);
@@ -283,12 +289,12 @@ fn bytes_behind_the_value_are_corrupt() {
         bytes[12..16].copy_from_slice(&crc.to_be_bytes());
         let problem = RecordProblem::BytesLeft { left: 3 };
         let kind = BatchErrorKind::InvalidRecord { index: 0, problem };
-        assert_eq!(consume(&bytes, 0).failed().kind(), &kind);
+        assert_eq!(consume(&bytes, 0).expect_error().kind(), &kind);
     }
 }
 
 #[test]
-fn b076_old_and_new_in_one_log() {
+fn b076_messages_wrappers_and_batches_can_share_a_log() {
     let log = [
         TestMessage::new(0, 0).encode(),
         TestMessage::wrapper(1, 3, Codec::Lz4, &relative(&[0, 1, 2])).encode(),
@@ -296,6 +302,6 @@ fn b076_old_and_new_in_one_log() {
         TestBatch::run(5, 2).codec(Codec::Zstd).encode(),
     ]
     .concat();
-    assert_eq!(consume(&log, 0).sound(), ((0..7).collect(), 7));
-    assert_eq!(consume(&log, 2).sound(), ((2..7).collect(), 7));
+    assert_eq!(consume(&log, 0).expect_ok(), ((0..7).collect(), 7));
+    assert_eq!(consume(&log, 2).expect_ok(), ((2..7).collect(), 7));
 }

@@ -1,7 +1,7 @@
-//! Tests of the reader as its users see it. Right values come from the vectors of `tests/fixtures.txt`, which other
-//! decoders confirmed, and from an encoder that shares no code with the reader.
+//! Tests of the public API. Expected values come from the vectors in `tests/fixtures.txt`, which other decoders
+//! confirmed, and from an encoder that shares no code with the reader.
 //!
-//! Names that begin with `f` or `b` and a number are items of the project's lists of field reports and of behaviour.
+//! Name prefixes such as `f045` and `b076` refer to the field reports and behaviours in docs/coverage.md.
 
 mod allocations;
 mod bombs;

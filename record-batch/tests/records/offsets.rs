@@ -8,64 +8,64 @@ use crate::support::vectors;
 #[test]
 fn f001_emptied_batch_moves_the_position() {
     assert_eq!(
-        consume(&vectors::bytes("EMPTY"), 100).sound(),
+        consume(&vectors::bytes("EMPTY"), 100).expect_ok(),
         (vec![], 110)
     );
     let five: Vec<u8> = (10..15)
         .flat_map(|ten| TestBatch::emptied(ten * 10, ten * 10 + 9).encode())
         .collect();
-    assert_eq!(consume(&five, 100).sound(), (vec![], 150));
+    assert_eq!(consume(&five, 100).expect_ok(), (vec![], 150));
     assert_eq!(scan(&five, 100).next_offset, 150);
 }
 
 #[test]
-fn f002_position_behind_the_last_survivor_stays() {
+fn f002_the_position_passes_the_compacted_end_of_a_batch() {
     let gap = vectors::bytes("GAP");
-    assert_eq!(consume(&gap, 100).sound(), (vec![103], 110));
-    assert_eq!(consume(&gap, 104).sound(), (vec![], 110));
-    assert_eq!(consume(&gap, 110).sound(), (vec![], 110));
+    assert_eq!(consume(&gap, 100).expect_ok(), (vec![103], 110));
+    assert_eq!(consume(&gap, 104).expect_ok(), (vec![], 110));
+    assert_eq!(consume(&gap, 110).expect_ok(), (vec![], 110));
     assert_eq!(scan(&gap, 110).next_offset, 110);
 }
 
 #[test]
-fn b067_gaps_within_a_batch() {
+fn b067_offset_gaps_within_a_batch_are_preserved() {
     let records = [0, 5, 15].map(|delta| TestRecord::at(delta, "v"));
     let batch = TestBatch::new(15, &records).encode();
-    assert_eq!(consume(&batch, 15).sound(), (vec![15, 20, 30], 31));
-    assert_eq!(consume(&batch, 16).sound(), (vec![20, 30], 31));
+    assert_eq!(consume(&batch, 15).expect_ok(), (vec![15, 20, 30], 31));
+    assert_eq!(consume(&batch, 16).expect_ok(), (vec![20, 30], 31));
 }
 
 #[test]
-fn b068_last_record_compacted_away() {
+fn b068_the_position_passes_a_compacted_last_record() {
     let batch = TestBatch {
         last_offset_delta: 2,
         ..TestBatch::run(1, 2)
     };
-    assert_eq!(consume(&batch.encode(), 1).sound(), (vec![1, 2], 4));
+    assert_eq!(consume(&batch.encode(), 1).expect_ok(), (vec![1, 2], 4));
 }
 
 #[test]
-fn b069_empty_batch() {
+fn b069_an_empty_batch_advances_the_position() {
     let batch = TestBatch::emptied(37, 54).encode();
-    assert_eq!(consume(&batch, 37).sound(), (vec![], 55));
+    assert_eq!(consume(&batch, 37).expect_ok(), (vec![], 55));
 }
 
 #[test]
-fn b070_compacted_log_with_gaps_and_empty_batches() {
+fn b070_a_compacted_log_is_read_across_gaps_and_empty_batches() {
     let log = [
         TestBatch::emptied(0, 9),
         TestBatch {
             last_offset_delta: 9,
             ..TestBatch::new(10, &[TestRecord::at(3, "a"), TestRecord::at(7, "b")])
         },
-        // 20 to 29: the batch itself is gone
+        // Compaction removed the whole batch of offsets 20 to 29.
         TestBatch::emptied(30, 39),
         TestBatch::new(40, &[TestRecord::at(4, "c")]).codec(Codec::Zstd),
     ];
     let log: Vec<u8> = log.iter().flat_map(TestBatch::encode).collect();
-    assert_eq!(consume(&log, 0).sound(), (vec![13, 17, 44], 45));
-    assert_eq!(consume(&log, 14).sound(), (vec![17, 44], 45));
-    assert_eq!(consume(&log, 25).sound(), (vec![44], 45));
+    assert_eq!(consume(&log, 0).expect_ok(), (vec![13, 17, 44], 45));
+    assert_eq!(consume(&log, 14).expect_ok(), (vec![17, 44], 45));
+    assert_eq!(consume(&log, 25).expect_ok(), (vec![44], 45));
 }
 
 #[test]
@@ -81,23 +81,23 @@ fn position_never_moves_backwards() {
 }
 
 #[test]
-fn offsets_at_the_end_of_their_range() {
+fn offsets_up_to_i64_max_are_read_and_overflow_is_an_error() {
     let last = TestBatch::run(i64::MAX - 1, 2).encode();
     assert_eq!(scan(&last, 0).next_offset, i64::MAX);
     let expected = (vec![i64::MAX - 1, i64::MAX], i64::MAX);
-    assert_eq!(consume(&last, 0).sound(), expected);
+    assert_eq!(consume(&last, 0).expect_ok(), expected);
 
     let beyond = TestBatch::run(i64::MAX - 1, 3).encode();
     assert_eq!(scan(&beyond, 0).next_offset, i64::MAX);
     let last_offset_delta = 2;
     assert_eq!(
-        consume(&beyond, 0).failed().kind(),
+        consume(&beyond, 0).expect_error().kind(),
         &BatchErrorKind::OffsetOverflow { last_offset_delta }
     );
 }
 
 #[test]
-fn reading_may_stop_after_any_record_and_go_on() {
+fn iteration_can_resume_after_any_record() {
     let bytes = [
         TestBatch::run(0, 10),
         TestBatch::run(0, 10).codec(Codec::Lz4),
@@ -112,7 +112,7 @@ fn reading_may_stop_after_any_record_and_go_on() {
         for chunk in 1..=11 {
             let (mut seen, mut cursor) = (Vec::new(), Default::default());
             loop {
-                // another clone each time: a cursor is a plain value
+                // A cursor is a plain value, so it also works with a clone of the batch.
                 let batch = batch.clone();
                 let mut records = batch.records_from(cursor);
                 assert_eq!(records.len(), 10 - seen.len());
@@ -149,9 +149,9 @@ fn reading_may_stop_after_any_record_and_go_on() {
     }
 }
 
-/// The place behind any number of records is that to which a walk comes, whatever the number of records is to that of the marks.
+/// `cursor_after` must agree with plain iteration, for batch sizes around multiples of the index's stride.
 #[test]
-fn a_place_in_the_midst_is_where_a_walk_comes() {
+fn cursor_after_agrees_with_iteration() {
     let sizes = [0, 1, 2, 31, 32, 33, 63, 64, 65, 255, 256, 257, 300, 546];
     let batches = sizes.map(|size| TestBatch::run(7, size).encode());
     let messages: Vec<_> = (0..40).map(|delta| TestMessage::new(1, delta)).collect();

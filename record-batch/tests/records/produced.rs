@@ -4,14 +4,14 @@ use crate::support::consume::consume;
 use crate::support::encoder::{Codec, TestBatch, TestMessage};
 
 #[test]
-fn sound_batches_are_accepted() {
+fn valid_batches_are_accepted() {
     for codec in Codec::ALL {
         let header = produced::validate(&TestBatch::run(0, 3).codec(codec).encode()).unwrap();
         assert_eq!(header.record_count(), Some(3));
     }
 }
 
-/// The checksum is that of another crate, over lengths around every block size of the one in use.
+/// Compares with another crate's CRC, at lengths around every block size of `crc-fast`.
 #[test]
 fn checksums_agree_at_every_length() {
     for length in (0..1100).chain([4095, 4096, 4097, 70_001]) {
@@ -27,7 +27,7 @@ fn checksums_agree_at_every_length() {
 }
 
 #[test]
-fn unsound_batches_are_refused() {
+fn invalid_batches_are_rejected() {
     let good = TestBatch::run(0, 3).encode();
     let kind = |bytes: &[u8]| produced::validate(bytes).unwrap_err().kind().clone();
 
@@ -69,27 +69,27 @@ fn unsound_batches_are_refused() {
 }
 
 #[test]
-fn batches_get_their_place_in_the_log() {
+fn assign_offsets_sets_base_offset_leader_epoch_and_append_time() {
     for codec in Codec::ALL {
         let mut batch = TestBatch::run(0, 3).codec(codec).encode();
         let crc = BatchHeader::parse(&batch).unwrap().crc();
         let header = produced::assign_offsets(&mut batch, 500, 7, None).unwrap();
         assert_eq!((header.base_offset(), header.last_offset()), (500, 502));
         assert_eq!(header.partition_leader_epoch(), Some(7));
-        // neither is under the CRC
+        // The CRC covers neither the base offset nor the leader epoch.
         assert_eq!(header.crc(), crc);
-        assert_eq!(consume(&batch, 500).sound(), (vec![500, 501, 502], 503));
+        assert_eq!(consume(&batch, 500).expect_ok(), (vec![500, 501, 502], 503));
 
         let header = produced::assign_offsets(&mut batch, 600, 8, Some(1234)).unwrap();
         assert_eq!(header.max_timestamp(), 1234);
         let read = consume(&batch, 600);
         assert!(read.records.iter().all(|record| record.timestamp() == 1234));
-        assert_eq!(read.sound(), (vec![600, 601, 602], 603));
+        assert_eq!(read.expect_ok(), (vec![600, 601, 602], 603));
     }
 }
 
 #[test]
-fn what_is_no_batch_is_left_alone() {
+fn a_v1_message_is_rejected_and_left_unchanged() {
     let mut old = TestMessage::new(1, 0).encode();
     let before = old.clone();
     assert!(produced::assign_offsets(&mut old, 5, 1, Some(1)).is_err());

@@ -41,7 +41,7 @@ prop_compose! {
             0..4,
         ),
     ) -> TestRecord {
-        // `offset_delta` is the step from the record before, until `batch` adds them up
+        // Here `offset_delta` is the step from the previous record; `batch` accumulates the steps.
         TestRecord { offset_delta: step, timestamp_delta, key, value, headers }
     }
 }
@@ -101,7 +101,7 @@ prop_compose! {
     }
 }
 
-/// Decodes whatever is in `bytes` and touches all of it; says how many records there were.
+/// Decodes every readable entry of `bytes`, iterates over all records and headers, and returns the number of records.
 fn read_all(bytes: &Bytes, options: DecodeOptions) -> usize {
     let mut decoder = Decoder::new(options);
     let aborted = [(0, 0), (5, 3)].map(|(producer_id, first_offset)| AbortedTransaction {
@@ -162,13 +162,13 @@ proptest! {
             next = end + 1;
         }
         let read = consume_committed(&log, position, &aborted);
-        prop_assert_eq!(read.sound(), (committed, next.max(position)));
+        prop_assert_eq!(read.expect_ok(), (committed, next.max(position)));
         *damage.0.get_mut(&mut log) ^= damage.1;
         consume_committed(&log, position, &aborted);
     }
 
     #[test]
-    fn b076_what_was_encoded_is_decoded((batch, records) in batch()) {
+    fn b076_v2_batches_round_trip((batch, records) in batch()) {
         let encoded = batch.encode();
         let read = consume(&encoded, batch.base_offset);
         prop_assert_eq!(&read.error, &None);
@@ -196,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn b076_old_messages_are_decoded((encoded, messages) in messages()) {
+    fn b076_v0_and_v1_messages_round_trip((encoded, messages) in messages()) {
         let read = consume(&encoded, messages[0].offset);
         prop_assert_eq!(&read.error, &None);
         prop_assert_eq!(read.records.len(), messages.len());
@@ -210,9 +210,9 @@ proptest! {
         }
     }
 
-    /// Damaged anywhere, with and without a CRC that hides it: no panic, no memory beyond the cap.
+    /// Corruption anywhere, with or without CRC checks, causes no panic and no memory use beyond the cap.
     #[test]
-    fn damaged_batches_do_no_harm(
+    fn corrupt_batches_neither_panic_nor_exceed_the_memory_cap(
         (batch, _) in batch(),
         (old, _) in messages(),
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
@@ -231,14 +231,14 @@ proptest! {
             }
             let bytes = Bytes::from(bytes);
             let memory = measure(|| { read_all(&bytes, options); });
-            // twice while a buffer grows, and the state of gzip
+            // The bound allows for a growing buffer, which briefly exists twice, and for gzip's state.
             let most = 2 * CAP as u64 + (64 << 10);
             prop_assert!(memory.bytes_max <= most, "{memory:?}");
         }
     }
 
     #[test]
-    fn random_bytes_do_no_harm(
+    fn random_bytes_do_not_panic(
         magic in 0..3u8,
         mut bytes in prop::collection::vec(any::<u8>(), 0..400),
         length in 0..400i32,

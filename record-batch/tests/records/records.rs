@@ -48,7 +48,7 @@ fn f053_b074_b075_headers_keep_order_repetition_null_and_empty() {
 }
 
 #[test]
-fn b074_last_header_of_a_name_counts() {
+fn b074_last_returns_the_last_header_with_that_name() {
     let record = with_headers(&[(b"a", Some(b"1")), (b"b", Some(b"2")), (b"a", None)]);
     let batch = decode(&TestBatch::new(0, &[record]).encode());
     let headers = batch.records().next().unwrap().headers();
@@ -58,7 +58,7 @@ fn b074_last_header_of_a_name_counts() {
 }
 
 #[test]
-fn header_names_need_not_be_text() {
+fn header_names_need_not_be_utf8() {
     let record = with_headers(&[(b"\xff\xfe", Some(b"1")), (b"", None)]);
     let batch = decode(&TestBatch::new(0, &[record]).encode());
     let headers: Vec<_> = batch.records().next().unwrap().headers().iter().collect();
@@ -83,7 +83,7 @@ fn f069_timestamp_deltas_have_64_bits() {
         (0, FAR, FAR),
         (0, -FAR, -FAR),
         (FAR, -FAR, 0),
-        // beyond the range of a timestamp: whatever comes out, and no panic
+        // A timestamp that overflows wraps around, without a panic.
         (FAR, FAR, FAR.wrapping_mul(2)),
         (i64::MIN, -1, i64::MAX),
         (-1, i64::MIN, i64::MAX),
@@ -104,7 +104,7 @@ fn f069_timestamp_deltas_have_64_bits() {
 }
 
 #[test]
-fn f070_log_append_time_replaces_the_producers() {
+fn f070_log_append_time_replaces_the_producer_timestamps() {
     for name in ["APPENDTIME", "APPENDTIME_M1"] {
         for record in consume(&vectors::bytes(name), 0).records {
             assert_eq!(record.timestamp(), 1_700_000_000_000, "{name}");
@@ -114,7 +114,7 @@ fn f070_log_append_time_replaces_the_producers() {
 }
 
 #[test]
-fn b077_timestamp_types_with_each_codec() {
+fn b077_both_timestamp_types_are_decoded_with_each_codec() {
     for codec in Codec::ALL {
         let create = TestBatch::run(0, 40).codec(codec);
         let append = TestBatch {
@@ -149,7 +149,7 @@ fn f071_magic_0_and_minus_one_have_no_timestamp() {
 }
 
 #[test]
-fn delete_horizon_stands_where_the_base_timestamp_was() {
+fn the_delete_horizon_is_read_from_the_base_timestamp() {
     let record = TestRecord {
         timestamp_delta: -700,
         ..TestRecord::at(0, "v")
@@ -189,7 +189,7 @@ fn b072_records_show_the_leader_epoch_of_their_batch() {
 }
 
 #[test]
-fn header_fields_are_those_of_the_batch() {
+fn batch_header_accessors_return_the_encoded_fields() {
     let batch = TestBatch {
         leader_epoch: -1,
         base_sequence: i32::MAX,
@@ -248,7 +248,7 @@ fn f014_owned_record_does_not_hold_the_batch() {
     assert_eq!(owned.as_record(), view);
     assert_eq!(owned.headers().len(), 2);
     drop(batch);
-    // nothing of the response is held any more
+    // The owned record holds no reference to the response.
     assert!(bytes.is_unique());
     assert_eq!(owned.value().map(|value| &value[..]), Some(&b"small"[..]));
 }
@@ -280,7 +280,7 @@ fn uncompressed_batches_borrow_the_response() {
     for record in first.records().chain(second.records()) {
         assert!(field.contains(&record.value().unwrap().as_ptr()));
     }
-    // each knows its own part of the response only
+    // Each batch shares only its own part of the response.
     let value = |batch: &DecodedBatch| batch.records().next().unwrap().value().unwrap().as_ptr();
     let across = value(&first) as usize - bytes.as_ptr() as usize..bytes.len();
     assert_eq!(first.bytes_of(&bytes[across]), None);
@@ -289,10 +289,10 @@ fn uncompressed_batches_borrow_the_response() {
 }
 
 #[test]
-fn decoded_batches_go_anywhere() {
-    fn anywhere<T: Clone + Send + Sync + 'static>() {}
-    anywhere::<DecodedBatch>();
-    anywhere::<record_batch::OwnedRecord>();
+fn decoded_batches_and_records_are_send_and_sync() {
+    fn shareable<T: Clone + Send + Sync + 'static>() {}
+    shareable::<DecodedBatch>();
+    shareable::<record_batch::OwnedRecord>();
     fn copy<T: Copy + Send + Sync>() {}
     copy::<record_batch::Record<'_>>();
     copy::<record_batch::RecordCursor>();

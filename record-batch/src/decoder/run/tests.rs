@@ -27,7 +27,7 @@ fn body(offset: i64, size: usize) -> Vec<u8> {
     body
 }
 
-/// The first run of compressed batches, each with one value of `size` bytes.
+/// Decodes the first run out of `batches` compressed batches, each with one value of `size` bytes.
 fn first_run(batches: i64, size: usize) -> (BatchRun, Decoder, Pool) {
     let batch = |base_offset| {
         let fields = BatchFields {

@@ -4,11 +4,11 @@ use record_batch::{
     TransactionFilter, Verdict, entries,
 };
 
-/// What a consumer got from one `records` field.
+/// The result of consuming one `records` field.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Consumed {
     pub(crate) records: Vec<OwnedRecord>,
-    /// Where it goes on: unmoved by an error and by what stands behind it.
+    /// The next position. It stops at an entry with an error.
     pub(crate) next: i64,
     pub(crate) error: Option<BatchError>,
 }
@@ -18,14 +18,14 @@ impl Consumed {
         self.records.iter().map(OwnedRecord::offset).collect()
     }
 
-    /// Offsets and next position of a read that must have been without an error.
-    pub(crate) fn sound(self) -> (Vec<i64>, i64) {
+    /// Asserts that there was no error, and returns the offsets and the next position.
+    pub(crate) fn expect_ok(self) -> (Vec<i64>, i64) {
         assert_eq!(self.error, None);
         (self.offsets(), self.next)
     }
 
-    /// The error of a read that must have had one.
-    pub(crate) fn failed(&self) -> &BatchError {
+    /// Asserts that there was an error, and returns it.
+    pub(crate) fn expect_error(&self) -> &BatchError {
         self.error.as_ref().expect("an error")
     }
 }
@@ -40,7 +40,7 @@ pub(crate) fn consume_with(records: &[u8], position: i64, options: DecodeOptions
     run(records, position, options, filter)
 }
 
-/// Reads as a read_committed consumer does, with the `(producer id, first offset)` pairs of the answer.
+/// Reads as a read_committed consumer does. `aborted` has the response's `(producer id, first offset)` pairs.
 pub(crate) fn consume_committed(records: &[u8], position: i64, aborted: &[(i64, i64)]) -> Consumed {
     let aborted = aborted
         .iter()

@@ -28,18 +28,18 @@ impl TestRecord {
 pub(crate) enum Codec {
     None,
     Gzip,
-    /// gzip, a member for each half
+    /// One gzip member for each half of the data.
     GzipMembers,
     SnappyRaw,
-    /// xerial stream of small chunks
+    /// A xerial stream of small chunks.
     SnappyXerial,
     Lz4,
-    /// lz4 with small blocks, all checksums and the content size
+    /// An lz4 frame with small blocks, all checksums and the content size.
     Lz4Checked,
     Zstd,
-    /// zstd as Java's stream writes it: no content size
+    /// A zstd frame without a content size, as Java's stream writes it.
     ZstdNoSize,
-    /// a zstd frame for each half
+    /// One zstd frame for each half of the data.
     ZstdFrames,
 }
 
@@ -119,13 +119,13 @@ pub(crate) fn lz4(plain: &[u8], info: lz4_flex::frame::FrameInfo) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// A v2 batch; fields are public so that tests can make them lie.
+/// A v2 batch. The fields are public so that tests can make them inconsistent.
 #[derive(Clone, Debug)]
 pub(crate) struct TestBatch {
     pub(crate) base_offset: i64,
     pub(crate) leader_epoch: i32,
     pub(crate) codec: Codec,
-    /// Attributes beside the codec.
+    /// The attributes other than the codec.
     pub(crate) flags: u8,
     pub(crate) last_offset_delta: i32,
     pub(crate) base_timestamp: i64,
@@ -134,7 +134,7 @@ pub(crate) struct TestBatch {
     pub(crate) producer_epoch: i16,
     pub(crate) base_sequence: i32,
     pub(crate) count: i32,
-    /// Records, encoded and not yet compressed.
+    /// The encoded, uncompressed records.
     pub(crate) body: Vec<u8>,
 }
 
@@ -216,7 +216,7 @@ impl TestBatch {
         self.encode_body(&self.codec.compress(&self.body))
     }
 
-    /// With bytes of your own where the compressed records belong.
+    /// Encodes the batch with `body` in place of its compressed records.
     pub(crate) fn encode_body(&self, body: &[u8]) -> Vec<u8> {
         let mut covered = vec![0, self.flags | self.codec.id()];
         covered.extend(self.last_offset_delta.to_be_bytes());
@@ -305,7 +305,7 @@ impl TestMessage {
         }
     }
 
-    /// A message at `offset` with other messages compressed in it.
+    /// A wrapper at `offset` that holds the compressed `inner` messages.
     pub(crate) fn wrapper(magic: u8, offset: i64, codec: Codec, inner: &[Self]) -> Self {
         let inner: Vec<u8> = inner.iter().flat_map(Self::encode).collect();
         Self {

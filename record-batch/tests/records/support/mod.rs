@@ -1,4 +1,4 @@
-//! What the tests share: an encoder, the vectors, and a reader that goes over a `records` field as a consumer does.
+//! Test support: an encoder, the test vectors, and a reader that processes a `records` field as a consumer does.
 
 pub(crate) mod consume;
 pub(crate) mod encoder;

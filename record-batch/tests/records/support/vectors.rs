@@ -7,7 +7,7 @@ pub(crate) struct Vector {
     pub(crate) name: &'static str,
     pub(crate) bytes: Vec<u8>,
     pub(crate) is_error: bool,
-    /// Its records, as [`describe`] writes them, separated by commas.
+    /// The expected records, in the format of [`describe`].
     pub(crate) records: &'static str,
     pub(crate) next: i64,
     pub(crate) remark: &'static str,
