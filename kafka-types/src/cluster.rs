@@ -1,4 +1,4 @@
-//! What metadata tells of a cluster, as everyone shares it.
+//! The cluster metadata that the actors share.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,38 +18,39 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// A topic's two names.
+/// A topic's name and id.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Topic {
-    /// What users call it.
+    /// The topic name.
     pub name: Arc<str>,
-    /// What the protocol calls it since Fetch v13 (KIP-516); nil if the broker is older.
+    /// The topic id, which Fetch uses since v13 (KIP-516); nil if the broker does not support ids.
     pub id: Uuid,
 }
 
-/// One partition as metadata describes it.
+/// A partition's leader and leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct PartitionLeader {
-    /// Who leads it; `None` during an election.
+    /// The leader; `None` during an election.
     pub node: Option<NodeId>,
-    /// Since when, -1 if the broker does not say (KIP-320).
+    /// The leader epoch, or -1 if the broker does not report it (KIP-320).
     pub epoch: i32,
 }
 
 /// A topic as metadata describes it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TopicMetadata {
-    /// Name and id.
+    /// The topic's name and id.
     pub topic: Arc<Topic>,
-    /// By partition index.
+    /// The leaders, by partition index.
     pub partitions: Vec<PartitionLeader>,
-    /// Who has copies of them: with [`racks`](ClusterSnapshot::racks), what rack-aware assignors need (KIP-881).
+    /// The replicas of each partition. Rack-aware assignors combine them with [`racks`](ClusterSnapshot::racks)
+    /// (KIP-881).
     pub replicas: Arc<Replicas>,
-    /// Whether it is one of Kafka's own (`__consumer_offsets`).
+    /// Whether the topic is internal to Kafka, such as `__consumer_offsets`.
     pub internal: bool,
 }
 
-/// The brokers that have copies of each partition of a topic, one list behind the other in one piece of memory.
+/// The replica lists of all partitions of a topic, concatenated in one allocation.
 ///
 /// ```
 /// use kafka_types::{NodeId, Replicas};
@@ -62,12 +63,12 @@ pub struct TopicMetadata {
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Replicas {
     nodes: Box<[NodeId]>,
-    /// Where the list of each partition ends in `nodes`.
+    /// The end of each partition's list in `nodes`.
     ends: Box<[usize]>,
 }
 
 impl Replicas {
-    /// Those of a partition, the preferred leader first; none if there is no such partition.
+    /// A partition's replicas, with the preferred leader first; empty if the partition does not exist.
     pub fn of(&self, partition: i32) -> &[NodeId] {
         let find = || {
             let index = usize::try_from(partition).ok()?;
@@ -82,7 +83,7 @@ impl Replicas {
     }
 }
 
-/// From the replicas of each partition, by index.
+/// Collects the partitions' replica lists, in partition order.
 impl<L: AsRef<[NodeId]>> FromIterator<L> for Replicas {
     fn from_iter<I: IntoIterator<Item = L>>(partitions: I) -> Self {
         let mut nodes = Vec::new();
@@ -100,29 +101,29 @@ impl<L: AsRef<[NodeId]>> FromIterator<L> for Replicas {
     }
 }
 
-/// Brokers, topics, leaders. A new one replaces the old as a whole.
+/// The known brokers, topics and leaders. Each snapshot replaces the previous one entirely.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClusterSnapshot {
-    /// Where each node listens.
+    /// The address of each broker.
     pub brokers: BTreeMap<NodeId, Address>,
-    /// In which rack (`broker.rack`) each node is that has one.
+    /// The `broker.rack` of each broker that has one.
     pub racks: BTreeMap<NodeId, Arc<str>>,
-    /// By name. Of two topics that had a name one after the other (KIP-516), the later.
+    /// The topics by name. If a topic was recreated under the same name, this holds the newer one (KIP-516).
     pub topics: BTreeMap<Arc<str>, TopicMetadata>,
-    /// Watched topics that are not in `topics` although the brokers were asked, and what they said. A topic that
-    /// was there is believed to be there for some seconds more: a broker that lags behind does not make it vanish.
+    /// The watched topics that metadata responses did not return, with their error codes. A known topic stays in
+    /// `topics` for a few more seconds, so that a broker with stale metadata does not make it disappear.
     pub missing: BTreeMap<Arc<str>, ErrorCode>,
 }
 
 impl ClusterSnapshot {
-    /// Who leads a partition, if anybody does as far as is known.
+    /// A partition's leader and leader epoch; `None` if no leader is known.
     pub fn leader(&self, topic: &str, partition: i32) -> Option<(NodeId, i32)> {
         let index = usize::try_from(partition).ok()?;
         let leader = self.topics.get(topic)?.partitions.get(index)?;
         Some((leader.node?, leader.epoch))
     }
 
-    /// The topic that has this id (KIP-516). Looks at all topics.
+    /// Finds a topic by its id (KIP-516), with a linear search.
     pub fn topic_with_id(&self, id: Uuid) -> Option<&TopicMetadata> {
         self.topics.values().find(|known| known.topic.id == id)
     }

@@ -1,7 +1,7 @@
 /// An error code as brokers send it.
 ///
-/// Names and retriability are those of Kafka's own table (`Errors`, Apache Kafka 4.4.0). Retriable means that the same request
-/// may succeed later, perhaps after a refresh of the metadata or at another broker.
+/// Names and retriability follow the `Errors` table of Apache Kafka 4.4.0. A code is retriable if the same request may
+/// succeed later, possibly after a metadata refresh or at another broker.
 ///
 /// ```
 /// use kafka_types::ErrorCode;
@@ -202,8 +202,8 @@ mod tests {
     use kafka_protocol::error::ResponseError;
 
     #[test]
-    fn names_and_retriability_are_kafkas() {
-        // retriable in the Java client, not in the crate's older table
+    fn names_and_retriability_match_kafka() {
+        // The Java client retries this code, but the older table of `kafka-protocol` does not.
         let newly_retriable = [ErrorCode::CONCURRENT_TRANSACTIONS];
         for code in (-1..=i16::MAX).filter(|code| *code != 0) {
             let ours = ErrorCode(code);

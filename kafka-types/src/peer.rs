@@ -3,10 +3,11 @@ use std::net::IpAddr;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// Where a broker listens. Made from what `bootstrap.servers` or a metadata response says; resolved at every connection
-/// attempt, never before.
+/// A broker's host and port, from `bootstrap.servers` or a metadata response. The host is resolved at every connection
+/// attempt, never in advance.
 ///
-/// Parses what the Java client takes: blanks around it, a scheme before it, an IPv6 address in brackets.
+/// Parsing accepts what the Java client accepts: surrounding whitespace, a scheme prefix, and an IPv6 address in
+/// brackets.
 ///
 /// ```
 /// use kafka_types::Address;
@@ -23,7 +24,7 @@ pub struct Address {
 }
 
 impl Address {
-    /// `host` is a name or an address without brackets.
+    /// Creates an address. `host` is a name or an IP address, without brackets.
     pub fn new(host: impl Into<Arc<str>>, port: u16) -> Self {
         Self {
             host: host.into(),
@@ -31,18 +32,18 @@ impl Address {
         }
     }
 
-    /// Host name or address, without brackets.
+    /// The host name or IP address, without brackets.
     pub fn host(&self) -> &str {
         &self.host
     }
 
-    /// TCP port.
+    /// The TCP port.
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The entries of a list such as `bootstrap.servers`, each once and in order, and the faults of those that are none: one
-    /// bad entry is worth a warning, only a list without a good one is an error.
+    /// Parses a list such as `bootstrap.servers`. Returns the valid addresses, in order and without duplicates, and an
+    /// error for each invalid entry. The caller can thus warn about a bad entry, and fail only if no entry is valid.
     pub fn parse_list(list: &str) -> (Vec<Self>, Vec<AddressError>) {
         let mut good = Vec::new();
         let mut bad = Vec::new();
@@ -115,7 +116,7 @@ impl FromStr for Address {
     }
 }
 
-/// An entry that is no address.
+/// A string that is not a valid `HOST:PORT` address.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{entry:?} is not HOST:PORT: {reason}")]
 pub struct AddressError {
@@ -123,12 +124,12 @@ pub struct AddressError {
     reason: &'static str,
 }
 
-/// The other end of a connection, for connecting to it and for telling the user which one failed.
+/// The broker at the other end of a connection. It is used to connect, and to name the broker in errors.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Peer {
-    /// Node id, `None` for a bootstrap address of which nothing is known yet.
+    /// The node id; `None` for a bootstrap address, whose id is not yet known.
     pub node: Option<i32>,
-    /// Where it listens.
+    /// The broker's address.
     pub address: Address,
 }
 
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn f078_bootstrap_lists() {
+    fn f078_bootstrap_lists_are_parsed_and_deduplicated() {
         let table: [(&str, &[&str], usize); 9] = [
             ("a:9092, b:9092", &["a:9092", "b:9092"], 0),
             ("PLAINTEXT://a:9092", &["a:9092"], 0),
@@ -173,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn f078_what_is_no_address_says_why() {
+    fn f078_an_invalid_address_reports_the_entry_and_the_reason() {
         for (entry, reason) in [
             ("a", "port is missing"),
             ("a:", "not a number"),
