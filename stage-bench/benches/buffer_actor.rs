@@ -1,12 +1,12 @@
-//! What the buffer's decisions cost for a node that leads 1,000 partitions. A budget is what was measured, the lower quartile on an AMD EPYC that had
-//! other things to do, and half as much again; each is in ns per partition.
+//! The cost of the buffer's decisions for a node that leads 1,000 partitions, in ns per partition. The measured times
+//! are lower quartiles on an AMD EPYC under other load, and each budget is about 1.5 times its measurement.
 //!
-//! | stage | what it is | measured | budget |
+//! | stage | work | measured | budget |
 //! |---|---|---|---|
-//! | reserve and grant | an idle lane is offered, and its request granted with custody of all: what was asked for before, again | 0.13 | 0.2 |
-//! | reply without data | custody comes back, as after a long poll in vain | 0.07 | 0.11 |
-//! | reply with data of all | positions move, data is queued | 33 | 50 |
-//! | take of all | the reader is leased a completed fetch of each | 10 | 16 |
+//! | reserve and grant | an idle lane is granted custody of all partitions, unchanged since its previous request | 0.13 | 0.2 |
+//! | reply without data | custody returns after an empty long poll | 0.07 | 0.11 |
+//! | reply with data of all | every fetch position advances and its data is queued | 33 | 50 |
+//! | take of all | the reader leases one completed fetch of each partition | 10 | 16 |
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +21,7 @@ use stage_bench::Per;
 const PARTITIONS: u64 = 1000;
 const NODE: NodeId = NodeId(1);
 
-/// Bytes of each partition's data in a reply.
+/// The size of each partition's data in a response.
 const BYTES: u32 = 1000;
 
 fn config() -> BufferConfig {
@@ -75,7 +75,7 @@ impl World {
         world
     }
 
-    /// The node's first lane is offered; what it may ask for.
+    /// Offers the node's session lane, and returns the grant.
     fn reserve(&mut self) -> Grant {
         let candidates = Candidates::clone(&self.candidates);
         self.machine
@@ -95,7 +95,7 @@ impl World {
         self.effects.drain(..).count()
     }
 
-    /// The reader takes what there is, and has read what it had.
+    /// Takes all buffered data, as a reader that has consumed its previous leases.
     fn take(&mut self) -> usize {
         self.takes += 1;
         let request = TakeRequest {
@@ -117,7 +117,7 @@ fn granted(effect: Effect<()>) -> Option<Grant> {
     }
 }
 
-/// Data of the first `count` partitions that were asked for.
+/// Builds responses with data for the first `count` partitions of `grant`.
 fn replies(grant: &Grant, count: usize) -> Vec<PartitionReply<()>> {
     let asked = grant.asks.iter().take(count);
     let reply = asked.map(|ask| PartitionReply {
@@ -151,12 +151,12 @@ fn now() -> Instant {
 
 fn main() {
     stage_bench::run("buffer-actor", |stages| {
-        // budget: 0.2 ns per partition
+        // The budget is 0.2 ns per partition.
         stages.add(
             "reserve and grant",
             Per::partition(PARTITIONS),
             || {
-                // the node is known, and its long poll has ended in vain
+                // The node has already completed one empty long poll.
                 let mut world = World::new();
                 let grant = world.reserve();
                 world.done(&grant, Vec::new());
@@ -170,14 +170,14 @@ fn main() {
             let replies = replies(&grant, data);
             (world, grant, replies)
         };
-        // budget: 0.11 ns per partition
+        // The budget is 0.11 ns per partition.
         stages.add(
             "reply without data",
             Per::partition(PARTITIONS),
             || in_flight(0),
             |(world, grant, replies)| world.done(grant, std::mem::take(replies)),
         );
-        // budget: 50 ns per partition
+        // The budget is 50 ns per partition.
         stages.add(
             "reply with data of all",
             Per::partition(PARTITIONS),
@@ -189,7 +189,7 @@ fn main() {
             world.done(&grant, replies);
             world
         };
-        // budget: 16 ns per partition
+        // The budget is 16 ns per partition.
         stages.add(
             "take of all",
             Per::partition(PARTITIONS),

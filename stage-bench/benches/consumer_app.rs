@@ -1,12 +1,12 @@
-//! What it costs to hand what was fetched to the application: a consumer on one thread with its actors and the embedded broker, which have
-//! done their work when the measured poll begins. A budget is what was measured, the lower quartile on an AMD EPYC that had other things to do, and half
-//! as much again.
+//! The cost of delivering fetched records to the application. The consumer, its actors and the embedded broker share
+//! one thread, and all fetching is complete when the measured poll begins. The measured times are lower quartiles on an
+//! AMD EPYC under other load, and each budget is about 1.5 times its measurement.
 //!
-//! | stage | what it is | measured | budget |
+//! | stage | work | measured | budget |
 //! |---|---|---|---|
-//! | lease | one poll that asks for and gives one record of each of 500 partitions | 640 ns per partition | 960 |
-//! | poll | one of 500 records, in batches of 625, out of a lease | 4.6 ns per record | 7 |
-//! | iterate | key, value, offset and time of each of them | 4.1 ns per record | 6.3 |
+//! | lease | one poll that leases and returns one record from each of 500 partitions | 640 ns per partition | 960 |
+//! | poll | one poll of 500 records from an existing lease, in batches of 625 | 4.6 ns per record | 7 |
+//! | iterate | reading the key, value, offset and timestamp of those records | 4.1 ns per record | 6.3 |
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -18,13 +18,13 @@ use test_broker::{ProducerRecord, TestBroker};
 use tokio::runtime::Runtime;
 use tokio::task::LocalSet;
 
-/// Partitions that have data at a time.
+/// The number of partitions that have data at the same time.
 const PARTITIONS: i32 = 500;
 
-/// Records that a poll gives out of a lease: `max.poll.records`.
+/// The records per poll: `max.poll.records`.
 const RECORDS: u64 = 500;
 
-/// A consumer of all partitions of topic `t`, and all that it needs.
+/// A consumer of all partitions of topic `t`, with its broker and runtime.
 struct World {
     consumer: Consumer,
     broker: TestBroker,
@@ -34,12 +34,12 @@ struct World {
 
 impl World {
     fn new(partitions: i32, max_poll_records: u64) -> Self {
-        // for jitter
+        // A fixed seed makes the jitter repeatable.
         fastrand::seed(1);
         let runtime = testing::paused_runtime();
         let local = LocalSet::new();
         let (broker, consumer) = local.block_on(&runtime, async {
-            // its port numbers and ids follow from it
+            // The seed determines the broker's port numbers and ids.
             let broker = TestBroker::builder()
                 .seed(1)
                 .topic("t", partitions)
@@ -61,8 +61,8 @@ impl World {
         }
     }
 
-    /// Appends so many batches of as many records to each partition, and lets everybody do what can be done without a poll: they are fetched, and
-    /// what comes behind them asked for.
+    /// Appends `batches` batches of `records` records to each partition, and runs the actors until they have fetched
+    /// them and sent the next Fetch request.
     fn fetch(&self, partitions: i32, batches: u64, records: u64) {
         let record = |n| {
             ProducerRecord::new(format!("value {n}"))
@@ -91,7 +91,7 @@ impl World {
     }
 }
 
-/// Looks at all of each record but its headers.
+/// Reads every field of each record except its headers.
 fn read(records: &Records) -> u64 {
     records.iter().fold(0, |sum: u64, record| {
         let lengths = record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len);
@@ -103,11 +103,11 @@ fn read(records: &Records) -> u64 {
     })
 }
 
-/// A lease of one completed fetch for each of many partitions goes from the buffer to the reader, and its records to the application.
+/// Measures a poll that leases one completed fetch for each of many partitions, and returns their records.
 fn handing_over(stages: &mut Stages) {
     let world = RefCell::new(World::new(PARTITIONS, RECORDS));
     let fetch = || world.borrow().fetch(PARTITIONS, 1, 1);
-    // budget: 960 ns per partition
+    // The budget is 960 ns per partition.
     stages.add("lease", Per::partition(PARTITIONS as u64), fetch, |()| {
         let records = world.borrow_mut().poll();
         assert_eq!(records.len(), PARTITIONS as usize);
@@ -115,23 +115,23 @@ fn handing_over(stages: &mut Stages) {
     });
 }
 
-/// A poll out of a lease, and the reading of what it gives.
+/// Measures a poll from an existing lease, and the iteration over its records.
 fn polling(stages: &mut Stages) {
     const POLLS: u64 = 100;
-    /// A poll ends in the midst of a batch.
+    /// This size makes polls end inside a batch.
     const BATCH: u64 = 625;
     let world = RefCell::new(World::new(1, RECORDS));
     let left = Cell::new(0);
     let fetch = || {
         if left.get() == 0 {
             world.borrow().fetch(1, POLLS * RECORDS / BATCH, BATCH);
-            // takes the lease
+            // The first poll takes the lease.
             world.borrow_mut().poll();
             left.set(POLLS - 1);
         }
         left.set(left.get() - 1);
     };
-    // budget: 7 ns per record
+    // The budget is 7 ns per record.
     stages.add("poll", Per::record(RECORDS), fetch, |()| {
         let records = world.borrow_mut().poll();
         assert_eq!(records.len() as u64, RECORDS);
@@ -141,11 +141,11 @@ fn polling(stages: &mut Stages) {
         fetch();
         world.borrow_mut().poll()
     };
-    // budget: 6.3 ns per record
+    // The budget is 6.3 ns per record.
     stages.add("iterate", Per::record(RECORDS), || (), |()| read(&records));
 }
 
-/// A poll of batches that hold one 200-byte record each, with reading and dropping them.
+/// Measures polling, reading and dropping batches that hold one 200-byte record each.
 fn small_batches(stages: &mut Stages, codec: Compression) {
     const POLLS: u64 = 4;
     let world = RefCell::new(World::new(1, RECORDS));
@@ -161,7 +161,7 @@ fn small_batches(stages: &mut Stages, codec: Compression) {
                 produced.expect("appended");
             }
             world.settle();
-            // takes the lease
+            // The first poll takes the lease.
             world.poll();
             left.set(POLLS - 1);
         }

@@ -1,5 +1,5 @@
-//! What the leader of a group computes: 200 members, 1,000 partitions. A budget is what was measured, the lower quartile on an AMD EPYC that had other
-//! things to do, and half as much again; each is in ns per partition.
+//! The cost of the group leader's assignment for 200 members and 1,000 partitions, in ns per partition. The measured
+//! times are lower quartiles on an AMD EPYC under other load, and each budget is about 1.5 times its measurement.
 //!
 //! | assignor | new group: measured | budget | one member replaced: measured | budget |
 //! |---|---|---|---|---|
@@ -34,7 +34,7 @@ fn cluster() -> TopicsMetadata {
     cluster
 }
 
-/// Members of an eager group, each of which tells what it had.
+/// A member of an eager group, whose subscription lists the partitions that it `owned`.
 fn member(n: usize, assignor: &dyn Assignor, owned: &[TopicPartition]) -> Member {
     let topics: Vec<String> = topics().collect();
     let mut subscription = Subscription::new(topics.iter().map(String::as_str));
@@ -44,12 +44,12 @@ fn member(n: usize, assignor: &dyn Assignor, owned: &[TopicPartition]) -> Member
     Member::new(format!("member {n:03}"), subscription)
 }
 
-/// A group that has been assigned nothing yet.
+/// A group without a previous assignment.
 fn new_group(assignor: &dyn Assignor) -> Vec<Member> {
     (0..MEMBERS).map(|n| member(n, assignor, &[])).collect()
 }
 
-/// One member of the group has left, another has come.
+/// An assigned group in which a new member has replaced an old one.
 fn changed_group(assignor: &dyn Assignor) -> Vec<Member> {
     let assigned = assignor.assign(&cluster(), &new_group(assignor));
     let owners = assigned.iter().enumerate();
@@ -80,13 +80,13 @@ fn bench(stages: &mut Stages, assignor: &dyn Assignor) {
 
 fn main() {
     stage_bench::run("coordinator-actor", |stages| {
-        // budgets: 100 and 108 ns per partition
+        // The budgets are 100 and 108 ns per partition.
         bench(stages, &Range);
-        // 70 and 77
+        // The budgets are 70 and 77 ns per partition.
         bench(stages, &RoundRobin);
-        // 180 and 330
+        // The budgets are 180 and 330 ns per partition.
         bench(stages, &Sticky);
-        // 180 and 310
+        // The budgets are 180 and 310 ns per partition.
         bench(stages, &CooperativeSticky);
     });
 }

@@ -1,13 +1,13 @@
-//! What the reader of record batches costs, stage by stage. A budget is what was measured, the lower quartile on an AMD EPYC with
-//! AVX-512 that had other things to do, and half as much again.
+//! The cost of reading record batches, stage by stage. The measured times are lower quartiles on an AMD EPYC with
+//! AVX-512 under other load, and each budget is about 1.5 times its measurement.
 //!
-//! | stage | what it is | measured | budget |
+//! | stage | work | measured | budget |
 //! |---|---|---|---|
-//! | scan | a `records` field of 64 batches: where to fetch on | 18 ns per batch | 27 |
-//! | crc | the checksum of a batch of 14.9 KB, and its header | 0.018 ns per byte | 0.027 |
-//! | walk | all views of a batch's 140 records of 100 bytes | 4.2 ns per record | 6.4 |
-//! | decode none | such a batch as it came: checksum, and the check of each record | 5.4 ns per record | 8.2 |
-//! | decode gzip | the same, decompressed | 124 ns per record | 187 |
+//! | scan | finding the next fetch offset in a `records` field of 64 batches | 18 ns per batch | 27 |
+//! | crc | checking the header and CRC of a 14.9 KB batch | 0.018 ns per byte | 0.027 |
+//! | walk | iterating over a batch's 140 records of 100 bytes | 4.2 ns per record | 6.4 |
+//! | decode none | checking that batch's CRC and validating each record | 5.4 ns per record | 8.2 |
+//! | decode gzip | the same, with decompression | 124 ns per record | 187 |
 //! | decode snappy |  | 61 ns per record | 92 |
 //! | decode lz4 |  | 29 ns per record | 43 |
 //! | decode zstd |  | 97 ns per record | 145 |
@@ -20,13 +20,13 @@ use record_batch::{
 use stage_bench::{Per, Stages};
 use test_broker::{BatchBuilder, ProducerRecord};
 
-/// Records of a batch: what a producer with the default `batch.size` of 16 KiB sends of records of 100 bytes.
+/// The number of 100-byte records that fill a producer's default `batch.size` of 16 KiB.
 const RECORDS: u64 = 140;
 
-/// Batches of a `records` field of about 1 MiB.
+/// The number of batches in a `records` field of about 1 MiB.
 const BATCHES: u64 = 64;
 
-/// Values that compress about as well as JSON does: words of a small vocabulary, by a fixed seed.
+/// Generates a value that compresses about as well as JSON, from a small vocabulary and a seeded generator.
 fn value(random: &mut fastrand::Rng) -> String {
     const WORDS: [&str; 16] = [
         "order", "customer", "amount", "EUR", "2026", "Berlin", "created", "shipped", "null",
@@ -66,7 +66,7 @@ fn only_entry(field: &Bytes) -> Entry {
         .expect("a sound entry")
 }
 
-/// Looks at all of a record but its headers.
+/// Reads every field of a record except its headers.
 fn look(sum: u64, record: &Record<'_>) -> u64 {
     let lengths = record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len);
     sum.wrapping_add(record.offset().cast_unsigned())
@@ -74,12 +74,12 @@ fn look(sum: u64, record: &Record<'_>) -> u64 {
         .wrapping_add(lengths as u64)
 }
 
-/// The headers of a whole field: where to fetch on.
+/// Measures the header scan of a whole `records` field, which finds the next fetch offset.
 fn scanning(stages: &mut Stages) {
     let field: Vec<u8> = (0..BATCHES)
         .flat_map(|n| batch(Compression::None, n * RECORDS))
         .collect();
-    // budget: 27 ns per batch
+    // The budget is 27 ns per batch.
     stages.add(
         "scan",
         Per {
@@ -91,11 +91,11 @@ fn scanning(stages: &mut Stages) {
     );
 }
 
-/// The checksum of a batch, and the walk over the records of one that was decoded.
+/// Measures a batch's CRC check, and the iteration over a decoded batch.
 fn walking(stages: &mut Stages) {
     let field = batch(Compression::None, 0);
     let bytes = field.len() as u64;
-    // budget: 0.027 ns per byte
+    // The budget is 0.027 ns per byte.
     stages.add(
         "crc",
         Per::byte(bytes),
@@ -107,7 +107,7 @@ fn walking(stages: &mut Stages) {
         &field,
         &only_entry(&field),
     );
-    // budget: 6.4 ns per record
+    // The budget is 6.4 ns per record.
     stages.add(
         "walk",
         Per::record(RECORDS),
@@ -116,9 +116,9 @@ fn walking(stages: &mut Stages) {
     );
 }
 
-/// From a batch as it came to one whose records can be given: checksum, decompression, and the check of each record.
+/// Measures decoding a fetched batch: the CRC check, decompression and the validation of each record.
 fn decoding(stages: &mut Stages) {
-    // budgets: 8.2, 187, 92, 43, 145 ns per record
+    // The budgets are 8.2, 187, 92, 43 and 145 ns per record, in this order.
     let decoders = [
         ("decode none", Compression::None),
         ("decode gzip", Compression::Gzip),

@@ -1,13 +1,14 @@
-//! What the fetch session of a node that leads 1,000 partitions costs (KIP-227): what a request must name, and what its answer does. A budget is
-//! what was measured, the lower quartile on an AMD EPYC that had other things to do, and half as much again; each is in ns per partition.
+//! The cost of building requests and handling responses in a fetch session (KIP-227) of 1,000 partitions, in ns per
+//! partition. The measured times are lower quartiles on an AMD EPYC under other load, and each budget is about 1.5
+//! times its measurement.
 //!
-//! | stage | what it is | measured | budget |
+//! | stage | work | measured | budget |
 //! |---|---|---|---|
-//! | full request | the first of a session, which names all | 49 | 77 |
-//! | diff of 10 moved | the next, after data of ten | 0.21 | 0.32 |
-//! | diff of none moved | the next, after a long poll in vain | 0.05 | 0.08 |
-//! | diff of 10 moved, not known which | the next after a grant that was not used, or news of the cluster | 4.8 | 7.2 |
-//! | answer of 10 | an answer that mentions ten | 0.035 | 0.06 |
+//! | full request | the session's first request, which lists all partitions | 49 | 77 |
+//! | diff of 10 moved | an incremental request after ten partitions returned data | 0.21 | 0.32 |
+//! | diff of none moved | an incremental request after an empty long poll | 0.05 | 0.08 |
+//! | diff of 10 moved, not known which | an incremental request after an unused grant or a metadata change | 4.8 | 7.2 |
+//! | answer of 10 | a response that lists ten partitions | 0.035 | 0.06 |
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -22,10 +23,10 @@ use uuid::Uuid;
 
 const PARTITIONS: u64 = 1000;
 
-/// Partitions that had data since the request before.
+/// The number of partitions that returned data since the previous request.
 const MOVED: usize = 10;
 
-/// A session and what it is asked for.
+/// A fetch session and the grant from which it builds requests.
 struct World {
     session: FetchSession,
     table: Arc<PartitionTable>,
@@ -34,7 +35,7 @@ struct World {
 }
 
 impl World {
-    /// 10 topics of 100 partitions, at offset 0, and no session.
+    /// Creates 10 topics of 100 partitions at offset 0, before the session is established.
     fn new() -> Self {
         let mut table = PartitionTable::default();
         let mut asks = Vec::new();
@@ -77,7 +78,7 @@ impl World {
         }
     }
 
-    /// With a session that has them all.
+    /// Creates an established session that contains all partitions.
     fn live() -> Self {
         let mut world = Self::new();
         world.build();
@@ -89,7 +90,7 @@ impl World {
         self.session.build(self.now, &self.grant, &self.table, true)
     }
 
-    /// An answer that mentions the first `mentioned` partitions.
+    /// Handles a response that lists the first `mentioned` partitions.
     fn receive(&mut self, mentioned: usize) {
         let head = AnswerHead {
             error_code: 0,
@@ -106,7 +107,7 @@ impl World {
         assert_eq!(verdict, Verdict::Accepted);
     }
 
-    /// Some partitions had data, and it is granted what follows.
+    /// Issues the next grant, in which the first `moved` partitions have advanced.
     fn advance(&mut self, moved: usize) {
         let asks = Arc::make_mut(&mut self.grant.asks);
         for ask in asks.iter_mut().take(moved) {
@@ -132,7 +133,7 @@ fn now() -> Instant {
 fn main() {
     stage_bench::run("session-actor", |stages| {
         let per = Per::partition(PARTITIONS);
-        // budget: 77 ns per partition
+        // The budget is 77 ns per partition.
         stages.add("full request", per, World::new, World::build);
         let live = |moved| {
             let mut world = World::live();
@@ -145,23 +146,23 @@ fn main() {
             assert_eq!(plan.named.len(), MOVED);
             plan
         };
-        // budget: 0.32 ns per partition
+        // The budget is 0.32 ns per partition.
         stages.add("diff of 10 moved", per, moved, plan);
-        // budget: 0.08 ns per partition
+        // The budget is 0.08 ns per partition.
         stages.add("diff of none moved", per, move || live(0), World::build);
         let unknown = move || {
             let mut world = moved();
             world.grant.changes = Derived(None);
             world
         };
-        // budget: 7.2 ns per partition
+        // The budget is 7.2 ns per partition.
         stages.add("diff of 10 moved, not known which", per, unknown, plan);
         let awaited = || {
             let mut world = moved();
             world.build();
             world
         };
-        // budget: 0.06 ns per partition
+        // The budget is 0.06 ns per partition.
         stages.add("answer of 10", per, awaited, |world| world.receive(MOVED));
     });
 }

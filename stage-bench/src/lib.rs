@@ -19,45 +19,46 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, Criterion, Throughput};
 
-/// The argument that makes a bench program name its stages, one a line: name, how many, of what, with tabs in between.
+/// The argument that makes a benchmark program list its stages, one per line: name, count and unit, separated by tabs.
 pub const LIST: &str = "--stages";
 
-/// The argument that makes a bench program do a stage twice, the second time in the function that callgrind is to watch.
+/// The argument that makes a benchmark program run a stage twice: once to warm up, and once in the function that
+/// callgrind measures.
 pub const COUNT: &str = "--count";
 
-/// What callgrind is to watch, as a pattern of a function's name, mangled or not.
+/// The pattern of the function that callgrind measures. It matches both the mangled and the demangled name.
 pub const WATCHED: &str = "*stage_bench*watched_by_callgrind*";
 
-/// What a cost is divided by.
+/// The amount of work that a stage's cost is divided by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Per {
-    /// How many of them a stage deals with.
+    /// The number of units that the stage processes.
     pub count: u64,
-    /// One of them, as in "per record".
+    /// The unit's name, as in "per record".
     pub unit: &'static str,
 }
 
 impl Per {
-    /// So many records.
+    /// The stage processes `count` records.
     pub const fn record(count: u64) -> Self {
         let unit = "record";
         Self { count, unit }
     }
 
-    /// So many bytes.
+    /// The stage processes `count` bytes.
     pub const fn byte(count: u64) -> Self {
         let unit = "byte";
         Self { count, unit }
     }
 
-    /// So many partitions.
+    /// The stage processes `count` partitions.
     pub const fn partition(count: u64) -> Self {
         let unit = "partition";
         Self { count, unit }
     }
 }
 
-/// The stages of one bench program.
+/// The stages of one benchmark program.
 pub struct Stages {
     group: &'static str,
     mode: Mode,
@@ -70,7 +71,8 @@ enum Mode {
 }
 
 impl Stages {
-    /// Adds a stage: what `work` does with what `setup` made. Only `work` is measured, and what it returns is dropped outside of the measurement.
+    /// Adds a stage that runs `work` on the result of `setup`. Only `work` is measured; its result is dropped outside
+    /// the measurement.
     pub fn add<S, T>(
         &mut self,
         name: &str,
@@ -83,7 +85,7 @@ impl Stages {
             Mode::List => println!("{full_name}\t{}\t{}", per.count, per.unit),
             Mode::Count { stage, found } if *stage == full_name => {
                 *found = true;
-                // what is made once, such as the tables of a codec, is made here
+                // This warm-up run performs one-time initialization, such as building a codec's tables.
                 work(&mut setup());
                 let mut input = setup();
                 let mut output = None;
@@ -105,10 +107,10 @@ impl Stages {
     }
 }
 
-/// The `main` of a bench program, whose stages are named after `group`.
+/// The `main` of a benchmark program. `group` is the prefix of its stage names.
 ///
 /// # Panics
-/// If it is to count a stage that there is not.
+/// If the stage to count does not exist.
 pub fn run(group: &'static str, add_stages: impl FnOnce(&mut Stages)) {
     let mut arguments = std::env::args().skip(1);
     let mode = match arguments.next().as_deref() {
@@ -131,6 +133,6 @@ pub fn run(group: &'static str, add_stages: impl FnOnce(&mut Stages)) {
 #[inline(never)]
 fn watched_by_callgrind(work: &mut dyn FnMut()) {
     work();
-    // or the call would be a jump, and this function be left before the work is done
+    // This prevents a tail call, which would leave the measured function before the work is done.
     black_box(());
 }

@@ -1,4 +1,4 @@
-//! Valgrind's callgrind, which executes a program on a processor of its own and counts.
+//! Runs Valgrind's callgrind, which counts a program's instructions on a simulated CPU.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, anyhow, ensure};
 
-/// Where the profiles are kept, for `callgrind_annotate`.
+/// Runs callgrind, and keeps the profiles in a directory for `callgrind_annotate`.
 pub(crate) struct Callgrind {
     profiles: PathBuf,
 }
@@ -36,14 +36,14 @@ impl Callgrind {
         })
     }
 
-    /// Instructions of one stage.
+    /// Counts the instructions of one stage.
     pub(crate) fn count(&self, program: &Path, stage: &str) -> Result<u64> {
         let profile = self
             .profiles
             .join(stage.replace(['/', ' '], "-"))
             .with_extension("callgrind");
         let mut command = Command::new("valgrind");
-        // the environment is on the stack, and so moves what is below it
+        // The environment is stored on the stack, so its size would shift stack addresses and could change the count.
         command.env_clear();
         command.envs(
             ["PATH", "VALGRIND_LIB"]

@@ -1,5 +1,6 @@
-//! Counts the instructions of each stage under callgrind and holds them against `counts.toml`: more than 5 % over the record fails. With
-//! `UPDATE_COUNTS=1` in the environment it writes the record instead. See docs/decisions/testing.md.
+//! Counts each stage's instructions under callgrind and compares them with `counts.toml`. A stage fails if it exceeds
+//! its recorded count by more than 5 %. With `UPDATE_COUNTS=1` in the environment, the program rewrites that file
+//! instead. See docs/decisions/testing.md.
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! The bench programs: built as users build the library, and asked for their stages.
+//! Builds the benchmark programs as users build the library, and lists their stages.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -6,15 +6,15 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-/// A stage as a bench program names it.
+/// A stage, as a benchmark program lists it.
 pub(crate) struct Stage {
     pub(crate) name: String,
-    /// How many units it deals with, and what they are.
+    /// The number of units that the stage processes, such as records.
     pub(crate) count: u64,
     pub(crate) unit: String,
 }
 
-/// What cargo says of each thing that it made; fields of other messages are absent.
+/// One of Cargo's JSON messages. Only those about built artifacts have an executable.
 #[derive(Deserialize)]
 struct Message {
     target: Option<Target>,
@@ -26,13 +26,13 @@ struct Target {
     kind: Vec<String>,
 }
 
-/// The compiler's name for itself, without its own: `1.95.0 (59807616e 2026-04-14)`.
+/// The compiler's version, without its name: `1.95.0 (59807616e 2026-04-14)`.
 pub(crate) fn rustc_version() -> Result<String> {
     let said = output(Command::new("rustc").arg("--version"))?;
     Ok(said.trim().trim_start_matches("rustc ").to_owned())
 }
 
-/// Builds the benches of this package with profile `bench`, which is `release` as far as it matters.
+/// Builds this package's benchmarks with the `bench` profile, which is optimized like `release`.
 pub(crate) fn build(package: &Path) -> Result<Vec<PathBuf>> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(package);
@@ -51,7 +51,7 @@ pub(crate) fn build(package: &Path) -> Result<Vec<PathBuf>> {
     Ok(programs)
 }
 
-/// What a program has to measure.
+/// Lists a program's stages.
 pub(crate) fn stages(program: &Path) -> Result<Vec<Stage>> {
     let listed = output(Command::new(program).arg(stage_bench::LIST))?;
     let stages: Vec<Stage> = listed.lines().map(stage).collect::<Result<_>>()?;
@@ -73,7 +73,7 @@ fn stage(line: &str) -> Result<Stage> {
     })
 }
 
-/// What a command that must succeed writes to its standard output.
+/// Runs a command that must succeed, and returns its standard output.
 fn output(command: &mut Command) -> Result<String> {
     let done = command.stderr(Stdio::inherit()).output();
     let done = done.with_context(|| format!("run {command:?}"))?;

@@ -1,4 +1,4 @@
-//! The record of counts, a file of the repository.
+//! Reads and writes the recorded instruction counts, which are kept in the repository.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ const HEAD: &str = "\
 
 ";
 
-/// What the counts depend on besides the code.
+/// The tools and the target, which affect the counts as the code does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Tools {
     pub(crate) rustc: String,

@@ -1,25 +1,25 @@
-//! What is counted against what is recorded.
+//! Compares the measured instruction counts with the recorded ones.
 
 use std::fmt;
 
 use crate::record::{Record, Tools};
 
-/// Percent by which a count may change without being noticed: what differs between two processors that valgrind runs on, and between two
-/// versions of the C library, is less.
+/// The percentage by which a count may change without being reported. Differences between host CPUs and between
+/// versions of the C library are smaller.
 const TOLERANCE: u64 = 5;
 
-/// Stages that are worth a line.
+/// The differences between the recorded and the measured counts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Report {
-    /// More than recorded, beyond the tolerance.
+    /// Stages that exceed their recorded count by more than the tolerance.
     over: Vec<Change>,
-    /// Less than recorded, beyond the tolerance.
+    /// Stages that fall below their recorded count by more than the tolerance.
     under: Vec<Change>,
-    /// Counted and not recorded.
+    /// Stages that were measured but have no recorded count.
     unrecorded: Vec<String>,
-    /// Recorded and not counted.
+    /// Stages that have a recorded count but no longer exist.
     gone: Vec<String>,
-    /// Recorded with these, counted with those.
+    /// The tools of the recorded and of the measured counts, if they differ.
     other_tools: Option<(Tools, Tools)>,
 }
 
@@ -30,7 +30,7 @@ struct Change {
     counted: u64,
 }
 
-/// Holds counts against the record.
+/// Compares the measured counts with the recorded ones.
 pub(crate) fn compare(recorded: &Record, counted: &Record) -> Report {
     let mut report = Report::default();
     if recorded.tools != counted.tools {
