@@ -506,7 +506,7 @@ fn after_an_unread_response_touches_continue_and_the_next_fetch_is_full() {
     world.build(&[ask(0, 0)]);
     world.session.skipped();
     assert_eq!(session(&world.session.touch().unwrap()), (123, 2));
-    world.answer(head(123), &[]);
+    world.respond(head(123), &[]);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (123, 0));
     let mut fresh = World::new(FetchSession::incremental());
     fresh.build(&[ask(0, 0)]);
