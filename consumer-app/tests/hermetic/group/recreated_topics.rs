@@ -112,8 +112,10 @@ fn automatic_commits_drop_old_positions_and_stored_offsets() {
 #[test]
 fn a_commit_on_revocation_drops_the_old_position() {
     each_broker(|broker, protocol| async move {
-        let mut listener = Listener::default();
-        listener.commits_on_revoke = true;
+        let listener = Listener {
+            commits_on_revoke: true,
+            ..Listener::default()
+        };
         let builder = manual(&broker, protocol).rebalance_listener(listener.clone());
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
