@@ -322,7 +322,11 @@ impl SharedState {
     ) -> bool {
         let state = self.0.revoked.get(name);
         state
-            .inspect(|state| state.lock().jump(RETIRED, offset, leader_epoch))
+            .inspect(|state| {
+                let mut progress = state.lock();
+                progress.report_jump(JumpCause::Seek);
+                progress.jump(RETIRED, offset, leader_epoch);
+            })
             .is_some()
     }
 

@@ -47,3 +47,31 @@ impl PartitionState {
         self.lock().report_jump(JumpCause::Seek);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kafka_types::TopicPartition;
+
+    use super::*;
+    use crate::{FetchEpoch, SharedState};
+
+    #[test]
+    fn a_seek_of_a_revoked_partition_is_reported_once_its_position_is_known() {
+        let (shared, name) = (SharedState::default(), TopicPartition::new("t", 0));
+        let state = Arc::new(shared.partition(name.clone()));
+        shared.insert(Arc::clone(&state));
+        let taken = || {
+            let jump = state.take_jump()?;
+            Some((jump.cause, jump.to.map(|to| to.offset)))
+        };
+        state.jump(FetchEpoch(1), Some(3), None);
+        assert_eq!(taken(), Some((JumpCause::Lookup, Some(3))));
+        shared.revoke(&name).unwrap();
+        shared.seek_revoked(&name, None, None);
+        assert_eq!([taken(), taken()], [Some((JumpCause::Seek, None)); 2]);
+        shared.seek_revoked(&name, Some(3), None);
+        assert_eq!([taken(), taken()], [Some((JumpCause::Seek, Some(3))), None]);
+    }
+}
