@@ -135,14 +135,14 @@ impl<'a> Intake<'a> {
 impl Sink for Intake<'_> {
     const RECORD_OVERHEAD: u64 = RECORD_OVERHEAD;
 
-    fn quota(&mut self, partition: &PartitionState) -> Option<Quota> {
+    fn quota(&mut self, partition: &PartitionState, batch_bytes: u64) -> Option<Quota> {
         if self.shared.stopping.initialized() {
             return None;
         }
         self.has_backlog = true;
         self.shared.with(|state| {
             follow_jump(state, partition);
-            state.scheduler.quota(partition.name())
+            state.scheduler.quota(partition.name(), batch_bytes)
         })
     }
 

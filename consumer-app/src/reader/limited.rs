@@ -27,8 +27,8 @@ pub(crate) trait Sink {
     /// The memory that a record takes besides its encoded size.
     const RECORD_OVERHEAD: u64;
 
-    /// Begins a partition's turn. `None` leaves its records leased.
-    fn quota(&mut self, partition: &PartitionState) -> Option<Quota>;
+    /// Begins a partition's turn. `batch_bytes` is the fetched size of its partly delivered batch, or 0. `None` leaves its records leased.
+    fn quota(&mut self, partition: &PartitionState, batch_bytes: u64) -> Option<Quota>;
 
     /// Takes records of one partition, or none if only its position has moved.
     fn accept(&mut self, partition: &PartitionState, records: &Records);
@@ -108,7 +108,7 @@ impl Reader {
             let mut has_given = false;
             if let Held::Part(part) = &mut held
                 && !part.is_unreadable()
-                && let Some(quota) = sink.quota(part.state())
+                && let Some(quota) = sink.quota(part.state(), part.batch_bytes())
             {
                 let step;
                 (step, has_given) = self.turn(part, sink, quota, now);

@@ -166,10 +166,15 @@ impl<T> Scheduler<T> {
         self.fresh >= self.enough()
     }
 
-    /// Begins the turn of a partition that has leased records.
-    pub(in crate::processor) fn quota(&mut self, name: &TopicPartition) -> Option<Quota> {
+    /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
+    pub(in crate::processor) fn quota(
+        &mut self,
+        name: &TopicPartition,
+        batch_bytes: u64,
+    ) -> Option<Quota> {
         let id = *self.by_name.get(name)?;
         self.partitions[id].backlog = Backlog::Offered;
+        self.partitions[id].batch_bytes = batch_bytes;
         if !self.wants_records(id) {
             self.refresh(id);
             return None;

@@ -41,6 +41,8 @@ pub(super) struct Partition<T> {
     pub(super) is_open: bool,
     pub(super) is_paused: bool,
     pub(super) backlog: Backlog,
+    /// The fetched size of the batch that the consumer has partly delivered.
+    pub(super) batch_bytes: u64,
     /// The memory for its next record, if that did not fit.
     pub(super) needed: Option<u64>,
     /// Its place in the queue for the overdraft.
@@ -80,6 +82,7 @@ impl<T> Partition<T> {
             is_open: false,
             is_paused: false,
             backlog: Backlog::None,
+            batch_bytes: 0,
             needed: None,
             claim: None,
             deferred: None,

@@ -17,6 +17,9 @@ const STALL: Duration = Duration::from_secs(5);
 /// A partition is slower than another if its calls take this many times as long, and at least the given time.
 const SLOWER: (u32, Duration) = (8, Duration::from_millis(5));
 
+/// A batch above this fraction of the memory is too large to be worth dropping: it would soon fill the buffer again.
+const LARGE_BATCH: u64 = 8;
+
 /// A partition with less work than this in the processor will soon free its memory in the buffer without a pause.
 const SUPPLY: Duration = Duration::from_secs(1);
 
@@ -184,9 +187,15 @@ impl<T> Scheduler<T> {
     /// Whether the memory that the partition occupies in the buffer should go to the starved ones.
     fn holds_up(&self, id: usize, starved: &Starved, now: Instant) -> bool {
         let partition = &self.partitions[id];
-        let call_time = partition
-            .silence(now)
-            .max(partition.call_time.unwrap_or_default());
+        if partition.batch_bytes > self.limits.bytes / LARGE_BATCH {
+            return starved.is_urgent;
+        }
+        // One long call does not make a partition slow.
+        let silence = partition.silence(now);
+        let call_time = match partition.call_time {
+            Some(mean) if silence < STALL => mean,
+            _ => silence,
+        };
         let is_slower = starved
             .fastest
             .is_some_and(|fastest| call_time >= fastest.saturating_mul(SLOWER.0))

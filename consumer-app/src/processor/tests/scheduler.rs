@@ -105,7 +105,7 @@ impl Model {
             if log.next == RECORDS || log.is_paused {
                 continue;
             }
-            let Some(quota) = self.scheduler.quota(&name) else {
+            let Some(quota) = self.scheduler.quota(&name, 0) else {
                 continue;
             };
             let (offset, bytes) = (log.next, log.sizes[log.next as usize]);

@@ -61,6 +61,11 @@ impl Part {
         (cost > room.bytes).then_some((record, cost))
     }
 
+    /// The fetched size of the open batch.
+    pub(in crate::reader) fn batch_bytes(&self) -> u64 {
+        self.batch.as_ref().map_or(0, |opened| opened.length as u64)
+    }
+
     /// Frees the buffer of a partly delivered batch, which is decompressed again for its next record.
     pub(in crate::reader) fn close_batch(&mut self) {
         if let Some(opened) = self.batch.take_if(|opened| opened.claim.is_some()) {
