@@ -126,9 +126,13 @@ impl Director<'_> {
     /// A stable group without faults fetches at most 1.5 times the bytes that it delivers.
     async fn measure_fetches(&self) -> turmoil::Result {
         self.settle().await;
-        lock(self.dependency).is_fast = false;
-        self.workload.run(Instant::now() + CHURN / ROUNDS).await?;
-        self.settle().await;
+        // The broker cuts a response's last batch at the size limit, which can double the bytes of a large one for any client. The
+        // sample must be large enough that a few such batches do not decide the ratio.
+        for _ in 0..2 {
+            lock(self.dependency).is_fast = false;
+            self.workload.run(Instant::now() + CHURN / ROUNDS).await?;
+            self.settle().await;
+        }
         let (fetched, delivered) = (
             self.broker.counters().record_bytes_sent,
             self.workload.bytes(),
