@@ -61,6 +61,7 @@ impl<D> BufferMachine<D> {
                     leader_epoch,
                 }) => {
                     partition.position = Position::At(offset);
+                    partition.is_from_commit.0 = true;
                     partition.offset_epoch = leader_epoch.filter(|epoch| *epoch >= 0);
                     partition.eager = true;
                     effects.push(Effect::Position {
@@ -160,6 +161,7 @@ impl<D> BufferMachine<D> {
         let mut assigned = partitions.iter().filter_map(|id| self.partitions.get(*id));
         let was_fetched = assigned.any(|partition| partition.high_watermark >= 0);
         if change == IdChange::AroundAssignment && !was_fetched {
+            self.look_up_commits_again(now, partitions, effects);
             return false;
         }
         if self.config.reset == ResetPolicy::Latest {
@@ -175,6 +177,24 @@ impl<D> BufferMachine<D> {
             self.config.reset,
             ResetPolicy::Latest | ResetPolicy::Since(_)
         )
+    }
+
+    /// The coordinator may have returned these offsets just before it deleted them with the old topic. A seek of the application stays.
+    fn look_up_commits_again(
+        &mut self,
+        now: Instant,
+        partitions: Vec<PartitionId>,
+        effects: &mut Effects<D>,
+    ) {
+        for id in partitions {
+            let partition = self.partitions.get(id);
+            if partition.is_some_and(|found| {
+                found.is_from_commit.0 || found.position == Position::Committed
+            }) {
+                self.jump_partition(now, id, Position::Committed, None, effects);
+            }
+        }
+        self.settle(effects);
     }
 
     /// The leader epochs of the old topic cannot be validated against the new one.

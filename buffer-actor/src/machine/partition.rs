@@ -84,6 +84,8 @@ pub(super) struct Partition<D> {
     /// Leader epoch of the last record before the fetch position, if that is known.
     pub(super) offset_epoch: Option<i32>,
     pub(super) validity: Validity,
+    /// The position began at the group's committed offset, and no seek or reset has followed.
+    pub(super) is_from_commit: Derived<bool>,
     pub(super) paused: bool,
     pub(super) fetch_limit: FetchLimit,
     /// In the current epoch.
@@ -153,6 +155,7 @@ impl<D> Partition<D> {
             position,
             offset_epoch: None,
             validity: Validity::Valid,
+            is_from_commit: Derived(false),
             paused: false,
             fetch_limit: FetchLimit::NONE,
             custody: Custody::Free,
@@ -261,6 +264,7 @@ impl<D> Partition<D> {
         self.void_requests(epoch);
         self.data_epoch = epoch;
         self.position = position;
+        self.is_from_commit.0 = false;
         self.offset_epoch = None;
         self.validity = Validity::Valid;
         self.blocked = false;
