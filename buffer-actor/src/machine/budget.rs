@@ -85,6 +85,13 @@ impl Budget {
         largest: u64,
     ) -> Wish {
         let share = (self.limit / (2 * nodes.max(1) as u64)).max(1);
+        // The broker cuts a response's last batch at the limit, and sends it again. If the largest batch cannot fit anyway, a
+        // smaller request wastes less on it.
+        let share = if largest > share {
+            share.min(largest.div_ceil(4))
+        } else {
+            share
+        };
         let most = u64::from(fetch_max)
             .min((partitions as u64).saturating_mul(u64::from(partition_max)))
             .min(share)
