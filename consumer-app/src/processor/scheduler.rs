@@ -262,7 +262,7 @@ impl<T> Scheduler<T> {
         let partition = &mut self.partitions[id];
         let (batch, purpose) =
             partition.pop(self.limits.batch_size, is_exempt, &mut self.jitter)?;
-        if batch.first.retries == 0 {
+        if purpose == Purpose::FirstAttempt && batch.first.retries == 0 {
             partition.advanced_at = Some(now);
         }
         let revocations = partition.revocations;

@@ -52,7 +52,7 @@ pub(super) struct Partition<T> {
     pub(super) slot_time: Duration,
     /// The moving average of its calls' durations.
     pub(super) call_time: Option<Duration>,
-    /// When a record last finished or had its first attempt.
+    /// When a record last finished or had its first attempt, other than as a probe.
     pub(super) advanced_at: Option<Instant>,
     /// The highest finished offset, and the time of the latest finish.
     pub(super) last_finish: Option<(i64, Instant)>,
