@@ -38,7 +38,7 @@ impl<K: Kind> Kind for ListOf<K> {
     fn allowed(&self) -> String {
         match self.0.allowed().as_str() {
             "" => String::new(),
-            allowed => format!("any of: {allowed}"),
+            allowed => format!("comma-separated entries that are {allowed}"),
         }
     }
 

@@ -11,7 +11,7 @@ const HEAD: &str = "\
 # Configuration
 
 Every key of librdkafka 2.16 and of the Java 4.4 consumer, producer and admin client is recognized, as are those of Confluent's schema registry
-clients. `max.decompressed.batch.bytes` and `io.threads` are our own. [Configuration files](guide/configuration-files.md) describes the sources
+clients. `max.decompressed.batch.bytes` exists only in this client. [Configuration files](guide/configuration-files.md) describes the sources
 and where the two dialects differ.
 
 Group keys have no effect without `group.id`, as in Java; TLS and SASL keys have none unless `security.protocol` enables them.
