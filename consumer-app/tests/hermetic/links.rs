@@ -63,3 +63,49 @@ fn links_anchors_and_source_paths_resolve() {
     }
     assert!(broken.is_empty(), "not found: {broken:#?}");
 }
+
+/// Each row of the README's performance table links to the section of the benchmarks that must contain its figures.
+#[test]
+fn readme_figures_appear_in_the_linked_benchmark_sections() {
+    let read = |page: &str| fs::read_to_string(workspace().join(page)).expect("the page");
+    let (readme, benchmarks) = (read("README.md"), read("docs/benchmarks.md"));
+    let performance = readme
+        .split("\n## ")
+        .find(|text| text.starts_with("Performance"));
+    let table = performance
+        .expect("the section")
+        .lines()
+        .filter(|line| line.starts_with('|'));
+    let rows: Vec<_> = table.skip(2).collect();
+    assert!(!rows.is_empty(), "the README has no performance table");
+    for row in rows {
+        let (_, link) = row
+            .split_once("benchmarks.md#")
+            .expect("a link in each row");
+        let (fragment, cells) = link
+            .split_once(") | ")
+            .expect("the link ends the first cell");
+        let is_linked = |text: &&str| {
+            let title = text.lines().next().unwrap_or_default();
+            anchor(&format!("# {title}")).is_some_and(|name| name == fragment)
+        };
+        let section = benchmarks
+            .split("\n## ")
+            .find(is_linked)
+            .expect("the linked section");
+        let section = section.replace(',', "");
+        // An entry is `FIGURE UNIT` or `CLIENT: FIGURE UNIT`.
+        for entry in cells.split(['|', ';']).filter(|entry| !entry.is_empty()) {
+            let value = entry.rsplit(':').next().unwrap_or_default();
+            let figure = value
+                .split_whitespace()
+                .next()
+                .unwrap_or_default()
+                .replace(',', "");
+            assert!(
+                section.contains(&format!("| {figure} |")),
+                "`{entry}` is not in a table under #{fragment}"
+            );
+        }
+    }
+}
