@@ -42,7 +42,7 @@ const PIPE: usize = 64 * 1024;
 /// # async fn main() -> Result<(), test_broker::Error> {
 /// let broker = TestBroker::builder().nodes(2).topic("orders", 6).start().await?;
 /// broker.produce("orders", 0, [("key", "value")])?;
-/// // any client: broker.bootstrap_servers() is what it needs
+/// // Any Kafka client can connect to these addresses.
 /// assert!(broker.bootstrap_servers().starts_with("127.0.0.1:"));
 /// broker.shutdown().await;
 /// # Ok(())
@@ -53,7 +53,7 @@ pub struct TestBroker {
     owner: Arc<Owner>,
 }
 
-/// Ends the tasks with the last handle.
+/// Aborts the broker's tasks when the last handle is dropped.
 #[derive(Debug)]
 struct Owner {
     shared: Arc<Shared>,
@@ -81,7 +81,7 @@ impl TestBroker {
         &self.owner.shared
     }
 
-    /// Serves a TCP listener that is opened again when the node is restarted.
+    /// Serves a TCP listener and records its address, so that a restart can bind it again.
     pub(crate) fn listen(&self, node: i32, listener: TcpListener, address: SocketAddr) {
         if let Some(tasks) = self.shared().node(node) {
             tasks.set_bound(address);
@@ -120,7 +120,7 @@ impl TestBroker {
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let broker = TestBroker::builder().start_in_memory()?;
     /// let mut connection = broker.connect(1)?;
-    /// // ApiVersions, version 0, correlation id 7, no client id
+    /// // This is ApiVersions v0 with correlation id 7 and no client id.
     /// connection.write_all(&[0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0xff, 0xff]).await?;
     /// let _length = connection.read_i32().await?;
     /// assert_eq!(connection.read_i32().await?, 7);
@@ -167,7 +167,7 @@ impl TestBroker {
         self.shared().cluster().faults.clear();
     }
 
-    /// How many requests a fault has hit; 0 once it was removed.
+    /// The number of requests that a fault has hit; 0 after its removal.
     pub fn fault_hits(&self, fault: FaultId) -> u64 {
         self.shared().cluster().faults.hits(fault)
     }
@@ -189,7 +189,7 @@ impl TestBroker {
     }
 }
 
-/// Looks a partition up for the methods of the handle.
+/// Looks up a partition, failing with the control API's errors.
 fn find(cluster: &mut Cluster, topic: &str, partition: i32) -> Result<PartitionId, Error> {
     let Some(found) = cluster.topics.get(topic) else {
         return Err(Error::UnknownTopic {
@@ -206,7 +206,7 @@ fn find(cluster: &mut Cluster, topic: &str, partition: i32) -> Result<PartitionI
     Ok((found.id, partition))
 }
 
-/// Changes a partition and wakes those who wait for it.
+/// Changes a partition and wakes the fetches that wait for it.
 fn change<T>(
     cluster: &mut Cluster,
     topic: &str,

@@ -17,7 +17,7 @@ use crate::settings::{GroupSettings, NodeSettings, Settings};
 use crate::shared::Shared;
 use crate::topic_config::TopicConfig;
 
-/// Requests that the request log keeps by default.
+/// The default capacity of the request log.
 const DEFAULT_REQUEST_LOG: usize = 100_000;
 
 /// Configures a [`TestBroker`] and its initial topics.
@@ -146,7 +146,7 @@ impl Builder {
     /// ```
     /// use test_broker::{ApiKey, TestBroker};
     ///
-    /// // a broker that knows neither topic ids nor leader epochs
+    /// // This broker supports neither topic ids nor leader epochs.
     /// let old = TestBroker::builder()
     ///     .api_versions(ApiKey::Fetch, 4..=8)
     ///     .api_versions(ApiKey::Metadata, 0..=6)
@@ -352,7 +352,7 @@ impl Builder {
     }
 }
 
-/// Opens a port for a node.
+/// Binds a node's TCP listener and returns it with its address.
 pub(crate) async fn bind(
     node: i32,
     address: SocketAddr,

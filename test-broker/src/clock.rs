@@ -11,7 +11,7 @@ use tokio::time::Instant;
 /// ```
 /// use test_broker::{Clock, TestBroker};
 ///
-/// // timestamps that do not change from run to run
+/// // A fixed clock makes timestamps reproducible.
 /// let broker = TestBroker::builder().clock(Clock::new(|| 1_700_000_000_000));
 /// ```
 #[derive(Clone)]

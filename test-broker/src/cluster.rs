@@ -82,7 +82,8 @@ impl Cluster {
             .disconnected(connection, &self.topics, &mut self.purgatory, now);
     }
 
-    /// The controller, as far as clients know: with KRaft any live broker passes requests on to it.
+    /// The controller id reported to clients: the first live node, since any KRaft broker forwards requests to the
+    /// controller.
     pub(crate) fn controller(&self) -> i32 {
         let mut live = self.live_nodes();
         live.next().map_or(-1, |node| node.id)
@@ -107,7 +108,7 @@ impl Cluster {
         self.topics.create(topic, &live, &mut self.rng)
     }
 
-    /// Deletes a topic, and what groups have committed for it; fetches that wait on it are answered.
+    /// Deletes a topic and its committed offsets, and wakes the fetches that wait for it.
     pub(crate) fn delete_topic(&mut self, name: &str) -> Option<Topic> {
         let topic = self.topics.remove(name)?;
         self.groups.forget_topic(name);
@@ -117,7 +118,8 @@ impl Cluster {
         Some(topic)
     }
 
-    /// The partition, and what is needed to change its log; whoever changes it must wake its waiters.
+    /// Returns a partition, the decoder needed to change its log, and its id. After a change, the caller must wake the
+    /// waiting fetches.
     pub(crate) fn partition_mut(
         &mut self,
         topic: &str,
@@ -129,7 +131,8 @@ impl Cluster {
         Some((partition, &mut self.decoder, id))
     }
 
-    /// A node is gone: its partitions go to another in-sync replica, or have no leader, and its groups to another node.
+    /// Fails over a dead node. Its partitions move to another in-sync replica or become leaderless, and its groups move
+    /// to another node.
     pub(crate) fn node_died(&mut self, id: i32, now: Duration) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -141,7 +144,7 @@ impl Cluster {
         self.each_partition(|partition| partition.node_died(id, &live));
     }
 
-    /// A node is back: it leads what it alone can lead, and follows what others lead.
+    /// Restores a restarted node. It leads its leaderless partitions and follows the others.
     pub(crate) fn node_returned(&mut self, id: i32, now: Duration) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.alive = true;

@@ -1,4 +1,4 @@
-//! One connection: requests in, one at a time, answers out, in order.
+//! One client connection. It handles one request at a time, so responses are in order.
 
 use std::io;
 use std::sync::Arc;
@@ -9,8 +9,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
 use crate::api::{RequestContext, frame_body};
-use crate::dispatcher::{Admitted, Dispatcher, Refused};
-use crate::fault::{Ending, Moment};
+use crate::dispatcher::{Admitted, Dispatcher, Rejected};
+use crate::fault::{Ending, FaultStage};
 use crate::sasl::Client;
 use crate::shared::Shared;
 use crate::wire::{FrameError, Malformed, Payload, RequestHeader, read_frame};
@@ -33,9 +33,9 @@ enum Closed {
     #[error("closed by an injected fault")]
     ByFault,
     #[error("authentication is missing, failed or expired")]
-    Unknown,
+    Unauthenticated,
     #[error(transparent)]
-    Refused(#[from] Refused),
+    Rejected(#[from] Rejected),
     #[error(transparent)]
     Malformed(#[from] Malformed),
     #[error(transparent)]
@@ -90,34 +90,34 @@ where
         let mut frame = frame.ok_or(Closed::ByClient)?;
         self.dispatcher.thawed().await;
         let header = RequestHeader::take(&mut frame)?;
-        if let Some(answer) = self.dispatcher.version_unknown(&header)? {
-            return self.send(answer).await;
+        if let Some(response) = self.dispatcher.version_unknown(&header)? {
+            return self.send(response).await;
         }
         let admitted = self.dispatcher.admit(&header, frame)?;
         let now = self.dispatcher.shared.now();
-        if !self.client.may_ask(admitted.api, now) {
-            return Err(Closed::Unknown);
+        if !self.client.may_send(admitted.api, now) {
+            return Err(Closed::Unauthenticated);
         }
         let throttle = admitted.plan.throttle;
         let faults = admitted.plan.bytes.clone();
-        if let Some(answer) = self.answer(admitted).await? {
+        if let Some(response) = self.respond(admitted).await? {
             self.dispatcher.thawed().await;
-            let (answer, close) = self.dispatcher.touch(&faults, answer);
-            self.send(answer).await?;
+            let (response, close) = self.dispatcher.corrupt(&faults, response);
+            self.send(response).await?;
             if close {
                 return Err(Closed::ByFault);
             }
-            if self.client.is_refused() {
-                return Err(Closed::Unknown);
+            if self.client.is_rejected() {
+                return Err(Closed::Unauthenticated);
             }
         }
-        // a throttled client stays away, and its connection is not read for as long (KIP-219)
+        // The connection is muted for the throttle time, during which the client should back off (KIP-219).
         sleep_if_any(throttle).await;
         Ok(())
     }
 
-    /// The answer to a request, if there is to be one.
-    async fn answer(&mut self, admitted: Admitted) -> Result<Option<Payload>, Closed> {
+    /// Applies a request and its faults. Returns the response, if there is one.
+    async fn respond(&mut self, admitted: Admitted) -> Result<Option<Payload>, Closed> {
         let Admitted {
             api,
             version,
@@ -126,8 +126,8 @@ where
             request,
             plan,
         } = admitted;
-        self.pass(plan.before).await?;
-        let custom = plan.answer;
+        self.apply_faults(plan.before).await?;
+        let custom = plan.response;
         let own = if custom.as_ref().is_some_and(|custom| !custom.after_applying) {
             None
         } else {
@@ -144,7 +144,7 @@ where
             let client = &mut self.client;
             self.dispatcher.apply(client, &context, request).await?
         };
-        self.pass(plan.after).await?;
+        self.apply_faults(plan.after).await?;
         Ok(match custom {
             Some(custom) if custom.framed => {
                 Some(frame_body(api, version, correlation_id, &custom.bytes))
@@ -154,14 +154,14 @@ where
         })
     }
 
-    /// What faults do before, or after, a request is applied.
-    async fn pass(&mut self, moment: Moment) -> Result<(), Closed> {
-        sleep_if_any(moment.delay).await;
-        match moment.ending {
+    /// Applies the delay, silence or disconnect that is planned before or after a request.
+    async fn apply_faults(&mut self, stage: FaultStage) -> Result<(), Closed> {
+        sleep_if_any(stage.delay).await;
+        match stage.ending {
             None => Ok(()),
             Some(Ending::Close) => Err(Closed::ByFault),
             Some(Ending::Silence) => {
-                // what the client still sends is not looked at
+                // The rest of the client's input is discarded.
                 let mut ignored = [0; 4096];
                 while self.stream.read(&mut ignored).await? > 0 {}
                 Err(Closed::ByClient)
@@ -169,10 +169,10 @@ where
         }
     }
 
-    async fn send(&mut self, mut answer: Payload) -> Result<(), Closed> {
-        let size = answer.len();
-        while answer.has_remaining() {
-            let written = timeout(self.max_idle, self.stream.write_buf(&mut answer)).await;
+    async fn send(&mut self, mut response: Payload) -> Result<(), Closed> {
+        let size = response.len();
+        while response.has_remaining() {
+            let written = timeout(self.max_idle, self.stream.write_buf(&mut response)).await;
             if written.map_err(|_| Closed::Idle)?? == 0 {
                 return Err(io::Error::from(io::ErrorKind::WriteZero).into());
             }

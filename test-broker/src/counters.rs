@@ -16,11 +16,11 @@ pub struct NodeCounters {
     pub connections_accepted: u64,
     /// Connections that are open now.
     pub connections_open: u64,
-    /// Incremental fetch sessions now (NumIncrementalFetchSessions).
+    /// The current number of incremental fetch sessions (Kafka's NumIncrementalFetchSessions).
     pub fetch_sessions: usize,
-    /// Their partitions, as of each session's last use (NumIncrementalFetchPartitionsCached).
+    /// The partitions in those sessions, as of each session's last use (Kafka's NumIncrementalFetchPartitionsCached).
     pub cached_partitions: usize,
-    /// Sessions evicted to make room (IncrementalFetchSessionEvictionsPerSec, the count).
+    /// Sessions evicted to make room (the count of Kafka's IncrementalFetchSessionEvictionsPerSec).
     pub sessions_evicted: u64,
 }
 

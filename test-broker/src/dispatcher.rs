@@ -1,4 +1,4 @@
-//! What happens to the requests of one connection: decoding, the request log, faults, the APIs, waiting.
+//! The path of a request: decoding, the request log, fault selection, the API handler and any wait.
 
 use std::sync::Arc;
 
@@ -15,15 +15,15 @@ use crate::sasl::Client;
 use crate::shared::Shared;
 use crate::wire::{Malformed, Payload, RequestHeader};
 
-/// Takes in the requests of one connection of a node.
+/// Dispatches the requests of one connection.
 pub(crate) struct Dispatcher {
     pub(crate) shared: Arc<Shared>,
     pub(crate) node: i32,
-    /// The number of the connection.
+    /// The connection's number in the request log.
     pub(crate) connection: u64,
 }
 
-/// A request that was taken in.
+/// A decoded request and the faults planned for it.
 pub(crate) struct Admitted {
     pub(crate) api: ApiKey,
     pub(crate) version: i16,
@@ -33,49 +33,50 @@ pub(crate) struct Admitted {
     pub(crate) plan: Plan,
 }
 
-/// Why a request is not served; its connection is closed.
+/// The reason why a request is rejected and its connection closed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum Rejected {
     #[error("api key {key} version {version} is not supported")]
     NotServed { key: i16, version: i16 },
     #[error("a request that expects no response failed")]
-    Unanswerable,
+    NoResponse,
     #[error(transparent)]
     Malformed(#[from] Malformed),
 }
 
 impl Dispatcher {
-    /// The answer to ApiVersions of an unknown version, the one request that need not be of a version that is served.
+    /// Checks the request's version. Returns a response only for an unsupported ApiVersions version; any other
+    /// unsupported request is rejected.
     pub(crate) fn version_unknown(
         &self,
         header: &RequestHeader,
-    ) -> Result<Option<Payload>, Refused> {
+    ) -> Result<Option<Payload>, Rejected> {
         let (key, version) = (header.api_key, header.api_version);
         let mut cluster = self.shared.cluster();
         let versions = &cluster.settings.versions;
         match versions.api(key) {
             Some(api) if versions.serves(api, version) => Ok(None),
             Some(api @ ApiKey::ApiVersions) => {
-                self.note(&mut cluster, header, api, None, RequestSummary::Other);
+                self.record_request(&mut cluster, header, api, None, RequestSummary::Other);
                 match api::unknown_api_versions(&cluster, header) {
-                    Step::Answer(answer) => Ok(Some(answer)),
-                    _ => Err(Refused::NotServed { key, version }),
+                    Step::Respond(response) => Ok(Some(response)),
+                    _ => Err(Rejected::NotServed { key, version }),
                 }
             }
-            _ => Err(Refused::NotServed { key, version }),
+            _ => Err(Rejected::NotServed { key, version }),
         }
     }
 
-    /// Decodes a request, writes it to the request log and asks the faults what becomes of it.
+    /// Decodes a request, logs it and selects the faults that apply to it.
     pub(crate) fn admit(
         &self,
         header: &RequestHeader,
         mut body: Bytes,
-    ) -> Result<Admitted, Refused> {
+    ) -> Result<Admitted, Rejected> {
         let (key, version) = (header.api_key, header.api_version);
         let mut cluster = self.shared.cluster();
         let api = cluster.settings.versions.api(key);
-        let api = api.ok_or(Refused::NotServed { key, version })?;
+        let api = api.ok_or(Rejected::NotServed { key, version })?;
         let flexible = api.request_header_version(version) >= 2;
         let client_id = RequestHeader::take_client_id(&mut body, flexible)?;
         let request = Request::decode(api, version, body)?;
@@ -84,7 +85,7 @@ impl Dispatcher {
             true => request.summary(&cluster.topics),
             false => RequestSummary::Other,
         };
-        self.note(&mut cluster, header, api, client_id.clone(), summary);
+        self.record_request(&mut cluster, header, api, client_id.clone(), summary);
         let mut faults = std::mem::take(&mut cluster.faults);
         let plan = faults.plan(self.node, api, |topic, partition| {
             request.concerns(&cluster, self.node, topic, partition)
@@ -100,8 +101,8 @@ impl Dispatcher {
         })
     }
 
-    /// Counts a request and writes it to the request log; who waits for requests looks again.
-    fn note(
+    /// Counts and logs a request, and wakes callers of `wait_for_requests`.
+    fn record_request(
         &self,
         cluster: &mut Cluster,
         header: &RequestHeader,
@@ -126,21 +127,21 @@ impl Dispatcher {
         self.shared.arrived.send_modify(|count| *count += 1);
     }
 
-    /// Applies a request; `None` if it is not to be answered.
+    /// Applies a request and waits for its response; `None` if it expects none.
     pub(crate) async fn apply(
         &self,
         client: &mut Client,
         context: &RequestContext,
         request: Request,
-    ) -> Result<Option<Payload>, Refused> {
+    ) -> Result<Option<Payload>, Rejected> {
         let step = {
             let mut cluster = self.shared.cluster();
             cluster.groups.advance(context.now);
             match api::handle(&mut cluster, client, context, request) {
-                Step::Answer(answer) => return Ok(Some(answer)),
-                Step::NoAnswer => return Ok(None),
-                Step::Close => return Err(Refused::Unanswerable),
-                // under the same lock, so that nothing comes between the look and the wait
+                Step::Respond(response) => return Ok(Some(response)),
+                Step::NoResponse => return Ok(None),
+                Step::Close => return Err(Rejected::NoResponse),
+                // The waiter registers under the same lock as the read, so that no change is missed in between.
                 Step::Wait(delayed) => {
                     Pending::Fetch(self.watch(&mut cluster, delayed.partitions()), delayed)
                 }
@@ -156,24 +157,24 @@ impl Dispatcher {
                 Ok(Some(self.wait_for_share(*delayed, waiting).await))
             }
             Pending::Group(delayed) => match self.wait_for_group(delayed, context).await {
-                Step::Answer(answer) => Ok(Some(answer)),
-                _ => Err(Refused::Unanswerable),
+                Step::Respond(response) => Ok(Some(response)),
+                _ => Err(Rejected::NoResponse),
             },
         }
     }
 
-    /// Waits for the answer to a request about a group, and lets the group's time pass meanwhile.
+    /// Waits for a JoinGroup or SyncGroup response, firing the group timers meanwhile.
     async fn wait_for_group(&self, delayed: DelayedGroup, context: &RequestContext) -> Step {
-        let answer = delayed.answer(context);
-        tokio::pin!(answer);
+        let response = delayed.respond(context);
+        tokio::pin!(response);
         loop {
             tokio::select! {
                 biased;
-                step = &mut answer => {
+                step = &mut response => {
                     self.thawed().await;
                     return step;
                 }
-                () = self.shared.group_time_passes() => {}
+                () = self.shared.fire_next_group_timers() => {}
             }
         }
     }
@@ -190,7 +191,7 @@ impl Dispatcher {
             self.thawed().await;
             let mut cluster = self.shared.cluster();
             if !woken || delayed.is_complete(&cluster) {
-                return delayed.answer(&mut cluster);
+                return delayed.respond(&mut cluster);
             }
         }
     }
@@ -227,13 +228,13 @@ impl Dispatcher {
         }
     }
 
-    /// The answer as faults leave it, and whether the connection is to be closed behind it.
-    pub(crate) fn touch(&self, faults: &[FaultId], mut answer: Payload) -> (Payload, bool) {
+    /// Applies byte-level faults to a response. Also returns whether to close the connection after sending it.
+    pub(crate) fn corrupt(&self, faults: &[FaultId], mut response: Payload) -> (Payload, bool) {
         if faults.is_empty() {
-            return (answer, false);
+            return (response, false);
         }
         let mut cluster = self.shared.cluster();
-        let (bytes, close) = cluster.faults.touch_bytes(faults, answer.join());
+        let (bytes, close) = cluster.faults.corrupt_bytes(faults, response.join());
         (Payload::from(bytes), close)
     }
 }
@@ -245,7 +246,7 @@ enum Pending {
     Group(DelayedGroup),
 }
 
-/// Leaves the purgatory when the wait is over, also when the connection is cut in the middle of it.
+/// Removes its waiter from the purgatory on drop, even if the connection is aborted during the wait.
 struct Waiting {
     shared: Arc<Shared>,
     waiter: Waiter,

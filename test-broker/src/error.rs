@@ -24,9 +24,9 @@ pub enum Error {
     Setting {
         /// The builder's method.
         setting: &'static str,
-        /// The value given.
+        /// The rejected value.
         value: String,
-        /// What is allowed.
+        /// A description of the allowed values.
         allowed: &'static str,
     },
 
@@ -35,7 +35,7 @@ pub enum Error {
     UnknownNode {
         /// The requested node id.
         node: i32,
-        /// How many nodes there are.
+        /// The number of nodes.
         nodes: i32,
     },
 
@@ -64,12 +64,12 @@ pub enum Error {
         last: i32,
     },
 
-    /// A topic cannot be created or changed like this.
+    /// A topic cannot be created or changed with these arguments.
     #[error("topic {topic:?}: {reason}")]
     Topic {
         /// The topic.
         topic: String,
-        /// What is wrong.
+        /// The reason for the failure.
         reason: String,
     },
 
@@ -78,22 +78,22 @@ pub enum Error {
     Append {
         /// The partition.
         partition: TopicPartition,
-        /// What is wrong with the bytes.
+        /// The reason why the bytes were rejected.
         reason: String,
     },
 
-    /// An offset that the log does not have, or that is not below its high watermark.
+    /// An offset lies outside the range that the operation allows.
     #[error(
         "{partition}: offset {offset} is out of range (log start {log_start}, high watermark {high_watermark})"
     )]
     OffsetOutOfRange {
         /// The partition.
         partition: TopicPartition,
-        /// The offset given.
+        /// The rejected offset.
         offset: i64,
         /// The first offset of the log.
         log_start: i64,
-        /// Its high watermark.
+        /// The high watermark of the log.
         high_watermark: i64,
     },
 }

@@ -1,4 +1,4 @@
-//! Faults on command: what a broker does wrong, to whom, and how often.
+//! Fault injection: what fails, for which requests, and how often.
 
 mod armed;
 mod plan;
@@ -11,7 +11,7 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
 pub(crate) use armed::Faults;
-pub(crate) use plan::{Ending, ForcedError, Moment, Plan};
+pub(crate) use plan::{Ending, FaultStage, ForcedError, Plan};
 
 /// A failure for [`TestBroker::inject`](crate::TestBroker::inject).
 ///
@@ -26,16 +26,16 @@ pub(crate) use plan::{Ending, ForcedError, Moment, Plan};
 /// # async fn main() -> Result<(), test_broker::Error> {
 /// let broker = TestBroker::builder().topic("orders", 1).start_in_memory()?;
 ///
-/// // the next two fetches of a partition are answered with an error
+/// // The next two fetches of this partition fail.
 /// let moved = broker.inject(
 ///     Fault::error(ResponseError::NotLeaderOrFollower)
 ///         .on(ApiKey::Fetch)
 ///         .partition("orders", 0)
 ///         .times(2),
 /// );
-/// // node 1 is slow until told otherwise
+/// // Node 1 is slow until the fault is removed.
 /// let slow = broker.inject(Fault::delay(Duration::from_millis(200)).node(1));
-/// // a produced batch is written, but the producer never hears of it
+/// // A produced batch is written, but the producer gets no response.
 /// broker.inject(Fault::silence().on(ApiKey::Produce).after_applying().times(1));
 ///
 /// broker.remove_fault(slow);
@@ -145,40 +145,43 @@ impl Fault {
     }
 
     /// Responds with this body, after a valid length prefix and header.
+    #[doc(alias = "response_body")]
     pub fn answer_body(body: impl Into<Bytes>) -> Self {
         Self::new(Action::Body(body.into()))
     }
 
     /// Responds with exactly these bytes, adding no length prefix.
+    #[doc(alias = "raw_response")]
     pub fn answer_raw(bytes: impl Into<Bytes>) -> Self {
         Self::new(Action::Raw(bytes.into()))
     }
 
-    /// Only requests of this API.
+    /// Restricts the fault to requests of this API.
     pub fn on(mut self, api: ApiKey) -> Self {
         self.api = Some(api);
         self
     }
 
-    /// Only requests to this node.
+    /// Restricts the fault to requests to this node.
     pub fn node(mut self, node: i32) -> Self {
         self.node = Some(node);
         self
     }
 
-    /// Only requests for this topic. A Fetch or ShareFetch covers all partitions of its session, listed or not.
+    /// Restricts the fault to requests for this topic. A Fetch or ShareFetch covers all partitions of its session,
+    /// listed or not.
     pub fn topic(mut self, topic: &str) -> Self {
         self.topic = Some(Arc::from(topic));
         self
     }
 
-    /// Only requests for this partition.
+    /// Restricts the fault to requests for this partition.
     pub fn partition(mut self, topic: &str, partition: i32) -> Self {
         self.partition = Some(partition);
         self.topic(topic)
     }
 
-    /// Only this many requests; unlimited by default.
+    /// Limits the fault to this many hits; unlimited by default.
     pub fn times(mut self, times: u32) -> Self {
         self.times = Some(times);
         self

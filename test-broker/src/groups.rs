@@ -1,8 +1,7 @@
-//! Consumer groups: who coordinates them, who is in them, and what they have committed.
+//! Groups: their coordinators, members and committed offsets.
 //!
-//! Time is an argument everywhere. What is to happen later stands in [`Timers`](timers::Timers), and whoever takes a
-//! request in, looks at a group or waits for one first lets the time pass ([`Groups::advance`]); so no task of the
-//! broker's own keeps time.
+//! No task keeps time; the current time is always an argument. Deadlines are stored in [`Timers`](timers::Timers), and
+//! callers must run [`Groups::advance`] before they handle a request, inspect a group or wait for one.
 
 pub(crate) mod classic;
 pub(crate) mod consumer;
@@ -21,7 +20,7 @@ use tokio::sync::futures::OwnedNotified;
 use tokio::sync::{Notify, watch};
 
 use classic::ClassicGroup;
-use consumer::{Beat, ConsumerGroup};
+use consumer::{ConsumerGroup, HeartbeatFields};
 pub(crate) use coordinators::Coordinators;
 pub use describe::{GroupDescription, GroupMember, GroupProtocol, GroupState};
 use kafka_protocol::ResponseError;
@@ -31,19 +30,19 @@ use share::ShareGroup;
 use crate::cluster::Topics;
 use crate::settings::GroupSettings;
 
-/// All groups of the cluster. They are not the nodes' own, as they are not in Kafka, where a topic keeps them.
+/// All groups of the cluster. They belong to no node, because Kafka keeps them in a replicated topic.
 #[derive(Debug)]
 pub(crate) struct Groups {
     pub(crate) coordinators: Coordinators,
     pub(crate) settings: GroupSettings,
     by_id: BTreeMap<Arc<str>, Group>,
-    /// When something is to happen in which group.
+    /// Each group's earliest deadline, in time order.
     due: BTreeSet<(Duration, Arc<str>)>,
-    /// The first of them, as those who wait know it.
+    /// The earliest deadline, as last published to waiting tasks.
     next: Option<Duration>,
-    /// It is another one. A `watch` would wake those who wait in a random order.
+    /// Signals that `next` has changed. A `watch` would wake the waiting tasks in random order.
     next_changed: Arc<Notify>,
-    /// Rises with every change of a group.
+    /// A counter that increments with every change to a group.
     pub(crate) changes: watch::Sender<u64>,
     rng: Rng,
 }
@@ -76,7 +75,7 @@ impl Group {
         matches!(self.membership, Membership::Share(_))
     }
 
-    /// The classic group that this is.
+    /// The membership state, if this is a classic group.
     pub(crate) fn classic(&self) -> Option<&ClassicGroup> {
         match &self.membership {
             Membership::Classic(group) => Some(group),
@@ -84,7 +83,7 @@ impl Group {
         }
     }
 
-    /// The group of KIP-848 that this is.
+    /// The membership state, if this is a KIP-848 group.
     pub(crate) fn consumer(&self) -> Option<&ConsumerGroup> {
         match &self.membership {
             Membership::Classic(_) | Membership::Share(_) => None,
@@ -92,7 +91,7 @@ impl Group {
         }
     }
 
-    /// For who is a member of a classic group. In another one nobody is.
+    /// The classic group for a member's request. Any other type of group fails with UNKNOWN_MEMBER_ID.
     pub(crate) fn classic_member(&mut self) -> Result<&mut ClassicGroup, ResponseError> {
         match &mut self.membership {
             Membership::Classic(group) => Ok(group),
@@ -100,7 +99,7 @@ impl Group {
         }
     }
 
-    /// Takes members out, each named by its id, or by its instance id alone. What became of each, in order.
+    /// Removes members, each identified by member id or by instance id alone. Returns one result per member, in order.
     pub(crate) fn leave(
         &mut self,
         members: &[(&str, Option<&str>)],
@@ -114,7 +113,7 @@ impl Group {
         }
     }
 
-    /// For who joins a classic group. One without members becomes classic.
+    /// The classic group for a JoinGroup. An empty KIP-848 group is converted.
     pub(crate) fn as_classic(&mut self) -> Result<&mut ClassicGroup, ResponseError> {
         if self
             .consumer()
@@ -130,14 +129,14 @@ impl Group {
         }
     }
 
-    /// For a heartbeat of KIP-848. A group without members becomes one of KIP-848 if the member joins.
+    /// The KIP-848 group for a heartbeat. An empty classic group is converted if the member is joining.
     pub(crate) fn as_consumer(
         &mut self,
-        beat: &Beat<'_>,
+        heartbeat: &HeartbeatFields<'_>,
         session_timeout: Duration,
     ) -> Result<&mut ConsumerGroup, ResponseError> {
-        if beat.joins() && self.classic().is_some_and(ClassicGroup::is_empty) {
-            beat.check_regex()?;
+        if heartbeat.joins() && self.classic().is_some_and(ClassicGroup::is_empty) {
+            heartbeat.check_regex()?;
             self.membership = Membership::Consumer(Box::new(ConsumerGroup::new(session_timeout)));
         }
         match &mut self.membership {
@@ -189,12 +188,12 @@ impl Group {
         }
     }
 
-    /// Nobody's time runs before the group is reloaded again.
-    fn stand_still(&mut self) {
+    /// Stops all timers until the next reload.
+    fn stop_timers(&mut self) {
         match &mut self.membership {
-            Membership::Classic(group) => group.stand_still(),
-            Membership::Consumer(group) => group.stand_still(),
-            Membership::Share(group) => group.stand_still(),
+            Membership::Classic(group) => group.stop_timers(),
+            Membership::Consumer(group) => group.stop_timers(),
+            Membership::Share(group) => group.stop_timers(),
         }
     }
 
@@ -230,18 +229,18 @@ impl Groups {
         self.by_id.iter().map(|(id, group)| (&**id, group))
     }
 
-    /// An id for a member that has none: Kafka begins it with the client's name, or the instance's.
+    /// Generates a classic member id. As in Kafka, it starts with the client id or instance id.
     pub(crate) fn new_member_id(&mut self, name: &str) -> Arc<str> {
         let random = uuid::Builder::from_random_bytes(self.rng.u128(..).to_be_bytes());
         Arc::from(format!("{name}-{}", random.into_uuid()))
     }
 
-    /// An id for a member of KIP-848 that has none: as long as Kafka's own way to write UUIDs, in Base64.
+    /// Generates a KIP-848 member id of 22 characters, the length of Kafka's Base64 UUIDs.
     pub(crate) fn new_consumer_id(&mut self) -> String {
         (0..22).map(|_| self.rng.alphanumeric()).collect()
     }
 
-    /// Changes a group; `None` if there is none.
+    /// Changes a group and reschedules its deadline; `None` if the group does not exist.
     pub(crate) fn change<T>(
         &mut self,
         id: &str,
@@ -265,13 +264,13 @@ impl Groups {
             if let Some(after) = after {
                 self.due.insert((after, id));
             }
-            self.tell_next();
+            self.publish_next_deadline();
         }
         self.changes.send_modify(|count| *count += 1);
         Some(result)
     }
 
-    /// Changes a group, which need not be there yet.
+    /// Changes a group, creating it first if necessary.
     pub(crate) fn change_or_create<T>(
         &mut self,
         id: &str,
@@ -304,7 +303,7 @@ impl Groups {
         update.flatten().ok_or(ResponseError::GroupIdNotFound)?
     }
 
-    fn tell_next(&mut self) {
+    fn publish_next_deadline(&mut self) {
         let next = self.due.first().map(|(time, _)| *time);
         if self.next != next {
             self.next = next;
@@ -312,12 +311,12 @@ impl Groups {
         }
     }
 
-    /// When something is to happen next, and a wait until that changes.
+    /// The earliest deadline, and a future that completes when that deadline changes.
     pub(crate) fn next(&self) -> (Option<Duration>, OwnedNotified) {
         (self.next, Arc::clone(&self.next_changed).notified_owned())
     }
 
-    /// Lets everything happen that was to happen by now, in order. Groups whose coordinator reads them stand still.
+    /// Fires all timers that are due, in order. Groups whose coordinator is loading have no running timers.
     pub(crate) fn advance(&mut self, now: Duration) {
         let delay = self.settings.initial_rebalance_delay;
         while let Some((time, id)) = self.due.first().filter(|(time, _)| *time <= now).cloned() {
@@ -335,7 +334,7 @@ impl Groups {
         }
     }
 
-    /// Takes a member out; whether there was one.
+    /// Removes a member. Returns whether it was in the group.
     pub(crate) fn expel(&mut self, group: &str, member: &str, now: Duration) -> bool {
         let delay = self.settings.initial_rebalance_delay;
         let expelled = self.change(group, |group| group.expel(member, now, delay));
@@ -346,7 +345,7 @@ impl Groups {
     pub(crate) fn delete(&mut self, id: &str) {
         self.by_id.remove(id);
         self.due.retain(|(_, group)| &**group != id);
-        self.tell_next();
+        self.publish_next_deadline();
         self.changes.send_modify(|count| *count += 1);
     }
 
@@ -355,23 +354,23 @@ impl Groups {
         let moved = ids.filter(|id| partitions.contains(&coordinators::partition_of(id)));
         let moved: Vec<Arc<str>> = moved.cloned().collect();
         for id in moved {
-            let answers = self.coordinators.answers(coordinators::partition_of(&id));
+            let is_active = self.coordinators.is_active(coordinators::partition_of(&id));
             self.change(&id, |group| {
                 group.reload(now);
-                if !answers {
-                    group.stand_still();
+                if !is_active {
+                    group.stop_timers();
                 }
             });
         }
     }
 
-    /// A node is gone: another one coordinates its groups.
+    /// Moves a dead node's groups to another coordinator.
     pub(crate) fn node_died(&mut self, node: i32, live: &[i32], now: Duration) {
         let moved = self.coordinators.node_died(node, live);
         self.reload(&moved, now);
     }
 
-    /// A node is back and takes what no other could.
+    /// Assigns the groups that have no coordinator to a restarted node.
     pub(crate) fn node_returned(&mut self, node: i32, now: Duration) {
         let moved = self.coordinators.node_returned(node);
         self.reload(&moved, now);
@@ -390,7 +389,7 @@ impl Groups {
         self.reload(&[partition], now);
     }
 
-    /// A topic was deleted, and with it what was committed for it.
+    /// Removes all groups' committed offsets for a deleted topic.
     pub(crate) fn forget_topic(&mut self, topic: &str) {
         for group in self.by_id.values_mut() {
             group.offsets.forget_topic(topic);

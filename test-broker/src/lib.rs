@@ -43,7 +43,7 @@
 //! # use test_broker::TestBroker;
 //! # async fn example() -> Result<(), test_broker::Error> {
 //! let broker = TestBroker::builder().topic("orders", 1).start_in_memory()?;
-//! // anything that speaks the protocol over AsyncRead + AsyncWrite
+//! // The connection suits any client that works over AsyncRead + AsyncWrite.
 //! let connection = broker.connect(1)?;
 //! # drop(connection);
 //! # Ok(())

@@ -34,7 +34,7 @@ impl Listener for TcpListener {
 
     async fn accept(&mut self) -> io::Result<TcpStream> {
         let (stream, _) = Self::accept(self).await?;
-        // answers are whole, so that waiting for more brings nothing
+        // Responses are written whole, so Nagle's algorithm would only add latency.
         stream.set_nodelay(true)?;
         Ok(stream)
     }

@@ -1,7 +1,7 @@
 //! The log of one partition: batches as they were produced, in memory.
 //!
-//! There is one log per partition, not one per replica: followers read the same bytes, up to an end of their own if a
-//! test holds them back. There are no segments, so that a read is never cut short at the end of one.
+//! All replicas share one log. A test can hold back a follower, which then sees an earlier log end. The log has no
+//! segments, so a read never stops at a segment boundary.
 
 mod append;
 mod compact;
@@ -28,22 +28,22 @@ use epochs::LeaderEpochs;
 use index::OffsetIndex;
 use producers::Producers;
 
-/// One entry of the log, whole, with the offsets under which it stands there.
+/// One batch in the log, with its final offsets.
 #[derive(Clone, Debug)]
 struct StoredBatch {
     header: BatchHeader,
-    /// Bytes of the log before it.
+    /// The byte position of the batch in the log.
     position: u64,
     bytes: Bytes,
 }
 
-/// An aborted transaction, as the transaction index of a segment holds it.
+/// An aborted transaction, as stored in Kafka's transaction index.
 #[derive(Clone, Copy, Debug)]
 struct AbortedRange {
     transaction: AbortedTransaction,
     /// Offset of the ABORT marker.
     last_offset: i64,
-    /// The last stable offset once the marker was there.
+    /// The last stable offset just after the marker was appended.
     last_stable_offset: i64,
 }
 
@@ -72,7 +72,7 @@ impl PartitionLog {
         self.log_end_offset
     }
 
-    /// Every replica is in sync at once, so that the high watermark is the end of the log unless it is held.
+    /// The high watermark. Replication is instant, so it equals the log end offset unless a test holds it.
     pub(crate) fn high_watermark(&self) -> i64 {
         self.held_high_watermark
             .unwrap_or(self.log_end_offset)
@@ -98,23 +98,23 @@ impl PartitionLog {
         &self.epochs
     }
 
-    /// Where a leader of `epoch` begins to write.
+    /// Starts a leader epoch at the log end offset.
     pub(crate) fn begin_epoch(&mut self, epoch: i32) {
         self.epochs.assign(epoch, self.log_end_offset);
     }
 
-    /// The end of the log under a leader epoch, by which clients find out about truncation (KIP-320).
+    /// The end offset of a leader epoch, which clients use to detect truncation (KIP-320).
     pub(crate) fn end_offset_for(&self, epoch: i32) -> Option<EpochEndOffset> {
         self.epochs.end_offset_for(epoch, self.log_end_offset)
     }
 
-    /// Index of the first batch that ends at `offset` or behind it.
+    /// The index of the first batch that ends at or after `offset`.
     fn batch_at(&self, offset: i64) -> usize {
         self.batches
             .partition_point(|batch| batch.header.last_offset() < offset)
     }
 
-    /// Bytes of the log before the batch that contains `offset` or follows it.
+    /// The byte position of the batch that contains or follows `offset`.
     pub(crate) fn position_of(&self, offset: i64) -> u64 {
         let batch = self.batches.get(self.batch_at(offset));
         batch.map_or(self.end_position, |batch| batch.position)

@@ -1,4 +1,4 @@
-//! What a test or an embedded producer writes: records, and batches of exactly the shape it needs.
+//! Builders for the records and batches that tests write to a log.
 
 mod batch_builder;
 mod compress;
@@ -20,7 +20,7 @@ use bytes::Bytes;
 ///     .key("key")
 ///     .timestamp(1_700_000_000_000)
 ///     .header("trace", "42")
-///     .header("trace", "43"); // names may repeat
+///     .header("trace", "43"); // Header names may repeat.
 /// let tombstone = ProducerRecord::tombstone("key");
 /// # let _ = (plain, keyed, full, tombstone);
 /// ```
@@ -77,7 +77,7 @@ impl ProducerRecord {
 
 /// A type usable as a key, value, header name or header value.
 pub trait IntoBytes {
-    /// The bytes.
+    /// Converts the value to bytes.
     fn into_bytes(self) -> Bytes;
 }
 

@@ -1,4 +1,4 @@
-//! Requests, decoded behind the guard.
+//! Decodes requests after the wire guard has validated their counts and lengths.
 
 mod offset_commit;
 mod share;
@@ -21,7 +21,7 @@ pub(crate) use share::{ShareFetchOptions, ShareRequest};
 use crate::cluster::{Cluster, PartitionId};
 use crate::wire::{Malformed, check};
 
-/// A request that the broker answers.
+/// A decoded request of a supported API.
 #[derive(Debug)]
 pub(crate) enum Request {
     ApiVersions(ApiVersionsRequest),
@@ -154,7 +154,7 @@ impl Request {
                 (own.name.as_str() == topic || Some(own.topic_id) == id)
                     && own.partitions.iter().any(|p| is(p.partition_index))
             }),
-            // no list of topics asks for all of them
+            // A null topic list requests all topics.
             Self::OffsetFetch(request) => {
                 let mut groups = request.groups.iter();
                 let named = |own: &str, partitions: &[i32]| {

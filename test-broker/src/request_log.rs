@@ -1,4 +1,4 @@
-//! What the broker was asked, for tests to look at.
+//! The log of received requests, for tests to inspect.
 
 use std::collections::VecDeque;
 use std::time::Duration;

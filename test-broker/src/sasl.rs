@@ -1,5 +1,5 @@
-//! The broker's side of SASL on one connection: what may be asked before the client is known, who it is, and how long that holds
-//! (KIP-43, KIP-152, KIP-368).
+//! The broker side of SASL on one connection: the requests allowed before authentication, the exchange itself, and the
+//! session lifetime (KIP-43, KIP-152, KIP-368).
 
 mod scram;
 
@@ -16,37 +16,37 @@ use kafka_protocol::protocol::StrBytes;
 
 use self::scram::{Hash, Scram};
 
-/// Who is known to the cluster.
+/// The credentials that the cluster accepts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Credentials {
-    /// Passwords by name.
+    /// The passwords by user name.
     pub(crate) users: BTreeMap<String, String>,
     pub(crate) tokens: BTreeSet<String>,
-    /// Everybody is let in, and no password is known: somebody is in the broker's place.
+    /// Whether the broker acts as an impostor, which accepts every login without knowing the password.
     pub(crate) is_impostor: bool,
 }
 
-/// What listeners go by.
+/// The SASL settings of all listeners.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SaslSettings {
-    /// `sasl.enabled.mechanisms`; none where nobody needs to say who they are.
+    /// `sasl.enabled.mechanisms`; empty if authentication is off.
     pub(crate) mechanisms: Vec<String>,
     /// `connections.max.reauth.ms`.
     pub(crate) max_reauth: Option<Duration>,
 }
 
-/// A client, as far as it has said who it is.
+/// The authentication state of a connection.
 #[derive(Debug)]
 pub(crate) enum Client {
-    Stranger,
-    /// It has chosen a mechanism.
-    Begun(Mechanism),
+    Unauthenticated,
+    /// The handshake has selected a mechanism.
+    MechanismChosen(Mechanism),
     Challenged(Box<Scram>),
-    /// It is to say that it has heard why its token is refused.
-    RefusedToken,
-    Refused,
-    /// Until then, since the broker was started.
-    Known {
+    /// The token was rejected, and the client must acknowledge the error (RFC 7628).
+    TokenRejected,
+    Rejected,
+    /// The client is authenticated until this time since broker startup, or indefinitely.
+    Authenticated {
         until: Option<Duration>,
     },
 }
@@ -70,39 +70,41 @@ impl Mechanism {
     }
 }
 
-/// What a client is answered to a message of its mechanism.
-enum Answer {
-    Go(Client, Vec<u8>),
+/// The result of one SASL message from the client.
+enum SaslStep {
+    Continue(Client, Vec<u8>),
     Accept(Vec<u8>),
-    Refuse(&'static str),
+    Reject(&'static str),
 }
 
 impl Client {
     pub(crate) fn new(settings: &SaslSettings) -> Self {
         if settings.mechanisms.is_empty() {
-            Self::Known { until: None }
+            Self::Authenticated { until: None }
         } else {
-            Self::Stranger
+            Self::Unauthenticated
         }
     }
 
-    /// Whether it may ask this now; a connection on which it may not is closed. One whose time is over is closed when something is
-    /// asked on it, and not before.
-    pub(crate) fn may_ask(&self, api: ApiKey, now: Duration) -> bool {
+    /// Whether the client may send this request now; otherwise the connection is closed. An expired session is closed
+    /// only at its next request.
+    pub(crate) fn may_send(&self, api: ApiKey, now: Duration) -> bool {
         match self {
-            Self::Stranger => matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake),
-            Self::Begun(_) | Self::Challenged(_) | Self::RefusedToken => {
+            Self::Unauthenticated => matches!(api, ApiKey::ApiVersions | ApiKey::SaslHandshake),
+            Self::MechanismChosen(_) | Self::Challenged(_) | Self::TokenRejected => {
                 api == ApiKey::SaslAuthenticate
             }
-            Self::Known { until: Some(until) } if *until <= now => api == ApiKey::SaslHandshake,
-            Self::Known { .. } => true,
-            Self::Refused => false,
+            Self::Authenticated { until: Some(until) } if *until <= now => {
+                api == ApiKey::SaslHandshake
+            }
+            Self::Authenticated { .. } => true,
+            Self::Rejected => false,
         }
     }
 
-    /// Whether the connection is closed behind the answer.
-    pub(crate) const fn is_refused(&self) -> bool {
-        matches!(self, Self::Refused)
+    /// Whether authentication has failed, so that the connection closes after the response.
+    pub(crate) const fn is_rejected(&self) -> bool {
+        matches!(self, Self::Rejected)
     }
 
     pub(crate) fn handshake(
@@ -122,11 +124,11 @@ impl Client {
         let is_offered = settings.mechanisms.iter().any(|offered| offered == name);
         match Mechanism::named(name).filter(|_| is_offered) {
             Some(mechanism) => {
-                *self = Self::Begun(mechanism);
+                *self = Self::MechanismChosen(mechanism);
                 response
             }
             None => {
-                *self = Self::Refused;
+                *self = Self::Rejected;
                 response.with_error_code(ResponseError::UnsupportedSaslMechanism.code())
             }
         }
@@ -139,36 +141,38 @@ impl Client {
         now: Duration,
         request: &SaslAuthenticateRequest,
     ) -> SaslAuthenticateResponse {
-        let said = &*request.auth_bytes;
-        let answer = match std::mem::replace(self, Self::Refused) {
-            Self::Begun(Mechanism::Plain) => plain(credentials, said),
-            Self::Begun(Mechanism::OAuthBearer) => token(credentials, said),
-            Self::Begun(Mechanism::Scram(hash)) => match Scram::begin(hash, credentials, said) {
-                Some((scram, challenge)) => {
-                    Answer::Go(Self::Challenged(Box::new(scram)), challenge)
+        let message = &*request.auth_bytes;
+        let step = match std::mem::replace(self, Self::Rejected) {
+            Self::MechanismChosen(Mechanism::Plain) => plain(credentials, message),
+            Self::MechanismChosen(Mechanism::OAuthBearer) => token(credentials, message),
+            Self::MechanismChosen(Mechanism::Scram(hash)) => {
+                match Scram::begin(hash, credentials, message) {
+                    Some((scram, challenge)) => {
+                        SaslStep::Continue(Self::Challenged(Box::new(scram)), challenge)
+                    }
+                    None => SaslStep::Reject(hash.failure_message()),
                 }
-                None => Answer::Refuse(hash.refusal()),
+            }
+            Self::Challenged(scram) => match scram.end(message) {
+                Some(signature) => SaslStep::Accept(signature),
+                None => SaslStep::Reject(scram.hash.failure_message()),
             },
-            Self::Challenged(scram) => match scram.end(said) {
-                Some(signature) => Answer::Accept(signature),
-                None => Answer::Refuse(scram.hash.refusal()),
-            },
-            Self::RefusedToken => Answer::Refuse(INVALID_TOKEN),
-            other @ (Self::Stranger | Self::Refused | Self::Known { .. }) => {
+            Self::TokenRejected => SaslStep::Reject(INVALID_TOKEN),
+            other @ (Self::Unauthenticated | Self::Rejected | Self::Authenticated { .. }) => {
                 *self = other;
                 return SaslAuthenticateResponse::default()
                     .with_error_code(ResponseError::IllegalSaslState.code());
             }
         };
         let response = SaslAuthenticateResponse::default();
-        match answer {
-            Answer::Go(next, bytes) => {
+        match step {
+            SaslStep::Continue(next, bytes) => {
                 *self = next;
                 response.with_auth_bytes(Bytes::from(bytes))
             }
-            Answer::Accept(bytes) => {
+            SaslStep::Accept(bytes) => {
                 let lifetime = settings.max_reauth;
-                *self = Self::Known {
+                *self = Self::Authenticated {
                     until: lifetime.map(|lifetime| now + lifetime),
                 };
                 let lifetime = lifetime.unwrap_or_default().as_millis();
@@ -176,7 +180,7 @@ impl Client {
                     .with_auth_bytes(Bytes::from(bytes))
                     .with_session_lifetime_ms(i64::try_from(lifetime).unwrap_or(i64::MAX))
             }
-            Answer::Refuse(reason) => response
+            SaslStep::Reject(reason) => response
                 .with_error_code(ResponseError::SaslAuthenticationFailed.code())
                 .with_error_message(Some(StrBytes::from_static_str(reason))),
         }
@@ -185,27 +189,27 @@ impl Client {
 
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 
-fn plain(credentials: &Credentials, said: &[u8]) -> Answer {
-    let mut parts = said.split(|byte| *byte == 0).skip(1).map(str::from_utf8);
+fn plain(credentials: &Credentials, message: &[u8]) -> SaslStep {
+    let mut parts = message.split(|byte| *byte == 0).skip(1).map(str::from_utf8);
     let (Some(Ok(name)), Some(Ok(password)), None) = (parts.next(), parts.next(), parts.next())
     else {
-        return Answer::Refuse("Invalid SASL/PLAIN response: expected 3 tokens");
+        return SaslStep::Reject("Invalid SASL/PLAIN response: expected 3 tokens");
     };
     let known = credentials.users.get(name);
     if credentials.is_impostor || known.is_some_and(|known| known == password) {
-        Answer::Accept(Vec::new())
+        SaslStep::Accept(Vec::new())
     } else {
-        Answer::Refuse("Authentication failed: Invalid username or password")
+        SaslStep::Reject("Authentication failed: Invalid username or password")
     }
 }
 
-fn token(credentials: &Credentials, said: &[u8]) -> Answer {
-    let text = str::from_utf8(said).unwrap_or_default();
+fn token(credentials: &Credentials, message: &[u8]) -> SaslStep {
+    let text = str::from_utf8(message).unwrap_or_default();
     let token = text.strip_prefix("n,,\u{1}auth=Bearer ");
     let token = token.and_then(|rest| rest.split('\u{1}').next());
     if token.is_some_and(|token| credentials.tokens.contains(token)) {
-        Answer::Accept(Vec::new())
+        SaslStep::Accept(Vec::new())
     } else {
-        Answer::Go(Client::RefusedToken, INVALID_TOKEN.into())
+        SaslStep::Continue(Client::TokenRejected, INVALID_TOKEN.into())
     }
 }

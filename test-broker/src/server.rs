@@ -7,10 +7,10 @@ use crate::connection::Connection;
 use crate::listener::Listener;
 use crate::shared::Shared;
 
-/// Between two attempts to accept a connection when there is something wrong, such as too many open files.
-const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
+/// The backoff after a failed accept, for example with too many open files.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Serves the connections of a listener as those of a node, until the node is stopped.
+/// Accepts a listener's connections for `node` until the node stops.
 pub(crate) fn serve<L: Listener>(shared: &Arc<Shared>, node: i32, mut listener: L) {
     let Some(tasks) = shared.node(node) else {
         return;
@@ -22,14 +22,14 @@ pub(crate) fn serve<L: Listener>(shared: &Arc<Shared>, node: i32, mut listener: 
                 Ok(stream) => connect(&for_task, node, stream),
                 Err(error) => {
                     tracing::warn!(node, %error, "cannot accept a connection");
-                    tokio::time::sleep(ACCEPT_AGAIN).await;
+                    tokio::time::sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
     });
 }
 
-/// Serves one connection as one of a node.
+/// Spawns the task that serves one connection to `node`.
 pub(crate) fn connect<S>(shared: &Arc<Shared>, node: i32, stream: S)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -1,6 +1,6 @@
 //! The cache of incremental fetch sessions of one node (KIP-227, sharded since KAFKA-9401).
 //!
-//! Pure: the time is an argument, session ids come from the broker's seeded generator.
+//! The cache is deterministic: the time is an argument, and session ids come from the broker's seeded generator.
 
 mod context;
 mod session;
@@ -25,7 +25,7 @@ use shard::Shard;
 /// use std::time::Duration;
 /// use test_broker::{SessionCacheConfig, TestBroker};
 ///
-/// // one shard with two slots, evictable after 100 ms: a test sees evictions with three clients
+/// // With one shard of two slots, a third client can evict a session after 100 ms.
 /// let mut cache = SessionCacheConfig::default();
 /// cache.slots = 2;
 /// cache.shards = 1;
@@ -55,7 +55,7 @@ impl Default for SessionCacheConfig {
     }
 }
 
-/// What the broker's meters of the cache tell.
+/// The cache's metrics, which mirror Kafka's.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CacheMetrics {
     /// NumIncrementalFetchSessions.
@@ -107,7 +107,7 @@ impl SessionCache {
         sum
     }
 
-    /// Creates a session, if there is room or something may be evicted for it.
+    /// Creates a session if the next shard has a free slot or can evict another session.
     fn create(
         &mut self,
         privileged: bool,
@@ -122,7 +122,7 @@ impl SessionCache {
         shard.create(&mut self.rng, privileged, uses_topic_ids, partitions, now)
     }
 
-    /// The shard in whose range of ids `id` lies.
+    /// The shard whose id range contains `id`.
     fn shard_mut(&mut self, id: i32) -> Option<&mut Shard> {
         let number = usize::try_from(id / self.id_range).ok()?;
         self.shards.get_mut(number)
@@ -143,7 +143,7 @@ impl SessionCache {
         }
     }
 
-    /// Identities of the partitions that session `id` covers, in its order.
+    /// The partitions of session `id`, in session order.
     pub(crate) fn covered(&self, id: i32) -> impl Iterator<Item = &PartitionKey> {
         self.session(id).into_iter().flat_map(Session::keys)
     }

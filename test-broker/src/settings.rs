@@ -7,7 +7,7 @@ use crate::clock::Clock;
 use crate::sasl::SaslSettings;
 use crate::session_cache::SessionCacheConfig;
 
-/// What the builder was told.
+/// The settings collected by the builder.
 #[derive(Clone, Debug)]
 pub(crate) struct Settings {
     pub(crate) nodes: BTreeMap<i32, NodeSettings>,
@@ -32,12 +32,12 @@ pub(crate) struct Settings {
     pub(crate) request_log_capacity: usize,
     pub(crate) groups: GroupSettings,
     pub(crate) sasl: SaslSettings,
-    /// Of all listeners.
+    /// The TLS configuration of all listeners.
     #[cfg(feature = "tls")]
     pub(crate) tls: Option<std::sync::Arc<rustls::ServerConfig>>,
 }
 
-/// What coordinators of groups go by.
+/// The settings of the group coordinators.
 #[derive(Clone, Debug)]
 pub(crate) struct GroupSettings {
     /// `group.initial.rebalance.delay.ms`.
@@ -54,7 +54,7 @@ pub(crate) struct GroupSettings {
     pub(crate) max_commit_bytes: usize,
 }
 
-/// How a node is reached, and where it stands.
+/// A node's advertised address and rack.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeSettings {
     pub(crate) host: String,

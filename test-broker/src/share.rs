@@ -30,7 +30,7 @@ use crate::cluster::{PartitionId, Purgatory, Topics};
 pub(crate) struct Shares {
     configs: BTreeMap<String, ShareGroupConfig>,
     pub(crate) sessions: BTreeMap<SessionKey, Session>,
-    /// By group and partition.
+    /// The record states, by group and partition.
     pub(crate) partitions: BTreeMap<(Arc<str>, PartitionId), SharePartition>,
     pub(crate) quota: quota::Quota,
 }

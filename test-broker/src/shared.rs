@@ -10,39 +10,39 @@ use tokio::time::{Instant, sleep_until};
 use crate::cluster::Cluster;
 use crate::settings::Settings;
 
-/// What a node's tasks go by.
+/// The run state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
     Running,
-    /// It accepts connections and answers nothing.
+    /// The node accepts connections but never responds.
     Frozen,
     Down,
 }
 
-/// A node's tasks: one that accepts, one per connection.
+/// A node's tasks: one per listener and one per connection.
 #[derive(Debug)]
 pub(crate) struct NodeTasks {
     phase: Mutex<Phase>,
-    /// Wakes whoever waits while the node is frozen. A `watch` would wake them in a random order.
+    /// Wakes the tasks that wait while the node is frozen. A `watch` would wake them in random order.
     thawed: Notify,
     tasks: Mutex<JoinSet<()>>,
-    /// The port that the broker opened for it, and opens again when it is restarted.
+    /// The address of the node's TCP listener, which a restart binds again.
     bound: Mutex<Option<SocketAddr>>,
 }
 
-/// What all tasks of a broker share.
+/// The state shared by all tasks of a broker.
 #[derive(Debug)]
 pub(crate) struct Shared {
     cluster: Mutex<Cluster>,
     started: Instant,
     nodes: BTreeMap<i32, NodeTasks>,
-    /// Requests taken in, of all nodes.
+    /// The number of requests received by all nodes.
     pub(crate) arrived: watch::Sender<u64>,
     connections: Mutex<u64>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // no state is left half changed: a panic under the lock is a bug of the test or of the broker, and shows as such
+    // Poisoning is ignored: a panic under the lock is a bug in the test or the broker, and is reported by itself.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -78,8 +78,8 @@ impl Shared {
         self.started + since_start
     }
 
-    /// Waits until something is to happen in a group by the clock, and lets it happen; or until the time of that changes.
-    pub(crate) async fn group_time_passes(&self) {
+    /// Waits for the earliest group deadline and fires the timers that are due. Returns early if that deadline changes.
+    pub(crate) async fn fire_next_group_timers(&self) {
         let (first, changed) = self.cluster().groups.next();
         let happens = async {
             match first {
@@ -88,7 +88,7 @@ impl Shared {
             }
         };
         tokio::select! {
-            // else the order is random, and a seed would not repeat a run
+            // A random branch order would make seeded runs irreproducible.
             biased;
             () = changed => {}
             () = happens => {
@@ -115,7 +115,7 @@ impl Shared {
         }
     }
 
-    /// Ends all tasks and waits until they are gone, with all that they hold.
+    /// Aborts all tasks and waits until they have released their resources.
     pub(crate) async fn shutdown(&self) {
         for node in self.nodes.values() {
             node.set_phase(Phase::Down);
@@ -139,7 +139,7 @@ impl NodeTasks {
     /// Waits while the node is frozen.
     pub(crate) async fn thawed(&self) {
         loop {
-            // hears of what happens from now on, whenever it is awaited
+            // The future is created before the check, so that no notification in between is missed.
             let thawed = self.thawed.notified();
             if self.phase() != Phase::Frozen {
                 return;
@@ -148,7 +148,7 @@ impl NodeTasks {
         }
     }
 
-    /// Runs a task until the node is stopped; one that is stopped already runs none.
+    /// Runs a task until the node stops. A stopped node drops the task.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut tasks = lock(&self.tasks);
         if self.phase() == Phase::Down {
@@ -162,7 +162,7 @@ impl NodeTasks {
         lock(&self.tasks).abort_all();
     }
 
-    /// Ends the node's tasks and waits until they are gone: the listener is closed, the connections are cut.
+    /// Aborts the node's tasks and waits until its listeners and connections are closed.
     pub(crate) async fn shutdown(&self) {
         let mut tasks = std::mem::take(&mut *lock(&self.tasks));
         tasks.shutdown().await;

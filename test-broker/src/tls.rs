@@ -8,7 +8,7 @@
 //! let authority = Authority::new("tests")?;
 //! let certificate = authority.issue(&["127.0.0.1", "localhost"], Validity::Now)?;
 //! let broker = TestBroker::builder().tls(certificate.server()?).start().await?;
-//! let trusted = authority.pem(); // what a client is to trust: ssl.truststore.certificates
+//! let trusted = authority.pem(); // Clients set this as ssl.truststore.certificates.
 //! # drop((broker, trusted));
 //! # Ok(())
 //! # }
@@ -38,6 +38,7 @@ pub enum TlsError {
 }
 
 /// A certificate authority (CA).
+#[doc(alias = "CA")]
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
@@ -45,9 +46,11 @@ pub struct Authority {
 /// When a certificate is valid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Validity {
-    /// From 1975 to 4096.
+    /// The certificate is valid from 1975 to 4096.
+    #[doc(alias = "Valid")]
     Now,
-    /// Expired: valid only in 2001.
+    /// The certificate has expired: it was valid only in 2001.
+    #[doc(alias = "Expired")]
     Over,
 }
 

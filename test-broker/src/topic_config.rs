@@ -7,8 +7,8 @@ use crate::cluster::TopicError;
 /// `max.message.bytes` if the topic does not set it.
 const DEFAULT_MAX_MESSAGE_BYTES: usize = 1_048_588;
 
-/// The topic configurations of Kafka. Only `message.timestamp.type` and `max.message.bytes` have an effect; the others
-/// are about storage that this broker does not have.
+/// Kafka's topic config names. Only `message.timestamp.type` and `max.message.bytes` take effect; the others concern
+/// storage that this broker lacks.
 const KNOWN: [&str; 33] = [
     "cleanup.policy",
     "compression.gzip.level",
@@ -47,7 +47,7 @@ const KNOWN: [&str; 33] = [
 const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 
-/// The configuration of a topic, as far as it was set.
+/// A topic's effective settings, and the entries that were set explicitly.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicConfig {
     pub(crate) max_message_bytes: usize,

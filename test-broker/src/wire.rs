@@ -1,4 +1,4 @@
-//! Frames, request headers and answers as bytes: what stands between a connection and the APIs.
+//! The byte layer between a connection and the API handlers: frames, request headers, validation and response payloads.
 
 mod frame;
 mod guard;

@@ -29,7 +29,7 @@ pub(super) fn handle(
     )
 }
 
-/// Only the entry of ApiVersions itself, so that the client knows what to ask.
+/// The UNSUPPORTED_VERSION response. It lists only ApiVersions, so that the client can retry with a supported version.
 pub(super) fn unsupported(versions: &Versions) -> ApiVersionsResponse {
     let own = versions
         .offered()
@@ -49,7 +49,7 @@ fn entry(api: ApiKey, min: i16, max: i16) -> ApiVersion {
         .with_max_version(max)
 }
 
-/// Letters, digits, dots and hyphens, the latter two not at the ends (KIP-511).
+/// Whether a client software name or version is valid: letters and digits, with dots and hyphens only inside (KIP-511).
 fn is_software_text(text: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-');
     let outer = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);

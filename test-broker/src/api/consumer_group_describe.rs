@@ -12,11 +12,11 @@ use crate::cluster::{Cluster, PartitionId, Topics};
 use crate::groups::Group;
 use crate::groups::consumer::{ConsumerGroup, Member};
 
-/// Since then it is said which protocol a member uses: 1 is KIP-848's.
+/// The first version that reports each member's protocol; 1 means KIP-848.
 const MEMBER_TYPE: i16 = 1;
 const CONSUMER: i8 = 1;
 
-/// Tells who is in groups whose members the broker assigns (KIP-848).
+/// Describes KIP-848 groups and their members.
 pub(super) fn handle(
     cluster: &Cluster,
     context: &RequestContext,
@@ -99,7 +99,7 @@ fn describe(
     }
 }
 
-/// Topics that are gone are not named any more.
+/// Encodes an assignment, omitting deleted topics.
 fn assignment(topics: &Topics, partitions: impl Iterator<Item = PartitionId>) -> Assignment {
     let found = by_topic(partitions)
         .into_iter()

@@ -9,14 +9,14 @@ use uuid::Uuid;
 
 use super::{RequestContext, text};
 use crate::cluster::{Cluster, PartitionId};
-use crate::groups::consumer::{Assignor, Beat, Beaten, LEAVE, LEAVE_STATIC};
+use crate::groups::consumer::{Assignor, HeartbeatFields, HeartbeatResult, LEAVE, LEAVE_STATIC};
 
-/// Since then the member's id is the client's choice (KIP-1082).
+/// The first version in which the client generates its member id (KIP-1082).
 const OWN_MEMBER_ID: i16 = 1;
-/// What says that the rebalance timeout has not changed.
+/// The rebalance timeout that means "unchanged".
 const UNCHANGED: i32 = -1;
 
-/// Lets a member join, stay in or leave a group whose members the broker assigns (KIP-848).
+/// Lets a member join, stay in or leave a KIP-848 group.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -25,7 +25,7 @@ pub(super) fn handle(
     let done = match context.forced_at_top().cloned() {
         Some(forced) => {
             if forced.after_applying {
-                // what comes of it is not told
+                // The injected error replaces the result.
                 let _ = heartbeat(cluster, context, request);
             }
             Err(forced.error)
@@ -34,20 +34,20 @@ pub(super) fn handle(
     };
     let response =
         ConsumerGroupHeartbeatResponse::default().with_throttle_time_ms(context.throttle_ms);
-    let (member, beaten) = match done {
+    let (member, result) = match done {
         Ok(done) => done,
         Err(error) => {
-            // who does not coordinate the group has not looked at the request
-            let says_why = !matches!(
+            // These errors precede any processing of the request, so they carry no message.
+            let has_message = !matches!(
                 error,
                 ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress
             );
             return response
                 .with_error_code(error.code())
-                .with_error_message(says_why.then(|| text(&error.to_string())));
+                .with_error_message(has_message.then(|| text(&error.to_string())));
         }
     };
-    let interval = match beaten.epoch {
+    let interval = match result.epoch {
         LEAVE | LEAVE_STATIC => 0,
         _ => {
             let interval = cluster.groups.settings.heartbeat_interval.as_millis();
@@ -56,9 +56,9 @@ pub(super) fn handle(
     };
     response
         .with_member_id(Some(member))
-        .with_member_epoch(beaten.epoch)
+        .with_member_epoch(result.epoch)
         .with_heartbeat_interval_ms(interval)
-        .with_assignment(beaten.assignment.map(|partitions| {
+        .with_assignment(result.assignment.map(|partitions| {
             let topics = by_topic(partitions.into_iter());
             let topics = topics.into_iter().map(|(topic, partitions)| {
                 TopicPartitions::default()
@@ -81,7 +81,7 @@ fn heartbeat(
     cluster: &mut Cluster,
     context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,
-) -> Result<(StrBytes, Beaten), ResponseError> {
+) -> Result<(StrBytes, HeartbeatResult), ResponseError> {
     check(context, request)?;
     let id = request.group_id.as_str();
     let groups = &mut cluster.groups;
@@ -97,7 +97,7 @@ fn heartbeat(
     let names = request.subscribed_topic_names.as_ref();
     let owned = request.topic_partitions.as_ref();
     let timeout = request.rebalance_timeout_ms;
-    let beat = Beat {
+    let heartbeat = HeartbeatFields {
         member: member.as_str(),
         epoch: request.member_epoch,
         instance: request.instance_id.as_ref().map(|id| id.as_str()),
@@ -120,19 +120,19 @@ fn heartbeat(
         }),
     };
     if groups.get(id).is_none() {
-        // one that is refused leaves no group behind
-        beat.check_regex()?;
+        // A join with an invalid pattern must not create the group.
+        heartbeat.check_regex()?;
     }
     let (topics, session_timeout) = (&cluster.topics, groups.settings.consumer_session_timeout);
-    let beaten = groups.change_or_create(id, |group| {
-        let group = group.as_consumer(&beat, session_timeout)?;
-        group.heartbeat(&beat, topics, context.now)
+    let result = groups.change_or_create(id, |group| {
+        let group = group.as_consumer(&heartbeat, session_timeout)?;
+        group.heartbeat(&heartbeat, topics, context.now)
     });
-    let beaten = beaten.unwrap_or(Err(ResponseError::GroupIdNotFound))?;
-    Ok((member, beaten))
+    let result = result.unwrap_or(Err(ResponseError::GroupIdNotFound))?;
+    Ok((member, result))
 }
 
-/// The rules of a request by itself.
+/// Validates the request's fields, independently of the group state.
 fn check(
     context: &RequestContext,
     request: &ConsumerGroupHeartbeatRequest,
@@ -140,20 +140,20 @@ fn check(
     let is_blank = |text: &StrBytes| text.trim().is_empty();
     let is_blank_if_any = |text: &Option<StrBytes>| text.as_ref().is_some_and(is_blank);
     let epoch = request.member_epoch;
-    let names_itself = !is_blank(&request.member_id);
+    let has_member_id = !is_blank(&request.member_id);
     let fits = match epoch {
         0 => {
             let subscribes = request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some();
             let owns_nothing = request.topic_partitions.as_ref().is_some_and(Vec::is_empty);
-            (names_itself || context.version < OWN_MEMBER_ID)
+            (has_member_id || context.version < OWN_MEMBER_ID)
                 && request.rebalance_timeout_ms != UNCHANGED
                 && subscribes
                 && owns_nothing
         }
-        LEAVE => names_itself,
-        LEAVE_STATIC => names_itself && request.instance_id.is_some(),
-        _ => names_itself && epoch > 0,
+        LEAVE => has_member_id,
+        LEAVE_STATIC => has_member_id && request.instance_id.is_some(),
+        _ => has_member_id && epoch > 0,
     };
     if is_blank(&request.group_id)
         || is_blank_if_any(&request.instance_id)

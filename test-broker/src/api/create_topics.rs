@@ -14,7 +14,7 @@ use crate::topic_config::TopicConfig;
 /// Config source of a value that was set for the topic.
 const DYNAMIC_TOPIC_CONFIG: i8 = 1;
 
-/// Any node takes topics, since with KRaft a broker passes the request on to the controller.
+/// Creates topics. Every node accepts the request, because KRaft brokers forward it to the controller.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -28,7 +28,7 @@ pub(super) fn handle(
     for topic in &request.topics {
         let name = topic.name.as_str();
         let result = match times_named.remove(name) {
-            // an earlier entry answered for it
+            // An earlier entry already produced the result for this name.
             None => continue,
             Some(1) => create(cluster, context, request, topic),
             Some(_) => {
@@ -60,7 +60,7 @@ fn create(
     let created = if request.validate_only {
         let live: Vec<i32> = cluster.live_nodes().map(|node| node.id).collect();
         let replicas = cluster.topics.plan(&new, &live)?;
-        // an id is given out, although no topic will have it
+        // The response carries a topic id even though validation creates no topic.
         success(topic, replicas.len(), replicas.first(), &new.config)
             .with_topic_id(cluster.new_topic_id())
     } else {
@@ -103,11 +103,11 @@ fn new_topic(cluster: &Cluster, topic: &CreatableTopic) -> Result<NewTopic, Topi
         name: topic.name.to_string(),
         partitions: match topic.num_partitions {
             -1 => cluster.settings.default_partitions,
-            given => given,
+            count => count,
         },
         replication_factor: match topic.replication_factor {
             -1 => cluster.settings.replication_factor,
-            given => given,
+            count => count,
         },
         assignment: assigned.then_some(assignment),
         config,

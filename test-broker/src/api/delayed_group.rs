@@ -1,7 +1,7 @@
 use kafka_protocol::messages::{JoinGroupResponse, SyncGroupResponse};
 use tokio::sync::oneshot;
 
-use super::{RequestContext, Step, answer};
+use super::{RequestContext, Step, respond};
 
 /// A request that waits for other members of a group.
 #[derive(Debug)]
@@ -11,36 +11,36 @@ pub(crate) enum DelayedGroup {
 }
 
 impl DelayedGroup {
-    /// The answer, once it is there. A request whose place another one of the same member has taken is never answered,
-    /// so its connection is closed.
-    pub(crate) async fn answer(self, context: &RequestContext) -> Step {
+    /// Waits for the response. A request that a newer one from the same member has replaced gets none, so its
+    /// connection is closed.
+    pub(crate) async fn respond(self, context: &RequestContext) -> Step {
         match self {
             Self::Join(waiting) => match waiting.await {
-                Ok(response) => answer_join(context, response),
+                Ok(response) => respond_to_join(context, response),
                 Err(_) => Step::Close,
             },
             Self::Sync(waiting) => match waiting.await {
-                Ok(response) => answer_sync(context, response),
+                Ok(response) => respond_to_sync(context, response),
                 Err(_) => Step::Close,
             },
         }
     }
 }
 
-pub(super) fn answer_join(context: &RequestContext, mut response: JoinGroupResponse) -> Step {
-    // until version 6 there is no null, and until 8 nothing to skip
+pub(super) fn respond_to_join(context: &RequestContext, mut response: JoinGroupResponse) -> Step {
+    // The protocol name is not nullable before version 7.
     if context.version < 7 {
         let name = response.protocol_name.take();
         response.protocol_name = Some(name.unwrap_or_default());
     }
-    answer(
+    respond(
         context,
         &response.with_throttle_time_ms(context.throttle_ms),
     )
 }
 
-pub(super) fn answer_sync(context: &RequestContext, response: SyncGroupResponse) -> Step {
-    answer(
+pub(super) fn respond_to_sync(context: &RequestContext, response: SyncGroupResponse) -> Step {
+    respond(
         context,
         &response.with_throttle_time_ms(context.throttle_ms),
     )

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{RequestContext, text};
 use crate::cluster::Cluster;
 
-/// Topics go by name, or from version 6 on by id.
+/// Deletes topics by name or, from version 6, by id.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -20,16 +20,21 @@ pub(super) fn handle(
         .iter()
         .map(|name| DeleteTopicState::default().with_name(Some(name.clone())));
     let topics: Vec<DeleteTopicState> = by_name.chain(request.topics.iter().cloned()).collect();
-    // a topic may be named once, in one way
-    let mut ways: HashMap<Way, Vec<&DeleteTopicState>> = HashMap::new();
+    // Entries are grouped to detect a topic that is listed twice, whether by name or by id.
+    let mut entries: HashMap<TopicKey, Vec<&DeleteTopicState>> = HashMap::new();
     for topic in &topics {
-        ways.entry(way(cluster, topic)).or_default().push(topic);
+        entries
+            .entry(topic_key(cluster, topic))
+            .or_default()
+            .push(topic);
     }
-    let mut results = Vec::with_capacity(ways.len());
+    let mut results = Vec::with_capacity(entries.len());
     for topic in &topics {
-        // none where an earlier entry answered for it
-        let ways = ways.remove(&way(cluster, topic)).unwrap_or_default();
-        match ways.as_slice() {
+        // The list is empty if an earlier entry already produced the result for this topic.
+        let entries = entries
+            .remove(&topic_key(cluster, topic))
+            .unwrap_or_default();
+        match entries.as_slice() {
             [] => {}
             [topic] => results.push(delete(cluster, context, topic)),
             [first, others @ ..] => {
@@ -50,10 +55,10 @@ pub(super) fn handle(
         .with_responses(results)
 }
 
-/// What an entry means: a topic that there is, or what it says.
-type Way = (Option<TopicName>, Uuid);
+/// Identifies an entry's topic: by id if the topic exists, otherwise by the name and id as sent.
+type TopicKey = (Option<TopicName>, Uuid);
 
-fn way(cluster: &Cluster, topic: &DeleteTopicState) -> Way {
+fn topic_key(cluster: &Cluster, topic: &DeleteTopicState) -> TopicKey {
     let id = topic.topic_id;
     let known = match &topic.name {
         Some(name) if id.is_nil() => cluster.topics.get(name).map(|topic| topic.id),

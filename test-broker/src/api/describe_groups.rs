@@ -6,10 +6,10 @@ use super::{ALL_OPERATIONS, CLIENT_HOST, NO_OPERATIONS, RequestContext, text};
 use crate::cluster::Cluster;
 use crate::groups::{GroupState, classic::ClassicGroup};
 
-/// Since then a group that is not there is an error, and errors have words.
+/// The first version that reports an unknown group as an error and carries error messages.
 const NOT_FOUND: i16 = 6;
 
-/// Tells who is in classic groups.
+/// Describes classic groups and their members.
 pub(super) fn handle(
     cluster: &Cluster,
     context: &RequestContext,
@@ -29,14 +29,14 @@ pub(super) fn handle(
                 described.with_group_state(text("Dead"))
             }
             Err(error) => {
-                let refused = described
+                let rejected = described
                     .with_authorized_operations(NO_OPERATIONS)
                     .with_error_code(error.code());
                 match error {
-                    ResponseError::GroupIdNotFound => refused
+                    ResponseError::GroupIdNotFound => rejected
                         .with_group_state(text("Dead"))
                         .with_error_message(Some(text(&error.to_string()))),
-                    _ => refused,
+                    _ => rejected,
                 }
             }
         }
@@ -63,7 +63,7 @@ fn find<'a>(
 
 fn describe(group: &ClassicGroup, described: DescribedGroup) -> DescribedGroup {
     let state = GroupState::from(group.state());
-    // until all are assigned, an assignment is that of the generation before, and there may be no protocol
+    // During a rebalance, assignments belong to the previous generation and no protocol may be selected yet.
     let is_stable = state == GroupState::Stable;
     let protocol = group
         .protocol()

@@ -1,9 +1,9 @@
-//! Fetch: reads partitions, waits for data, answers within a session (KIP-227).
+//! Fetch: reads partitions, long-polls, and responds within a fetch session (KIP-227).
 
-mod answer;
 mod delayed;
 mod encode;
 mod read;
+mod response;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,25 +19,25 @@ use crate::session_cache::{FetchContext, FetchMetadata, FetchParameters, Partiti
 use crate::wire::Payload;
 
 pub(crate) use delayed::DelayedFetch;
-use encode::{FetchAnswer, Named};
+use encode::{ResponseData, ResponsePartition};
 use read::PartitionRead;
 
-/// Topics go by id from here on (KIP-516).
+/// The first version that identifies topics by id (KIP-516).
 const TOPIC_IDS: i16 = 13;
-/// Followers answer consumers from here on (KIP-392).
+/// The first version in which followers serve consumers (KIP-392).
 const FOLLOWER_FETCHING: i16 = 11;
-/// Leaders other than this node are told from here on (KIP-951).
+/// The first version that reports the current leader along with a leadership error (KIP-951).
 const LEADER_HINTS: i16 = 16;
-/// Before that, answers have no error code at the top, and there are no sessions.
+/// The first version with fetch sessions and a top-level error code.
 const SESSIONS: i16 = 7;
 
-/// A Fetch request that was taken in: its session is changed, its partitions are known.
+/// A Fetch request whose session is updated and whose partitions are resolved.
 #[derive(Debug)]
 pub(super) struct Fetch {
     context: RequestContext,
     session: FetchContext,
-    partitions: Vec<Asked>,
-    /// The smaller of what the request and the broker allow.
+    partitions: Vec<RequestedPartition>,
+    /// The smaller of the request's and the broker's size limit.
     max_bytes: i32,
     min_bytes: usize,
     max_wait: Duration,
@@ -47,20 +47,20 @@ pub(super) struct Fetch {
 
 /// A partition to read.
 #[derive(Debug)]
-struct Asked {
+struct RequestedPartition {
     key: PartitionKey,
     parameters: FetchParameters,
-    standing: Standing,
+    status: PartitionStatus,
 }
 
-/// What is known of a partition before it is read.
+/// The status of a requested partition before it is read.
 #[derive(Debug)]
-enum Standing {
-    /// It is read, and waited for.
+enum PartitionStatus {
+    /// The partition exists, so the request reads it and may wait for its data.
     Readable(PartitionId),
-    /// It is answered with an error code that does not keep the request from waiting for others.
+    /// The partition fails with this error code, but the request may still wait for other partitions.
     Failed(i16),
-    /// A fault answers it.
+    /// An injected fault supplies the partition's result.
     Injected(Injected),
 }
 
@@ -78,34 +78,34 @@ pub(super) fn handle(
     if let Some(forced) = context.forced_at_top() {
         let error = forced.error.code();
         if context.version >= SESSIONS {
-            return Step::Answer(encode::error_frame(context, error));
+            return Step::Respond(encode::error_frame(context, error));
         }
     }
     let Some(isolation) = Isolation::from_level(request.isolation_level) else {
-        return Step::Answer(refuse(context, request, ResponseError::UnknownServerError));
+        return Step::Respond(reject(context, request, ResponseError::UnknownServerError));
     };
     let fetch = Fetch::begin(cluster, context, request, isolation);
     let reads = fetch.read(cluster);
     let size: usize = reads.iter().map(|read| read.data.size).sum();
     let at_once = fetch.max_wait.is_zero()
         || size >= fetch.min_bytes
-        || fetch.partitions.iter().all(Asked::is_failed)
+        || fetch.partitions.iter().all(RequestedPartition::is_failed)
         || reads.iter().any(|read| read.urgent);
     if at_once {
-        return Step::Answer(fetch.answer(cluster, reads));
+        return Step::Respond(fetch.respond(cluster, reads));
     }
     let delayed = DelayedFetch::new(fetch, &reads);
     if delayed.is_complete(cluster) {
-        Step::Answer(delayed.answer(cluster))
+        Step::Respond(delayed.respond(cluster))
     } else {
         Step::Wait(Box::new(delayed))
     }
 }
 
-impl Asked {
-    /// Whether there is nothing to wait for.
+impl RequestedPartition {
+    /// Whether the partition has already failed, so that it cannot be waited for.
     fn is_failed(&self) -> bool {
-        matches!(self.standing, Standing::Failed(_))
+        matches!(self.status, PartitionStatus::Failed(_))
     }
 }
 
@@ -142,8 +142,8 @@ impl Fetch {
         };
         let partitions = partitions
             .into_iter()
-            .map(|(key, parameters)| Asked {
-                standing: standing(cluster, context, &key),
+            .map(|(key, parameters)| RequestedPartition {
+                status: status(cluster, context, &key),
                 key,
                 parameters,
             })
@@ -162,47 +162,50 @@ impl Fetch {
     }
 }
 
-/// An error of the request as a whole: at the top where the version has a place for it, and before topic ids at each
-/// partition too.
-fn refuse(context: &RequestContext, request: &FetchRequest, error: ResponseError) -> Payload {
+/// Fails the whole request: at the top level if the version has that field, and before version 13 at each partition
+/// too.
+fn reject(context: &RequestContext, request: &FetchRequest, error: ResponseError) -> Payload {
     let by_name = context.version < TOPIC_IDS;
     let topics = request.topics.iter().filter(|_| by_name);
     let partitions = topics.flat_map(|topic| {
         let name: Arc<str> = Arc::from(topic.topic.as_str());
-        topic.partitions.iter().map(move |asked| Named {
-            topic: Arc::clone(&name),
-            topic_id: topic.topic_id,
-            partition: asked.partition,
-            read: PartitionRead::unread(error.code()),
-            current_leader: None,
-        })
+        topic
+            .partitions
+            .iter()
+            .map(move |requested| ResponsePartition {
+                topic: Arc::clone(&name),
+                topic_id: topic.topic_id,
+                partition: requested.partition,
+                read: PartitionRead::unread(error.code()),
+                current_leader: None,
+            })
     });
-    let answer = FetchAnswer {
+    let response = ResponseData {
         error: error.code(),
         session_id: request.session_id,
         partitions: partitions.collect(),
         endpoints: Vec::new(),
     };
-    answer.into_frame(context)
+    response.into_frame(context)
 }
 
-fn standing(cluster: &mut Cluster, context: &RequestContext, key: &PartitionKey) -> Standing {
+fn status(cluster: &mut Cluster, context: &RequestContext, key: &PartitionKey) -> PartitionStatus {
     let Some(name) = key.topic.as_deref() else {
-        return Standing::Failed(ResponseError::UnknownTopicId.code());
+        return PartitionStatus::Failed(ResponseError::UnknownTopicId.code());
     };
     if let Some(forced) = context.forced_at(name, key.partition) {
-        return Standing::Injected(Injected::Error(forced.error.code()));
+        return PartitionStatus::Injected(Injected::Error(forced.error.code()));
     }
     let records = cluster
         .faults
         .records_for(context.node, ApiKey::Fetch, name, key.partition);
     if let Some(records) = records {
-        return Standing::Injected(Injected::Records(records));
+        return PartitionStatus::Injected(Injected::Records(records));
     }
     let topic = cluster.topics.get(name);
     match topic.filter(|topic| topic.partition(key.partition).is_some()) {
-        Some(topic) => Standing::Readable((topic.id, key.partition)),
-        None => Standing::Failed(ResponseError::UnknownTopicOrPartition.code()),
+        Some(topic) => PartitionStatus::Readable((topic.id, key.partition)),
+        None => PartitionStatus::Failed(ResponseError::UnknownTopicOrPartition.code()),
     }
 }
 
@@ -228,20 +231,20 @@ fn named_partitions(
 ) -> Vec<(PartitionKey, FetchParameters)> {
     let mut named = Vec::new();
     for topic in &request.topics {
-        for asked in &topic.partitions {
+        for requested in &topic.partitions {
             let key = key(
                 cluster,
                 &topic.topic,
                 topic.topic_id,
-                asked.partition,
+                requested.partition,
                 by_id,
             );
             let parameters = FetchParameters {
-                fetch_offset: asked.fetch_offset,
-                max_bytes: asked.partition_max_bytes,
-                // Fetch takes any negative epoch for none
-                current_leader_epoch: asked.current_leader_epoch.max(-1),
-                last_fetched_epoch: asked.last_fetched_epoch.max(-1),
+                fetch_offset: requested.fetch_offset,
+                max_bytes: requested.partition_max_bytes,
+                // Fetch treats every negative epoch as "no epoch".
+                current_leader_epoch: requested.current_leader_epoch.max(-1),
+                last_fetched_epoch: requested.last_fetched_epoch.max(-1),
             };
             named.push((key, parameters));
         }

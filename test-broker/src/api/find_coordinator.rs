@@ -8,14 +8,14 @@ use crate::cluster::Cluster;
 
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
-/// KIP-932; from this version on there are any.
+/// The key type of share coordinators (KIP-932), valid from version `SHARE_SINCE`.
 const SHARE: i8 = 2;
 const SHARE_SINCE: i16 = 6;
 const TOPIC_ID_LENGTH: usize = 22;
-/// Since then a request names several keys (KIP-699).
+/// The first version that looks up several keys per request (KIP-699).
 const SEVERAL_KEYS: i16 = 4;
 
-/// Tells who coordinates a group. There are no coordinators of transactions and share groups.
+/// Returns a group's coordinator. This broker has no transaction or share coordinators.
 pub(super) fn handle(
     cluster: &Cluster,
     context: &RequestContext,
@@ -65,7 +65,7 @@ fn find(cluster: &Cluster, context: &RequestContext, key_type: i8, key: &StrByte
     }
 }
 
-/// Whether it is `group:topic id:partition`, with the id as Kafka writes them: in Base64 for URLs, without padding.
+/// Whether the key is `group:topic id:partition`, with the id in Kafka's format: URL-safe Base64 without padding.
 fn is_share_key(key: &str) -> bool {
     let mut parts = key.split(':');
     let (group, topic, partition) = (parts.next(), parts.next(), parts.next());

@@ -5,7 +5,7 @@ use super::RequestContext;
 use crate::cluster::Cluster;
 use crate::groups::classic::Caller;
 
-/// Keeps a member of a classic group in it, and tells it that a rebalance is under way.
+/// Keeps a classic member's session alive, or reports that a rebalance is in progress.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -14,7 +14,7 @@ pub(super) fn handle(
     let done = match context.forced_at_top().cloned() {
         Some(forced) => {
             if forced.after_applying {
-                // what comes of it is not told
+                // The injected error replaces the result.
                 let _ = heartbeat(cluster, context, request);
             }
             Err(forced.error)

@@ -4,14 +4,14 @@ use kafka_protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, Pr
 use super::RequestContext;
 use crate::cluster::Cluster;
 
-/// Gives an idempotent producer its id (KIP-98). With a transactional id it takes a transaction coordinator, which no
-/// node is.
+/// Allocates an idempotent producer's id (KIP-98). A transactional id fails, because no node is a transaction
+/// coordinator.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
     request: &InitProducerIdRequest,
 ) -> InitProducerIdResponse {
-    let refuse = |error: ResponseError| {
+    let reject = |error: ResponseError| {
         InitProducerIdResponse::default()
             .with_throttle_time_ms(context.throttle_ms)
             .with_error_code(error.code())
@@ -22,16 +22,17 @@ pub(super) fn handle(
         if forced.after_applying {
             cluster.new_producer_id();
         }
-        return refuse(forced.error);
+        return reject(forced.error);
     }
     match request.transactional_id.as_ref().map(|id| id.as_str()) {
         None => {}
-        Some("") => return refuse(ResponseError::InvalidRequest),
-        Some(_) => return refuse(ResponseError::NotCoordinator),
+        Some("") => return reject(ResponseError::InvalidRequest),
+        Some(_) => return reject(ResponseError::NotCoordinator),
     }
-    // one who goes on has both (KIP-360); without a transactional id it gets a new id all the same
+    // A producer that resumes must send both its id and epoch (KIP-360). Without a transactional id it still gets a new
+    // id.
     if (request.producer_id.0 == -1) != (request.producer_epoch == -1) {
-        return refuse(ResponseError::InvalidRequest);
+        return reject(ResponseError::InvalidRequest);
     }
     InitProducerIdResponse::default()
         .with_throttle_time_ms(context.throttle_ms)

@@ -5,15 +5,15 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::JoinGroupRequest;
 use tokio::sync::oneshot;
 
-use super::delayed_group::{DelayedGroup, answer_join};
+use super::delayed_group::{DelayedGroup, respond_to_join};
 use super::{RequestContext, Step};
 use crate::cluster::Cluster;
-use crate::groups::classic::{Joining, join_refused};
+use crate::groups::classic::{Joining, join_error};
 
-/// Since then the rebalance has a timeout of its own, which was that of the session before (KIP-62).
+/// The first version with a rebalance timeout (KIP-62). Earlier versions use the session timeout instead.
 const REBALANCE_TIMEOUT: i16 = 1;
 
-/// Lets a member into a group of the classic protocol. The answer comes when all members are there.
+/// Adds a member to a classic group. The response waits until all members have joined.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -21,22 +21,22 @@ pub(super) fn handle(
 ) -> Step {
     let forced = context.forced_at_top().cloned();
     if let Some(forced) = forced.as_ref().filter(|forced| !forced.after_applying) {
-        return answer_join(context, join_refused(&request.member_id, forced.error));
+        return respond_to_join(context, join_error(&request.member_id, forced.error));
     }
     let waiting = join(cluster, context, request);
     if let Some(forced) = forced {
-        return answer_join(context, join_refused(&request.member_id, forced.error));
+        return respond_to_join(context, join_error(&request.member_id, forced.error));
     }
     match waiting {
-        // these come before the group has looked at the member
+        // These errors precede the member lookup, so the response has an empty member id.
         Err(
             error @ (ResponseError::NotCoordinator
             | ResponseError::CoordinatorLoadInProgress
             | ResponseError::InconsistentGroupProtocol),
-        ) => answer_join(context, join_refused("", error)),
-        Err(error) => answer_join(context, join_refused(&request.member_id, error)),
+        ) => respond_to_join(context, join_error("", error)),
+        Err(error) => respond_to_join(context, join_error(&request.member_id, error)),
         Ok(mut waiting) => match waiting.try_recv() {
-            Ok(response) => answer_join(context, response),
+            Ok(response) => respond_to_join(context, response),
             Err(_) => Step::WaitForGroup(DelayedGroup::Join(waiting)),
         },
     }
@@ -65,7 +65,7 @@ fn join(
     let instance = request.group_instance_id.as_ref().map(|id| id.as_str());
     let client_id = context.client_id.clone().unwrap_or_default();
     let new_id: Arc<str> = groups.new_member_id(instance.unwrap_or(&client_id));
-    let (answer, waiting) = oneshot::channel();
+    let (responder, waiting) = oneshot::channel();
     let protocols = request.protocols.iter();
     let joining = Joining {
         version: context.version,
@@ -82,7 +82,7 @@ fn join(
         protocols: protocols
             .map(|protocol| (protocol.name.clone(), protocol.metadata.clone()))
             .collect(),
-        answer,
+        responder,
     };
     let delay = groups.settings.initial_rebalance_delay;
     let joined = groups.change_or_create(id, |group| {

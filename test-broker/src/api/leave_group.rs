@@ -6,10 +6,10 @@ use kafka_protocol::protocol::StrBytes;
 use super::RequestContext;
 use crate::cluster::Cluster;
 
-/// Since then a request names several members (KIP-345).
+/// The first version that removes several members per request (KIP-345).
 const SEVERAL_MEMBERS: i16 = 3;
 
-/// Takes members out of a group: themselves out of a classic one, others out of any.
+/// Removes members. Classic members send this to leave; administrators also send it for KIP-848 groups.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -28,7 +28,7 @@ pub(super) fn handle(
     let left = match context.forced_at_top().cloned() {
         Some(forced) => {
             if forced.after_applying {
-                // what comes of it is not told
+                // The injected error replaces the result.
                 let _ = leave(cluster, context, request, &members);
             }
             Err(forced.error)

@@ -6,7 +6,7 @@ use super::{RequestContext, text};
 use crate::cluster::Cluster;
 use crate::groups::GroupProtocol;
 
-/// Since then groups are told with their states (KIP-518), and since then with their types (KIP-848).
+/// The first versions that report group states (KIP-518) and group types (KIP-848).
 const STATES: i16 = 4;
 const TYPES: i16 = 5;
 

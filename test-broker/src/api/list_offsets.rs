@@ -17,13 +17,13 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// Answers tell leader epochs from here on (KIP-320).
+/// The first version whose response carries leader epochs (KIP-320).
 const LEADER_EPOCHS: i16 = 4;
 
-/// Replica id of a client that may ask any replica.
+/// The replica id of a client that may query followers as well as the leader.
 const DEBUGGING_CONSUMER: i32 = -2;
 
-/// The first version in which a negative timestamp has a meaning.
+/// The first version that supports a special (negative) timestamp.
 fn first_version(timestamp: i64) -> i16 {
     match timestamp {
         LATEST | EARLIEST => 1,
@@ -56,7 +56,7 @@ pub(super) fn handle(
                 counts.remove(&(name, index)),
                 context.forced_at(name, index),
             ) {
-                // answered where it was named first
+                // The partition's first entry already produced its result.
                 (None, _) => continue,
                 (_, Some(forced)) => Err(forced.error),
                 (Some(1), None) => find(cluster, context, request, name, partition),
@@ -103,17 +103,17 @@ fn find(
     context: &RequestContext,
     request: &ListOffsetsRequest,
     topic: &str,
-    asked: &ListOffsetsPartition,
+    requested: &ListOffsetsPartition,
 ) -> Result<Option<FoundOffset>, ResponseError> {
     let unknown = ResponseError::UnknownTopicOrPartition;
-    let partition = asked.partition_index;
+    let partition = requested.partition_index;
     let (partition, decoder, _) = cluster.partition_mut(topic, partition).ok_or(unknown)?;
-    let timestamp = asked.timestamp;
+    let timestamp = requested.timestamp;
     if timestamp < 0 && context.version < first_version(timestamp) {
         return Err(ResponseError::UnsupportedVersion);
     }
     let leader_only = request.replica_id.0 != DEBUGGING_CONSUMER;
-    partition.check_access(context.node, asked.current_leader_epoch, leader_only)?;
+    partition.check_access(context.node, requested.current_leader_epoch, leader_only)?;
 
     let log = &partition.log;
     let isolation = Isolation::from_level(request.isolation_level);
@@ -136,7 +136,7 @@ fn find(
             let start = log.log_start_offset();
             return Ok(Some(offset(start, log.epochs().at(start))));
         }
-        // nothing is tiered here
+        // This broker has no tiered storage.
         LATEST_TIERED => return Ok(None),
         MAX_TIMESTAMP => log.find_max_timestamp(decoder),
         timestamp => log.find_by_timestamp(timestamp, decoder),
@@ -148,8 +148,8 @@ fn find(
     }
 }
 
-/// After an election the high watermark may lie below what the leader began with; until it has caught up, the end of
-/// the log is not told (KIP-207).
+/// Whether the latest offset may be returned. After an election, the high watermark must first reach the start of the
+/// new epoch (KIP-207).
 fn latest_is_known(partition: &Partition) -> bool {
     let log = &partition.log;
     log.epochs()

@@ -11,10 +11,11 @@ use super::{RequestContext, text};
 use crate::cluster::{Cluster, NewTopic, Partition, Topic, check_name};
 use crate::topic_config::TopicConfig;
 
-/// Operations that a client without an authorizer may do, a bit each, on the cluster: CREATE, ALTER, DESCRIBE,
-/// CLUSTER_ACTION, DESCRIBE_CONFIGS, ALTER_CONFIGS, IDEMPOTENT_WRITE.
+/// The bit set of cluster operations allowed without an authorizer: CREATE, ALTER, DESCRIBE, CLUSTER_ACTION,
+/// DESCRIBE_CONFIGS, ALTER_CONFIGS and IDEMPOTENT_WRITE.
 const CLUSTER_OPERATIONS: i32 = bits(&[5, 7, 8, 9, 10, 11, 12]);
-/// READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE, DESCRIBE_CONFIGS, ALTER_CONFIGS.
+/// The bit set of topic operations allowed without an authorizer: READ, WRITE, CREATE, DELETE, ALTER, DESCRIBE,
+/// DESCRIBE_CONFIGS and ALTER_CONFIGS.
 const TOPIC_OPERATIONS: i32 = bits(&[3, 4, 5, 6, 7, 8, 10, 11]);
 
 const fn bits(operations: &[u32]) -> i32 {
@@ -32,19 +33,19 @@ pub(super) fn handle(
     context: &RequestContext,
     request: &MetadataRequest,
 ) -> MetadataResponse {
-    if let Some(refused) = refuse_ids(context, request) {
-        return refused;
+    if let Some(rejected) = reject_ids(context, request) {
+        return rejected;
     }
     let topics = match &request.topics {
         None => all(cluster, context),
-        // version 0 has no null
+        // Version 0 has no null array, so an empty one means all topics.
         Some(named) if named.is_empty() && context.version == 0 => all(cluster, context),
         Some(named) => {
-            // names are not looked at beside ids, and a topic that is named twice is told once
+            // If any entry has a topic id, entries without one are ignored. A repeated topic is returned once.
             let by_id = named.iter().any(|topic| !topic.topic_id.is_nil());
-            let asked = named.iter().filter(|t| !by_id || !t.topic_id.is_nil());
+            let requested = named.iter().filter(|t| !by_id || !t.topic_id.is_nil());
             let mut seen = HashSet::new();
-            asked
+            requested
                 .filter(|topic| seen.insert((&topic.name, topic.topic_id)))
                 .map(|topic| one(cluster, context, request, topic))
                 .collect()
@@ -80,22 +81,22 @@ pub(super) fn handle(
     response
 }
 
-/// Topics go by id (KIP-516) from version 12 on; versions 10 and 11 have the field but may not use it.
-fn refuse_ids(context: &RequestContext, request: &MetadataRequest) -> Option<MetadataResponse> {
+/// Rejects topic ids (KIP-516) before version 12. Versions 10 and 11 have the field but must not use it.
+fn reject_ids(context: &RequestContext, request: &MetadataRequest) -> Option<MetadataResponse> {
     let topics = request.topics.as_ref()?;
     let by_id = |topic: &MetadataRequestTopic| !topic.topic_id.is_nil() || topic.name.is_none();
     if context.version >= 12 || !topics.iter().any(by_id) {
         return None;
     }
-    let refused = topics.iter().map(|topic| {
-        // the name cannot be null in the answers of these versions
+    let rejected = topics.iter().map(|topic| {
+        // The topic name is not nullable in these versions.
         let name = topic.name.clone().unwrap_or_default();
         failed(topic, ResponseError::InvalidRequest).with_name(Some(name))
     });
     let response = MetadataResponse::default()
         .with_throttle_time_ms(context.throttle_ms)
         .with_controller_id(BrokerId(-1))
-        .with_topics(refused.collect());
+        .with_topics(rejected.collect());
     Some(response)
 }
 
@@ -110,24 +111,24 @@ fn one(
     cluster: &mut Cluster,
     context: &RequestContext,
     request: &MetadataRequest,
-    asked: &MetadataRequestTopic,
+    requested: &MetadataRequestTopic,
 ) -> MetadataResponseTopic {
-    let name = match &asked.name {
-        _ if !asked.topic_id.is_nil() => match cluster.topics.name_of(asked.topic_id) {
+    let name = match &requested.name {
+        _ if !requested.topic_id.is_nil() => match cluster.topics.name_of(requested.topic_id) {
             Some(name) => name.to_string(),
-            None => return failed(asked, ResponseError::UnknownTopicId),
+            None => return failed(requested, ResponseError::UnknownTopicId),
         },
         Some(name) => name.to_string(),
-        None => return failed(asked, ResponseError::InvalidRequest),
+        None => return failed(requested, ResponseError::InvalidRequest),
     };
     if let Some(topic) = cluster.topics.get(&name) {
         return describe(cluster, context, topic);
     }
     if let Some(forced) = context.forced_at_topic(&name) {
-        return failed(asked, forced.error);
+        return failed(requested, forced.error);
     }
     if let Err(error) = check_name(&name) {
-        return failed(asked, error.error);
+        return failed(requested, error.error);
     }
     if request.allow_auto_topic_creation && cluster.settings.auto_create_topics {
         let topic = NewTopic {
@@ -138,17 +139,17 @@ fn one(
             config: TopicConfig::default(),
         };
         if let Err(error) = cluster.create_topic(topic) {
-            return failed(asked, error.error);
+            return failed(requested, error.error);
         }
     }
-    // a topic that was created just now is known from the next request on, as with a real controller
-    failed(asked, ResponseError::UnknownTopicOrPartition)
+    // As with a real controller, an auto-created topic appears only in the next response.
+    failed(requested, ResponseError::UnknownTopicOrPartition)
 }
 
-fn failed(asked: &MetadataRequestTopic, error: ResponseError) -> MetadataResponseTopic {
+fn failed(requested: &MetadataRequestTopic, error: ResponseError) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
-        .with_name(asked.name.clone())
-        .with_topic_id(asked.topic_id)
+        .with_name(requested.name.clone())
+        .with_topic_id(requested.topic_id)
         .with_error_code(error.code())
 }
 
@@ -156,7 +157,7 @@ fn describe(cluster: &Cluster, context: &RequestContext, topic: &Topic) -> Metad
     let response = MetadataResponseTopic::default()
         .with_name(Some(TopicName(text(&topic.name))))
         .with_topic_id(topic.id);
-    // an unscoped error of version 13 stands at the top
+    // From version 13, an injected error without a topic goes in the top-level field instead.
     let forced = context.forced_at_topic(&topic.name);
     if let Some(forced) = forced.filter(|f| context.version < 13 || !f.is_top_level()) {
         return response.with_error_code(forced.error.code());

@@ -17,35 +17,35 @@ use crate::request::COMMIT_BY_TOPIC_ID;
 
 /// `offset.metadata.max.bytes`.
 const MAX_METADATA: usize = 4096;
-/// Since then members of groups of KIP-848 may commit.
+/// The first version in which members of KIP-848 groups may commit.
 const MEMBER_EPOCHS: i16 = 9;
-/// Since then a group that does not exist is called so.
+/// The first version that reports an unknown group as GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND: i16 = 9;
-/// The header of a record batch.
+/// The size of a record batch header.
 const BATCH_OVERHEAD: usize = 61;
-/// A record of `__consumer_offsets` without its group id, topic name and metadata.
+/// The size of a `__consumer_offsets` record without its group id, topic name and metadata.
 const RECORD_OVERHEAD: usize = 60;
 
-/// Keeps what a group has consumed, partition by partition.
+/// Stores a group's offsets. Each partition has its own result.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
     request: &OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let accepted = accept(cluster, context, request);
-    let refused = accepted
+    let rejected = accepted
         .and_then(|()| check_size(cluster, context, request))
         .err();
     let topics = request.topics.iter().map(|topic| {
         let resolved = resolve(cluster, context, topic);
         let name = resolved.as_deref().unwrap_or_default();
-        let partitions = topic.partitions.iter().map(|asked| {
-            let forced = context.forced_at(name, asked.partition_index).cloned();
+        let partitions = topic.partitions.iter().map(|requested| {
+            let forced = context.forced_at(name, requested.partition_index).cloned();
             let code = match forced {
                 Some(forced) if !forced.after_applying => forced.error.code(),
                 forced => {
                     let done = match resolved {
-                        Some(_) => commit(cluster, context, request, name, asked, refused),
+                        Some(_) => commit(cluster, context, request, name, requested, rejected),
                         None => Err(ResponseError::UnknownTopicId),
                     };
                     match (forced, done) {
@@ -56,7 +56,7 @@ pub(super) fn handle(
                 }
             };
             OffsetCommitResponsePartition::default()
-                .with_partition_index(asked.partition_index)
+                .with_partition_index(requested.partition_index)
                 .with_error_code(code)
         });
         OffsetCommitResponseTopic::default()
@@ -109,8 +109,8 @@ fn check_size(
     Ok(())
 }
 
-/// Whether who commits may. Without a generation it is a consumer that does not take part in the group, and is let in
-/// while the group has no members.
+/// Checks that the sender may commit. A negative generation means manual assignment, which is allowed only while the
+/// group has no members.
 fn accept(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -138,7 +138,7 @@ fn accept(
     }
 }
 
-/// Whether a member of a group of KIP-848 may commit a partition.
+/// Checks that a member of a KIP-848 group may commit this partition.
 fn accept_at(
     cluster: &Cluster,
     context: &RequestContext,
@@ -162,32 +162,34 @@ fn commit(
     context: &RequestContext,
     request: &OffsetCommitRequest,
     topic: &str,
-    asked: &OffsetCommitRequestPartition,
-    refused: Option<ResponseError>,
+    requested: &OffsetCommitRequestPartition,
+    rejected: Option<ResponseError>,
 ) -> Result<(), ResponseError> {
     let found = cluster.topics.get(topic);
-    let found = found.filter(|topic| topic.partition(asked.partition_index).is_some());
+    let found = found.filter(|topic| topic.partition(requested.partition_index).is_some());
     let found = found.ok_or(ResponseError::UnknownTopicOrPartition)?;
-    let partition = (found.id, asked.partition_index);
+    let partition = (found.id, requested.partition_index);
     let topic = Arc::clone(&found.name);
-    if let Some(error) = refused {
+    if let Some(error) = rejected {
         return Err(error);
     }
     accept_at(cluster, context, request, &partition)?;
-    let metadata = asked.committed_metadata.as_ref();
+    let metadata = requested.committed_metadata.as_ref();
     let metadata = metadata.map_or("", |metadata| metadata.as_str());
     if metadata.len() > MAX_METADATA {
         return Err(ResponseError::OffsetMetadataTooLarge);
     }
     let committed = Committed {
-        offset: asked.committed_offset,
-        leader_epoch: asked.committed_leader_epoch,
+        offset: requested.committed_offset,
+        leader_epoch: requested.committed_leader_epoch,
         metadata: metadata.to_owned(),
         time: context.now,
     };
     let group = request.group_id.as_str();
     cluster.groups.change_or_create(group, |group| {
-        group.offsets.set(&topic, asked.partition_index, committed);
+        group
+            .offsets
+            .set(&topic, requested.partition_index, committed);
     });
     Ok(())
 }

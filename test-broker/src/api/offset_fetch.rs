@@ -11,18 +11,18 @@ use crate::cluster::Cluster;
 use crate::fault::ForcedError;
 use crate::groups::{Committed, Offsets};
 
-/// Since then an error of the group has a place at the top.
+/// The first version with a top-level error code.
 const TOP_LEVEL_ERROR: i16 = 2;
-/// Since then a request names several groups (KIP-709).
+/// The first version that queries several groups per request (KIP-709).
 const SEVERAL_GROUPS: i16 = 8;
 
-/// What one group is asked: all it has, or some partitions.
-struct Asked<'a> {
+/// The partitions requested for one group; `topics` is `None` for all of them.
+struct GroupQuery<'a> {
     group: &'a str,
     topics: Option<Vec<(&'a str, &'a [i32])>>,
 }
 
-/// What is answered for one partition.
+/// The result for one partition.
 struct Found {
     partition: i32,
     committed: Option<Committed>,
@@ -31,7 +31,7 @@ struct Found {
 
 type FoundTopic = (String, Vec<Found>);
 
-/// Tells what groups have committed.
+/// Returns the committed offsets of one or more groups.
 pub(super) fn handle(
     cluster: &Cluster,
     context: &RequestContext,
@@ -48,14 +48,14 @@ pub(super) fn handle(
         let named = named.map(|topic| (topic.name.as_str(), topic.partition_indexes.as_slice()));
         named.collect()
     });
-    let asked = Asked {
+    let query = GroupQuery {
         group: request.group_id.as_str(),
         topics,
     };
-    let (found, error) = match find(cluster, context, &asked, || Ok(())) {
+    let (found, error) = match find(cluster, context, &query, || Ok(())) {
         Ok(found) => (found, None),
-        // without a place at the top it stands at every partition
-        Err(error) if context.version < TOP_LEVEL_ERROR => (asked.all_refused(error), Some(error)),
+        // This version has no top-level error code, so every partition carries the error.
+        Err(error) if context.version < TOP_LEVEL_ERROR => (query.all_failed(error), Some(error)),
         Err(error) => (Vec::new(), Some(error)),
     };
     let topics = found.into_iter().map(|(topic, partitions)| {
@@ -87,20 +87,20 @@ fn one_of_several(
         let named = named.map(|topic| (topic.name.as_str(), topic.partition_indexes.as_slice()));
         named.collect()
     });
-    let asked = Asked {
+    let query = GroupQuery {
         group: group.group_id.as_str(),
         topics,
     };
     let response = OffsetFetchResponseGroup::default().with_group_id(group.group_id.clone());
-    let may_ask = || {
-        let asked = cluster.groups.get(asked.group);
+    let check_member = || {
+        let found = cluster.groups.get(query.group);
         let member = group.member_id.as_ref().map(|id| id.as_str());
-        let checked = asked.and_then(|asked| asked.consumer());
-        checked.map_or(Ok(()), |asked| {
-            asked.check_fetch(member, group.member_epoch)
+        let checked = found.and_then(|found| found.consumer());
+        checked.map_or(Ok(()), |consumers| {
+            consumers.check_fetch(member, group.member_epoch)
         })
     };
-    let found = match find(cluster, context, &asked, may_ask) {
+    let found = match find(cluster, context, &query, check_member) {
         Ok(found) => found,
         Err(error) => return response.with_error_code(error.code()),
     };
@@ -121,22 +121,22 @@ fn one_of_several(
     response.with_topics(topics.collect())
 }
 
-/// What a group has committed. One that does not exist has committed nothing, which is no error.
+/// Looks up a group's committed offsets. An unknown group has none, which is not an error.
 fn find(
     cluster: &Cluster,
     context: &RequestContext,
-    asked: &Asked<'_>,
-    may_ask: impl FnOnce() -> Result<(), ResponseError>,
+    query: &GroupQuery<'_>,
+    check_member: impl FnOnce() -> Result<(), ResponseError>,
 ) -> Result<Vec<FoundTopic>, ResponseError> {
     if let Some(forced) = context.forced_at_top() {
         return Err(forced.error);
     }
     let coordinators = &cluster.groups.coordinators;
-    coordinators.check(asked.group, context.node)?;
-    may_ask()?;
-    let offsets = cluster.groups.get(asked.group).map(|group| &group.offsets);
+    coordinators.check(query.group, context.node)?;
+    check_member()?;
+    let offsets = cluster.groups.get(query.group).map(|group| &group.offsets);
     let forced = |topic: &str, partition| context.forced_at(topic, partition);
-    Ok(match (&asked.topics, offsets) {
+    Ok(match (&query.topics, offsets) {
         (None, None) => Vec::new(),
         (None, Some(offsets)) => all(offsets, forced),
         (Some(topics), offsets) => {
@@ -165,15 +165,15 @@ fn all<'a>(
     topics.collect()
 }
 
-impl Asked<'_> {
-    fn all_refused(&self, error: ResponseError) -> Vec<FoundTopic> {
+impl GroupQuery<'_> {
+    fn all_failed(&self, error: ResponseError) -> Vec<FoundTopic> {
         let topics = self.topics.iter().flatten().map(|(topic, partitions)| {
-            let refused = partitions.iter().map(|partition| Found {
+            let rejected = partitions.iter().map(|partition| Found {
                 partition: *partition,
                 committed: None,
                 error: Some(error),
             });
-            ((*topic).to_owned(), refused.collect())
+            ((*topic).to_owned(), rejected.collect())
         });
         topics.collect()
     }
@@ -189,7 +189,7 @@ impl Found {
         }
     }
 
-    /// Offset, leader epoch and metadata, as the protocol says that there are none.
+    /// The offset, leader epoch and metadata; -1, -1 and "" if nothing is committed.
     fn values(&self) -> (i64, i32, &str) {
         self.committed
             .as_ref()

@@ -9,20 +9,20 @@ use super::RequestContext;
 use crate::cluster::Cluster;
 use crate::log::EpochEndOffset;
 
-/// Where the log ended under a leader epoch, by which a client finds out about truncation (KIP-320).
+/// Returns the end offset of a leader epoch, which clients use to detect truncation (KIP-320).
 pub(super) fn handle(
     cluster: &Cluster,
     context: &RequestContext,
     request: &OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let topics = request.topics.iter().map(|topic| {
-        let partitions = topic.partitions.iter().map(|asked| {
-            let forced = context.forced_at(topic.topic.as_str(), asked.partition);
+        let partitions = topic.partitions.iter().map(|requested| {
+            let forced = context.forced_at(topic.topic.as_str(), requested.partition);
             let end = match forced {
                 Some(forced) => Err(forced.error),
-                None => end_offset(cluster, context, topic.topic.as_str(), asked),
+                None => end_offset(cluster, context, topic.topic.as_str(), requested),
             };
-            let result = PartitionEnd::default().with_partition(asked.partition);
+            let result = PartitionEnd::default().with_partition(requested.partition);
             let unknown = result.clone().with_leader_epoch(-1).with_end_offset(-1);
             match end {
                 Ok(Some(end)) => result
@@ -45,11 +45,11 @@ fn end_offset(
     cluster: &Cluster,
     context: &RequestContext,
     topic: &str,
-    asked: &OffsetForLeaderPartition,
+    requested: &OffsetForLeaderPartition,
 ) -> Result<Option<EpochEndOffset>, ResponseError> {
     let topic = cluster.topics.get(topic);
-    let partition = topic.and_then(|topic| topic.partition(asked.partition));
+    let partition = topic.and_then(|topic| topic.partition(requested.partition));
     let partition = partition.ok_or(ResponseError::UnknownTopicOrPartition)?;
-    partition.check_access(context.node, asked.current_leader_epoch, true)?;
-    Ok(partition.log.end_offset_for(asked.leader_epoch))
+    partition.check_access(context.node, requested.current_leader_epoch, true)?;
+    Ok(partition.log.end_offset_for(requested.leader_epoch))
 }

@@ -12,20 +12,20 @@ use super::{RequestContext, text};
 use crate::cluster::Cluster;
 use crate::log::{AppendError, ProduceLimits, is_transactional, is_zstd};
 
-/// Leaders other than this node are told from here on (KIP-951).
+/// The first version that reports the current leader along with a leadership error (KIP-951).
 const LEADER_HINTS: i16 = 10;
-/// Answers have error messages from here on (KIP-467).
+/// The first version whose response carries error messages (KIP-467).
 const ERROR_MESSAGES: i16 = 8;
-/// Before that, clients are taken not to know zstd (KIP-110).
+/// The first version that allows zstd (KIP-110).
 const ZSTD: i16 = 7;
 
-/// Appends batches. Every replica has them at once, so that acks 1 and all are the same.
+/// Appends batches. Replication is instant, so `acks=1` and `acks=all` behave alike.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
     request: &ProduceRequest,
 ) -> ProduceResponse {
-    // records of a transaction without a transactional id
+    // Transactional records require a transactional id.
     let unauthorized = request.transactional_id.is_none() && has_transactional_records(request);
     let mut leaders = BTreeSet::new();
     let topics = merged(&request.topic_data);
@@ -52,8 +52,8 @@ pub(super) fn handle(
         .with_node_endpoints(endpoints(cluster, &leaders))
 }
 
-/// Every topic once, with every partition once: of a partition that is named twice the last data counts, as in the map
-/// that a real broker makes of the request.
+/// Merges repeated topics and partitions. As in Kafka, which builds a map from the request, a partition's last entry
+/// wins.
 fn merged(topics: &[TopicProduceData]) -> Vec<TopicProduceData> {
     let mut merged: Vec<TopicProduceData> = Vec::with_capacity(topics.len());
     let mut topic_places = HashMap::new();
@@ -176,20 +176,20 @@ fn append(
         return response;
     }
     let log_start_offset = partition.log.log_start_offset();
-    let refuse = |error: AppendError| {
+    let reject = |error: AppendError| {
         tracing::debug!(topic = name, partition = index, %error, "batch rejected");
-        let refused = failed(index, error.response_error());
+        let rejected = failed(index, error.response_error());
         let message = error
             .message()
             .filter(|_| context.version >= ERROR_MESSAGES);
-        let refused = refused.with_error_message(message.map(|message| text(&message)));
-        match error.tells_log_start() {
-            true => refused.with_log_start_offset(log_start_offset),
-            false => refused,
+        let rejected = rejected.with_error_message(message.map(|message| text(&message)));
+        match error.reports_log_start() {
+            true => rejected.with_log_start_offset(log_start_offset),
+            false => rejected,
         }
     };
     if context.version < ZSTD && is_zstd(records) {
-        return refuse(AppendError::Zstd);
+        return reject(AppendError::Zstd);
     }
     let epoch = partition.leader_epoch;
     let appended = partition
@@ -197,12 +197,12 @@ fn append(
         .append_produced(records, epoch, limits, decoder);
     let appended = match appended {
         Ok(appended) => appended,
-        Err(error) => return refuse(error),
+        Err(error) => return reject(error),
     };
     if appended.duplicate.is_none() {
         cluster.purgatory.wake(id);
     }
-    // for a repeated batch a real broker gives its largest timestamp here, whatever its timestamp type
+    // For a duplicate batch, Kafka returns its largest timestamp here, regardless of the timestamp type.
     let log_append_time = appended.duplicate.or(limits.log_append_time);
     PartitionProduceResponse::default()
         .with_index(index)

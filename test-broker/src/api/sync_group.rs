@@ -2,15 +2,15 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{SyncGroupRequest, SyncGroupResponse};
 use tokio::sync::oneshot;
 
-use super::delayed_group::{DelayedGroup, answer_sync};
+use super::delayed_group::{DelayedGroup, respond_to_sync};
 use super::{RequestContext, Step};
 use crate::cluster::Cluster;
-use crate::groups::classic::{Caller, Syncing, sync_refused};
+use crate::groups::classic::{Caller, Syncing, sync_error};
 
-/// Since then a member says which protocol it believes the group to use (KIP-559).
+/// The first version in which a member sends the protocol that it expects the group to use (KIP-559).
 const NAMES_PROTOCOL: i16 = 5;
 
-/// Tells a member of a classic group what it is assigned. The answer comes when the leader has assigned.
+/// Returns a classic member's assignment. The response waits until the leader has sent the assignments.
 pub(super) fn handle(
     cluster: &mut Cluster,
     context: &RequestContext,
@@ -18,16 +18,16 @@ pub(super) fn handle(
 ) -> Step {
     let forced = context.forced_at_top().cloned();
     if let Some(forced) = forced.as_ref().filter(|forced| !forced.after_applying) {
-        return answer_sync(context, sync_refused(forced.error));
+        return respond_to_sync(context, sync_error(forced.error));
     }
     let waiting = sync(cluster, context, request);
     if let Some(forced) = forced {
-        return answer_sync(context, sync_refused(forced.error));
+        return respond_to_sync(context, sync_error(forced.error));
     }
     match waiting {
-        Err(error) => answer_sync(context, sync_refused(error)),
+        Err(error) => respond_to_sync(context, sync_error(error)),
         Ok(mut waiting) => match waiting.try_recv() {
-            Ok(response) => answer_sync(context, response),
+            Ok(response) => respond_to_sync(context, response),
             Err(_) => Step::WaitForGroup(DelayedGroup::Sync(waiting)),
         },
     }
@@ -47,7 +47,7 @@ fn sync(
         return Err(ResponseError::InvalidGroupId);
     }
     cluster.groups.coordinators.check(id, context.node)?;
-    let (answer, waiting) = oneshot::channel();
+    let (responder, waiting) = oneshot::channel();
     let assignments = request.assignments.iter();
     let syncing = Syncing {
         caller: Caller {
@@ -60,7 +60,7 @@ fn sync(
         assignments: assignments
             .map(|one| (one.member_id.as_str(), one.assignment.clone()))
             .collect(),
-        answer,
+        responder,
     };
     let done = cluster.groups.change(id, |group| {
         group.classic_member()?.sync(syncing, context.now)

@@ -32,8 +32,8 @@ const SERVED: [(ApiKey, RangeInclusive<i16>); 25] = [
     (ApiKey::SaslAuthenticate, 0..=2),
 ];
 
-/// Kafka says that it serves Produce from version 0 on, which it does not: older librdkafka turns compression off
-/// otherwise (KIP-896).
+/// Kafka advertises Produce from version 0 without serving it, because older librdkafka would otherwise disable
+/// compression (KIP-896).
 const PRODUCE_OFFERED_FROM: i16 = 0;
 
 /// The versions of each API that the broker offers.
@@ -52,7 +52,7 @@ impl Default for Versions {
 }
 
 impl Versions {
-    /// Narrows the versions of an API down to those in `cap`; none left means that it is not offered.
+    /// Restricts an API to the versions in `cap`, and disables it if none remain.
     pub(crate) fn cap(&mut self, api: ApiKey, cap: RangeInclusive<i16>) {
         if let Some((_, versions)) = self.served.get_mut(&(api as i16)) {
             let first = *versions.start().max(cap.start());
@@ -68,7 +68,7 @@ impl Versions {
         self.served.remove(&(api as i16));
     }
 
-    /// The API of a request, if it is offered.
+    /// The API with this key, if it is enabled.
     pub(crate) fn api(&self, key: i16) -> Option<ApiKey> {
         self.served.get(&key).map(|(api, _)| *api)
     }
@@ -78,7 +78,7 @@ impl Versions {
         served.is_some_and(|(_, versions)| versions.contains(&version))
     }
 
-    /// Key and versions of each API, as ApiVersions tells them.
+    /// Each API's version range, as advertised by ApiVersions.
     pub(super) fn offered(&self) -> impl Iterator<Item = (ApiKey, RangeInclusive<i16>)> {
         let uncapped = self.produce_is_uncapped();
         self.served.values().map(move |(api, versions)| match api {

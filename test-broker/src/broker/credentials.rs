@@ -15,7 +15,8 @@ impl TestBroker {
         cluster.credentials.tokens.insert(token.to_owned());
     }
 
-    /// Stops accepting this token.
+    /// Stops accepting this OAUTHBEARER token.
+    #[doc(alias = "reject_token", alias = "revoke_token")]
     pub fn refuse_token(&self, token: &str) {
         self.shared().cluster().credentials.tokens.remove(token);
     }

@@ -109,10 +109,10 @@ impl TestBroker {
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
     pub fn truncate(&self, topic: &str, partition: i32, offset: i64) -> Result<(), Error> {
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         change(&mut cluster, topic, partition, |found, decoder| {
             found.log.truncate(offset, decoder);
-            // followers truncate with their leader
+            // Followers truncate with their leader.
             let end = found.log.log_end_offset();
             for held in found.follower_ends.values_mut() {
                 *held = end.min(*held);

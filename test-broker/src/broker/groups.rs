@@ -45,14 +45,14 @@ impl TestBroker {
     /// # }
     /// ```
     pub fn committed(&self, group: &str, topic: &str, partition: i32) -> Option<CommittedOffset> {
-        let cluster = self.cluster_by_now();
+        let cluster = self.current_cluster();
         let group = cluster.groups.get(group)?;
         group.offsets.get(topic, partition).map(Into::into)
     }
 
     /// A group's committed offsets.
     pub fn committed_offsets(&self, group: &str) -> BTreeMap<TopicPartition, CommittedOffset> {
-        let cluster = self.cluster_by_now();
+        let cluster = self.current_cluster();
         let group = cluster.groups.get(group).into_iter();
         let topics = group.flat_map(|group| group.offsets.topics());
         let all = topics.flat_map(|(topic, partitions)| {
@@ -102,7 +102,7 @@ impl TestBroker {
     /// # }
     /// ```
     pub fn delete_committed(&self, group: &str, topic: &str, partition: i32) -> bool {
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         let groups = &mut cluster.groups;
         let deleted = groups.change(group, |group| group.offsets.delete(topic, partition));
         deleted.unwrap_or(false)
@@ -121,7 +121,7 @@ impl TestBroker {
     /// # }
     /// ```
     pub fn delete_group(&self, group: &str) -> bool {
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         let found = cluster.groups.get(group);
         let is_empty =
             found.is_some_and(|found| found.describe(&cluster.topics).members.is_empty());
@@ -162,7 +162,7 @@ impl TestBroker {
 
     /// The ids of all groups, including those with only offsets.
     pub fn groups(&self) -> Vec<String> {
-        let cluster = self.cluster_by_now();
+        let cluster = self.current_cluster();
         let groups = cluster.groups.iter();
         groups.map(|(id, _)| id.to_owned()).collect()
     }
@@ -181,7 +181,7 @@ impl TestBroker {
     /// # }
     /// ```
     pub fn group(&self, group: &str) -> Option<GroupDescription> {
-        let cluster = self.cluster_by_now();
+        let cluster = self.current_cluster();
         let found = cluster.groups.get(group)?;
         Some(found.describe(&cluster.topics))
     }
@@ -200,22 +200,23 @@ impl TestBroker {
             }
             tokio::select! {
                 biased;
-                // an error means that the broker is gone; `self` keeps it
+                // This cannot fail, because `self` keeps the sender alive.
                 _ = changes.changed() => {}
-                () = self.shared().group_time_passes() => {}
+                () = self.shared().fire_next_group_timers() => {}
             }
         }
     }
 
     /// Removes a member as if its session had expired; its next request fails. Returns whether it was a member.
+    #[doc(alias = "remove_member")]
     pub fn expel_member(&self, group: &str, member_id: &str) -> bool {
         let now = self.shared().now();
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         cluster.groups.expel(group, member_id, now)
     }
 
     /// The cluster, after expired members and record locks are removed.
-    pub(super) fn cluster_by_now(&self) -> MutexGuard<'_, Cluster> {
+    pub(super) fn current_cluster(&self) -> MutexGuard<'_, Cluster> {
         let now = self.shared().now();
         let mut cluster = self.shared().cluster();
         cluster.advance(now);

@@ -16,7 +16,7 @@ impl TestBroker {
             return Ok(());
         }
         tasks.set_phase(Phase::Down);
-        self.cluster_by_now().shares.node_killed(node);
+        self.current_cluster().shares.node_killed(node);
         tasks.shutdown().await;
         let now = self.shared().now();
         self.shared().cluster().node_died(node, now);
@@ -58,7 +58,7 @@ impl TestBroker {
             (known.host, known.port) = (host.into(), port);
             return Ok(());
         }
-        // the error looks at the cluster as well
+        // `unknown_node` takes the cluster lock too.
         drop(cluster);
         Err(self.unknown_node(node))
     }

@@ -45,7 +45,7 @@ impl TestBroker {
             if condition(self.shared().cluster().requests.records()) {
                 return;
             }
-            // an error means that the broker is gone; `self` keeps it
+            // This cannot fail, because `self` keeps the sender alive.
             let _ = arrived.changed().await;
         }
     }

@@ -7,9 +7,9 @@ use crate::error::Error;
 pub struct PartitionOffsets {
     /// The first offset.
     pub log_start_offset: i64,
-    /// The end for `read_committed`.
+    /// The offset up to which `read_committed` consumers may read.
     pub last_stable_offset: i64,
-    /// The end for `read_uncommitted`.
+    /// The offset up to which `read_uncommitted` consumers may read.
     pub high_watermark: i64,
     /// The next offset to be written.
     pub log_end_offset: i64,
@@ -50,7 +50,7 @@ impl TestBroker {
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::UnknownNode`]; [`Error::NodeDown`].
     pub fn move_leader(&self, topic: &str, partition: i32, node: i32) -> Result<(), Error> {
         self.check_up(node)?;
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         change(&mut cluster, topic, partition, |found, _| {
             found.move_to(node);
             Ok(())
@@ -63,7 +63,7 @@ impl TestBroker {
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
     pub fn remove_leader(&self, topic: &str, partition: i32) -> Result<(), Error> {
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         change(&mut cluster, topic, partition, |found, _| {
             found.elect(None);
             Ok(())
@@ -75,7 +75,7 @@ impl TestBroker {
     /// # Errors
     /// [`Error::UnknownTopic`], [`Error::UnknownPartition`].
     pub fn bump_leader_epoch(&self, topic: &str, partition: i32) -> Result<i32, Error> {
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         change(&mut cluster, topic, partition, |found, _| {
             found.elect(found.leader);
             Ok(found.leader_epoch)

@@ -71,7 +71,7 @@ impl TestBroker {
     /// # }
     /// ```
     pub fn configure_share_group(&self, group: &str, config: ShareGroupConfig) {
-        self.cluster_by_now().shares.configure(group, config);
+        self.current_cluster().shares.configure(group, config);
     }
 
     /// Limits the ShareFetch responses of each node, for all clients together, like Kafka's `consumer_byte_rate`; 0 removes the limit.
@@ -79,7 +79,7 @@ impl TestBroker {
     /// As in Kafka, the rate is averaged over 10 s, and a response that exceeds it is emptied after its records were acquired.
     /// Unlike Kafka, the node does not mute the connection.
     pub fn set_share_fetch_quota(&self, bytes_per_second: u64) {
-        self.cluster_by_now().shares.quota.bytes_per_second = NonZeroU64::new(bytes_per_second);
+        self.current_cluster().shares.quota.bytes_per_second = NonZeroU64::new(bytes_per_second);
     }
 
     /// The state and delivery count of each offset that a share group has reached in a partition.
@@ -92,7 +92,7 @@ impl TestBroker {
         topic: &str,
         partition: i32,
     ) -> Result<ShareProgress, Error> {
-        let mut cluster = self.cluster_by_now();
+        let mut cluster = self.current_cluster();
         let id = find(&mut cluster, topic, partition)?;
         let state = cluster.shares.partitions.get(&(Arc::from(group), id));
         let progress = state.map(|state| ShareProgress {

@@ -37,7 +37,7 @@ impl Node {
         self.sessions = SessionCache::new(cache, rng);
     }
 
-    /// Counters, with what the session cache counts by itself.
+    /// The node's counters, including those of its session cache.
     pub(crate) fn counted(&self) -> NodeCounters {
         let cache = self.sessions.metrics();
         NodeCounters {

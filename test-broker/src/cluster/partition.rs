@@ -5,7 +5,7 @@ use kafka_protocol::ResponseError;
 
 use crate::log::PartitionLog;
 
-/// One partition: who leads it, who follows, and its log, which they share.
+/// A partition's leader and replicas, and the log that they share.
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub(crate) leader: Option<i32>,
@@ -13,7 +13,7 @@ pub(crate) struct Partition {
     pub(crate) replicas: Vec<i32>,
     pub(crate) in_sync: Vec<i32>,
     pub(crate) log: PartitionLog,
-    /// Where the log ends at followers that a test holds back.
+    /// The log end offsets of followers that a test holds back.
     pub(crate) follower_ends: BTreeMap<i32, i64>,
 }
 
@@ -31,7 +31,7 @@ impl Partition {
         }
     }
 
-    /// A new leadership, with or without a leader: the epoch rises.
+    /// Sets or removes the leader and increments the leader epoch.
     pub(crate) fn elect(&mut self, leader: Option<i32>) {
         self.leader = leader;
         self.leader_epoch += 1;
@@ -41,8 +41,7 @@ impl Partition {
         }
     }
 
-    /// Makes `node` the leader. If it holds no replica, the partition is reassigned to it: it takes the place of the
-    /// old leader, which then knows the partition no more.
+    /// Makes `node` the leader. If it holds no replica, it replaces the old leader, which stops hosting the partition.
     pub(crate) fn move_to(&mut self, node: i32) {
         if !self.replicas.contains(&node) {
             let old = self.leader.or(self.replicas.first().copied());
@@ -58,12 +57,12 @@ impl Partition {
         self.elect(Some(node));
     }
 
-    /// Whether this changed anything.
+    /// Handles the death of a node. Returns whether it holds a replica.
     pub(super) fn node_died(&mut self, node: i32, live: &[i32]) -> bool {
         if !self.replicas.contains(&node) {
             return false;
         }
-        // the last one stays, since it alone has all the data
+        // The last in-sync replica stays in the set, because only it has all the data.
         if self.in_sync.iter().any(|replica| *replica != node) {
             self.in_sync.retain(|replica| *replica != node);
         }
@@ -75,7 +74,7 @@ impl Partition {
         true
     }
 
-    /// Whether this changed anything.
+    /// Handles the restart of a node. Returns whether it holds a replica.
     pub(super) fn node_returned(&mut self, node: i32) -> bool {
         if !self.replicas.contains(&node) {
             return false;
@@ -89,13 +88,13 @@ impl Partition {
         true
     }
 
-    /// Whether `node` holds a replica. Without a leader nobody does, as if its node were gone.
+    /// Whether `node` holds a replica. A leaderless partition counts as hosted nowhere, as if its node were down.
     pub(crate) fn is_hosted_by(&self, node: i32) -> bool {
         self.leader.is_some() && self.replicas.contains(&node)
     }
 
-    /// Whether `node` may answer for the partition: the client's leader epoch is that of the partition, or unchecked (-1,
-    /// KIP-320), and the node leads it, or at least follows where that is enough.
+    /// Checks that `node` may serve the partition. The client's leader epoch must match or be -1 (KIP-320), and the
+    /// node must be the leader or, unless `leader_only`, a follower.
     pub(crate) fn check_access(
         &self,
         node: i32,

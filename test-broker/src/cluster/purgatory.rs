@@ -4,17 +4,17 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
-/// A partition by the id of its topic, so that a topic that was created again is another one.
+/// Identifies a partition by topic id, so that a recreated topic's partitions are distinct.
 pub(crate) type PartitionId = (Uuid, i32);
 
-/// Fetches that wait for data, by the partitions that may bring it.
+/// The fetches that wait for data, indexed by partition.
 #[derive(Debug, Default)]
 pub(crate) struct Purgatory {
     waiting: HashMap<PartitionId, BTreeMap<u64, Arc<Notify>>>,
     next: u64,
 }
 
-/// A fetch that waits.
+/// A waiting fetch's registration in the purgatory.
 #[derive(Debug)]
 pub(crate) struct Waiter {
     number: u64,
@@ -49,7 +49,7 @@ impl Purgatory {
         }
     }
 
-    /// Something about a partition changed: those who wait for it look again, in the order in which they came.
+    /// Wakes the fetches that wait for a partition, in arrival order.
     pub(crate) fn wake(&mut self, partition: PartitionId) {
         let waiting = self.waiting.get(&partition);
         for woken in waiting.into_iter().flat_map(BTreeMap::values) {

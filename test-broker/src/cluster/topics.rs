@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{Partition, PartitionId};
 use crate::topic_config::TopicConfig;
 
-/// Partitions that a topic may have; a request for more is refused rather than served.
+/// The maximum number of partitions in a topic.
 const MAX_PARTITIONS: i32 = 100_000;
 const MAX_NAME: usize = 249;
 
@@ -31,18 +31,18 @@ impl Topic {
     }
 }
 
-/// How a topic is to be created.
+/// The parameters of a topic to create.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct NewTopic {
     pub(crate) name: String,
     pub(crate) partitions: i32,
     pub(crate) replication_factor: i16,
-    /// Replicas per partition, in place of the two numbers above.
+    /// Each partition's replicas. If set, it overrides the partition count and replication factor.
     pub(crate) assignment: Option<Vec<Vec<i32>>>,
     pub(crate) config: TopicConfig,
 }
 
-/// Why a topic cannot be created, as the protocol says it.
+/// The error code and message of a failed topic operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TopicError {
     pub(crate) error: ResponseError,
@@ -123,7 +123,7 @@ impl Topics {
         Some(topic)
     }
 
-    /// Checks that the topic could be created on the live nodes, and gives the replicas of its partitions.
+    /// Validates a new topic against the live nodes and returns each partition's replicas.
     pub(crate) fn plan(&self, topic: &NewTopic, live: &[i32]) -> Result<Vec<Vec<i32>>, TopicError> {
         check_name(&topic.name)?;
         if self.by_name.contains_key(topic.name.as_str()) {
@@ -167,7 +167,7 @@ impl Topics {
         Ok(self.by_name.entry(name).or_insert(created))
     }
 
-    /// Adds partitions to a topic, on the nodes where a topic of so many would have them.
+    /// Grows a topic to `partitions`, placing the new ones as if the topic had been created with that count.
     pub(crate) fn grow(
         &mut self,
         name: &str,
@@ -198,12 +198,12 @@ impl Topics {
     }
 }
 
-/// An id that no topic has.
+/// Generates a random topic id.
 pub(super) fn new_id(rng: &mut Rng) -> Uuid {
     uuid::Builder::from_random_bytes(rng.u128(..).to_be_bytes()).into_uuid()
 }
 
-/// The rules of `Topic.validate`.
+/// Validates a topic name like Kafka's `Topic.validate`.
 pub(crate) fn check_name(name: &str) -> Result<(), TopicError> {
     let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let message = match name {
@@ -243,7 +243,7 @@ fn check_assignment(assignment: &[Vec<i32>], live: &[i32]) -> Result<Vec<Vec<i32
     Ok(assignment.to_vec())
 }
 
-/// Leaders round robin over the nodes, followers on the nodes behind.
+/// Places leaders round-robin over the live nodes, and each partition's followers on the next nodes.
 fn assign(topic: &NewTopic, live: &[i32]) -> Result<Vec<Vec<i32>>, TopicError> {
     if !(1..=MAX_PARTITIONS).contains(&topic.partitions) {
         let message = format!("Number of partitions must be 1 to {MAX_PARTITIONS}.");

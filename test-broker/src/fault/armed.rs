@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
-use super::plan::{CustomAnswer, Ending, ForcedError, Plan};
+use super::plan::{CustomResponse, Ending, ForcedError, Plan};
 use super::{Action, Fault, FaultId};
 
 /// The faults that were injected, in order.
@@ -65,7 +65,8 @@ impl Faults {
         self.armed.get(&id).map_or(0, |armed| armed.hits)
     }
 
-    /// What the faults make of a request. `concerns` says whether it concerns a topic, or one partition of it.
+    /// Selects the faults for a request. `concerns` returns whether the request involves a topic or one of its
+    /// partitions.
     pub(crate) fn plan(
         &mut self,
         node: i32,
@@ -83,24 +84,24 @@ impl Faults {
             {
                 continue;
             }
-            let moment = match fault.after_applying {
+            let stage = match fault.after_applying {
                 true => &mut plan.after,
                 false => &mut plan.before,
             };
-            let answer = |bytes: &Bytes, framed| CustomAnswer {
+            let response = |bytes: &Bytes, framed| CustomResponse {
                 bytes: bytes.clone(),
                 framed,
                 after_applying: fault.after_applying,
             };
             match &fault.action {
-                Action::Delay(delay) => moment.delay += *delay,
-                Action::Silence => moment.ending = Some(Ending::Silence),
-                Action::Close => moment.ending = Some(Ending::Close),
+                Action::Delay(delay) => stage.delay += *delay,
+                Action::Silence => stage.ending = Some(Ending::Silence),
+                Action::Close => stage.ending = Some(Ending::Close),
                 Action::Throttle(time) => plan.throttle = plan.throttle.max(*time),
-                Action::Body(body) => plan.answer = Some(answer(body, true)),
-                Action::Raw(bytes) => plan.answer = Some(answer(bytes, false)),
+                Action::Body(body) => plan.response = Some(response(body, true)),
+                Action::Raw(bytes) => plan.response = Some(response(bytes, false)),
                 Action::Error(error) => plan.errors.push(armed.forced(*error)),
-                // these count when there is something for them to hit
+                // These faults count as hits only once they change a response.
                 Action::Truncate(_) | Action::Flip { .. } => {
                     plan.bytes.push(*id);
                     continue;
@@ -114,7 +115,7 @@ impl Faults {
         plan
     }
 
-    /// The error for a partition's acknowledgements.
+    /// The injected error for a partition's acknowledgements.
     pub(crate) fn acknowledge_error(
         &mut self,
         node: i32,
@@ -133,7 +134,7 @@ impl Faults {
         })
     }
 
-    /// Records to be given for a partition in place of its own.
+    /// The injected bytes that replace a partition's records.
     pub(crate) fn records_for(
         &mut self,
         node: i32,
@@ -153,7 +154,7 @@ impl Faults {
         })
     }
 
-    /// Flips bytes of a partition's records in a Fetch answer.
+    /// Flips bytes of a partition's records in a Fetch or ShareFetch response.
     pub(crate) fn flip_records(
         &mut self,
         node: i32,
@@ -180,12 +181,12 @@ impl Faults {
         }
     }
 
-    /// Applies those of the plan's faults that touch the bytes of an answer. The bytes to send, and whether the
-    /// connection is closed behind them.
-    pub(crate) fn touch_bytes(
+    /// Truncates a response or flips its bytes. Returns the bytes to send and whether to close the connection
+    /// afterwards.
+    pub(crate) fn corrupt_bytes(
         &mut self,
         faults: &[FaultId],
-        mut answer: BytesMut,
+        mut response: BytesMut,
     ) -> (Bytes, bool) {
         let mut close = false;
         for id in faults {
@@ -193,11 +194,11 @@ impl Faults {
                 continue;
             };
             match armed.fault.action {
-                Action::Truncate(bytes) if bytes < answer.len() => {
-                    answer.truncate(bytes);
+                Action::Truncate(bytes) if bytes < response.len() => {
+                    response.truncate(bytes);
                     close = true;
                 }
-                Action::Flip { at, mask } => match answer.get_mut(at) {
+                Action::Flip { at, mask } => match response.get_mut(at) {
                     Some(byte) => *byte ^= mask,
                     None => continue,
                 },
@@ -205,6 +206,6 @@ impl Faults {
             }
             armed.hits += 1;
         }
-        (answer.freeze(), close)
+        (response.freeze(), close)
     }
 }

@@ -6,42 +6,42 @@ use kafka_protocol::ResponseError;
 
 use super::FaultId;
 
-/// What faults make of one request.
+/// The combined effect of all faults on one request.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Plan {
-    pub(crate) before: Moment,
-    pub(crate) after: Moment,
+    pub(crate) before: FaultStage,
+    pub(crate) after: FaultStage,
     pub(crate) errors: Vec<ForcedError>,
     pub(crate) throttle: Duration,
-    pub(crate) answer: Option<CustomAnswer>,
-    /// Faults that touch the bytes of the answer, if it is long enough.
+    pub(crate) response: Option<CustomResponse>,
+    /// The faults that truncate or corrupt the response, if it is long enough.
     pub(crate) bytes: Vec<FaultId>,
 }
 
-/// What happens before, or after, a request is applied.
+/// The faults that act either before or after a request is applied.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Moment {
+pub(crate) struct FaultStage {
     pub(crate) delay: Duration,
     pub(crate) ending: Option<Ending>,
 }
 
-/// How a request ends without an answer.
+/// How a request ends without a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     Silence,
     Close,
 }
 
-/// An answer that the broker did not make.
+/// An injected response.
 #[derive(Clone, Debug)]
-pub(crate) struct CustomAnswer {
+pub(crate) struct CustomResponse {
     pub(crate) bytes: Bytes,
-    /// Whether length and header go before it.
+    /// Whether the broker prepends the length and response header.
     pub(crate) framed: bool,
     pub(crate) after_applying: bool,
 }
 
-/// An error code that is answered whatever is true.
+/// An injected error code, which overrides the real result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ForcedError {
     pub(crate) error: ResponseError,
@@ -51,18 +51,18 @@ pub(crate) struct ForcedError {
 }
 
 impl ForcedError {
-    /// Whether it stands at the top of answers that have a place for it.
+    /// Whether the error belongs in the top-level field of responses that have one.
     pub(crate) fn is_top_level(&self) -> bool {
         self.topic.is_none()
     }
 
-    /// Whether it stands at this partition.
+    /// Whether the error applies to this partition.
     pub(crate) fn is_at(&self, topic: &str, partition: i32) -> bool {
         self.topic.as_deref().is_none_or(|own| own == topic)
             && self.partition.is_none_or(|own| own == partition)
     }
 
-    /// Whether it stands at the topic itself, where topics have a code of their own.
+    /// Whether the error applies to the whole topic, for responses with a topic-level code.
     pub(crate) fn is_at_topic(&self, topic: &str) -> bool {
         self.topic.as_deref().is_none_or(|own| own == topic) && self.partition.is_none()
     }

@@ -1,4 +1,5 @@
-//! Groups of the classic protocol: members join, one of them assigns, all sync (KIP-62, KIP-134, KIP-345, KIP-394).
+//! Groups of the classic protocol: members join, the leader assigns, and all members sync (KIP-62, KIP-134, KIP-345,
+//! KIP-394).
 
 mod join;
 mod leave;
@@ -21,19 +22,19 @@ pub(crate) use sync::Syncing;
 use super::coordinators::java_hash;
 use super::timers::Timers;
 
-/// The state of a group. Dead is a group that is not there.
+/// The state of a classic group. Kafka's Dead state corresponds to a group that does not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum State {
     #[default]
     Empty,
-    /// Members are asked to join again.
+    /// The group waits for its members to rejoin.
     PreparingRebalance,
-    /// The leader is to assign.
+    /// The group waits for the leader's assignment.
     CompletingRebalance,
     Stable,
 }
 
-/// Who asks, and in which generation.
+/// The member id, instance id and generation that a request carries.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller<'a> {
     pub(crate) member: &'a str,
@@ -51,24 +52,24 @@ enum Timer {
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
     state: State,
-    /// The rebalance under way is the first of an empty group.
+    /// Whether the current rebalance is the first one of an empty group.
     is_initial: bool,
-    /// What is left of the rebalance timeout for members to join the first rebalance.
+    /// The part of the rebalance timeout by which the first rebalance can still be extended.
     initial_left: Duration,
-    /// Somebody joined since the first rebalance was put off last.
+    /// Whether a member has joined since the first rebalance was last extended.
     joined_meanwhile: bool,
     generation: i32,
     protocol_type: Option<StrBytes>,
     protocol: Option<StrBytes>,
     leader: Option<Arc<str>>,
-    /// In the order in which they came.
+    /// The members in join order.
     members: Vec<Member>,
-    /// Ids given to members that have not joined with them yet (KIP-394).
+    /// Member ids that were issued but have not been used to join yet (KIP-394).
     pending: BTreeSet<Arc<str>>,
     /// Members that have not synced in this generation.
     to_sync: BTreeSet<Arc<str>>,
     timers: Timers<Timer>,
-    /// As the log of groups has it, which is what another coordinator finds.
+    /// The state persisted in `__consumer_offsets`, which a new coordinator loads.
     logged: Option<Box<Logged>>,
 }
 
@@ -110,7 +111,7 @@ impl ClassicGroup {
         self.timers.first()
     }
 
-    /// Whether nobody is in it, nor about to be.
+    /// Whether the group has no members, not even pending ones.
     pub(super) fn is_empty(&self) -> bool {
         self.state == State::Empty && self.pending.is_empty()
     }
@@ -132,7 +133,7 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member)
     }
 
-    /// Whether the member is known, and is the one that holds its instance id (KIP-345).
+    /// Checks that the member exists and owns the instance id, if it sends one (KIP-345).
     fn check_member(&self, member: &str, instance: Option<&str>) -> Result<(), ResponseError> {
         if let Some(instance) = instance {
             match self.of_instance(instance) {
@@ -176,7 +177,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether who commits offsets may, which then keeps its session alive.
+    /// Checks that the caller may commit offsets. An accepted commit also keeps its session alive.
     pub(crate) fn check_commit(
         &mut self,
         caller: Caller<'_>,
@@ -199,7 +200,7 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// Begins a member's session anew.
+    /// Restarts a member's session timer.
     fn keep_alive(&mut self, member: &str, now: Duration) {
         let Some(member) = self.member(member) else {
             return;
@@ -208,18 +209,18 @@ impl ClassicGroup {
         self.timers.set(Timer::Session(id), now, timeout);
     }
 
-    /// Does what was to be done by now.
+    /// Fires the timers that are due.
     pub(super) fn advance(&mut self, now: Duration, initial_delay: Duration) {
         while let Some((time, timer)) = self.timers.take_due(now) {
             match timer {
-                Timer::Join => self.join_timer_ran_out(time, initial_delay),
-                Timer::Sync => self.sync_timer_ran_out(time, initial_delay),
-                Timer::Session(member) => self.session_ran_out(&member, time, initial_delay),
+                Timer::Join => self.join_timer_expired(time, initial_delay),
+                Timer::Sync => self.sync_timer_expired(time, initial_delay),
+                Timer::Session(member) => self.session_expired(&member, time, initial_delay),
             }
         }
     }
 
-    fn session_ran_out(&mut self, id: &str, now: Duration, initial_delay: Duration) {
+    fn session_expired(&mut self, id: &str, now: Duration, initial_delay: Duration) {
         if self.pending.contains(id) {
             self.remove(id);
             if self.state == State::PreparingRebalance {
@@ -230,28 +231,28 @@ impl ClassicGroup {
         }
     }
 
-    /// Takes a member out as if its session had run out; whether there was one.
+    /// Removes a member as if its session had expired. Returns whether it was in the group.
     pub(crate) fn expel(&mut self, id: &str, now: Duration, initial_delay: Duration) -> bool {
         let Some(member) = self.member_mut(id) else {
             return false;
         };
-        member.refuse("", ResponseError::UnknownMemberId);
+        member.fail_pending("", ResponseError::UnknownMemberId);
         self.remove(id);
         self.after_removal(now, initial_delay);
         true
     }
 
-    /// No session runs out before the group is reloaded.
-    pub(super) fn stand_still(&mut self) {
+    /// Stops all timers until the next reload.
+    pub(super) fn stop_timers(&mut self) {
         self.timers.clear();
     }
 
-    /// Another node coordinates the group from now on, or this one reads it again: who waits is sent away, sessions begin
-    /// anew, and what was not written to the log of groups is forgotten.
+    /// Reloads the group, as after a coordinator change. Pending requests fail with NOT_COORDINATOR, session timers
+    /// restart, and state that was not persisted is lost.
     pub(super) fn reload(&mut self, now: Duration) {
         for member in &mut self.members {
             let id = Arc::clone(&member.id);
-            member.refuse(&id, ResponseError::NotCoordinator);
+            member.fail_pending(&id, ResponseError::NotCoordinator);
         }
         let logged = self.logged.take();
         *self = Self::default();
@@ -260,7 +261,7 @@ impl ClassicGroup {
             self.protocol_type.clone_from(&logged.protocol_type);
             self.protocol.clone_from(&logged.protocol);
             self.leader.clone_from(&logged.leader);
-            self.members = logged.members.iter().map(Member::at_rest).collect();
+            self.members = logged.members.iter().map(Member::persisted).collect();
             if !self.members.is_empty() {
                 self.state = State::Stable;
             }
@@ -278,11 +279,11 @@ impl ClassicGroup {
             protocol_type: self.protocol_type.clone(),
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
-            members: self.members.iter().map(Member::at_rest).collect(),
+            members: self.members.iter().map(Member::persisted).collect(),
         }));
     }
 
-    /// Takes a member out, or an id that none has joined with.
+    /// Removes a member or a pending member id.
     fn remove(&mut self, id: &str) {
         self.members.retain(|member| &*member.id != id);
         self.pending.remove(id);
@@ -293,7 +294,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The protocol that most members would rather have, of those that all of them know.
+    /// The protocol that most members prefer, among those that all support.
     fn select_protocol(&self) -> Option<StrBytes> {
         let all_know = |protocol: &str| self.members.iter().all(|m| m.supports(protocol));
         let mut votes: Vec<(StrBytes, usize)> = Vec::new();
@@ -306,7 +307,7 @@ impl ClassicGroup {
                 }
             }
         }
-        // Kafka counts in a hash table of 16 buckets, whose order decides between equals
+        // Kafka counts votes in a hash table of 16 buckets, whose order breaks ties.
         let bucket = |name: &str| {
             let hash = java_hash(name);
             (hash ^ (hash >> 16)) & 15
@@ -316,8 +317,8 @@ impl ClassicGroup {
     }
 }
 
-/// The answer to a JoinGroup that is refused.
-pub(crate) fn join_refused(member_id: &str, error: ResponseError) -> JoinGroupResponse {
+/// A JoinGroup response with an error.
+pub(crate) fn join_error(member_id: &str, error: ResponseError) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_generation_id(-1)
         .with_member_id(StrBytes::from_string(member_id.to_owned()))
@@ -325,7 +326,7 @@ pub(crate) fn join_refused(member_id: &str, error: ResponseError) -> JoinGroupRe
         .with_error_code(error.code())
 }
 
-/// The answer to a SyncGroup that is refused.
-pub(crate) fn sync_refused(error: ResponseError) -> SyncGroupResponse {
+/// A SyncGroup response with an error.
+pub(crate) fn sync_error(error: ResponseError) -> SyncGroupResponse {
     SyncGroupResponse::default().with_error_code(error.code())
 }

@@ -1,4 +1,4 @@
-//! Groups whose members the broker assigns (KIP-848).
+//! KIP-848 groups, in which the broker computes the assignment.
 
 mod assignors;
 mod heartbeat;
@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 pub(crate) use assignors::Assignor;
 use assignors::{Candidate, Target};
-pub(crate) use heartbeat::{Beat, Beaten};
+pub(crate) use heartbeat::{HeartbeatFields, HeartbeatResult};
 pub(crate) use leave::{LEAVE, LEAVE_STATIC};
 pub(crate) use member::Member;
 use member::MemberState;
@@ -23,7 +23,7 @@ use member::MemberState;
 use super::timers::Timers;
 use crate::cluster::{PartitionId, Topics};
 
-/// A member's pattern may take so much memory when it is compiled.
+/// The memory limit for a member's compiled pattern.
 const REGEX_SIZE: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,15 +34,15 @@ enum Timer {
 
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
-    /// Rises with every change of members, subscriptions and topics.
+    /// The group epoch, which increments when members, subscriptions or topics change.
     epoch: i32,
-    /// The group epoch for which the target was made.
+    /// The group epoch for which the target assignment was computed.
     target_epoch: i32,
     target: Target,
     used_assignor: Assignor,
-    /// The topics that members subscribe to, with their partitions, as of the group epoch.
+    /// The subscribed topics and their partition counts, as of the group epoch.
     known: BTreeMap<Uuid, i32>,
-    /// In the order in which they came.
+    /// The members in join order.
     members: Vec<Member>,
     timers: Timers<Timer>,
     session_timeout: Duration,
@@ -51,7 +51,7 @@ pub(crate) struct ConsumerGroup {
 impl ConsumerGroup {
     pub(super) fn new(session_timeout: Duration) -> Self {
         Self {
-            // as in Kafka, where 0 is that of members who join
+            // As in Kafka, the epoch starts at 1, because 0 marks a joining member.
             epoch: 1,
             target_epoch: 0,
             target: Target::new(),
@@ -79,7 +79,7 @@ impl ConsumerGroup {
         self.target.get(member)
     }
 
-    /// Whether all members have what they are to have.
+    /// Whether all members have reached their target assignment.
     pub(crate) fn is_reconciled(&self) -> bool {
         let settled = |m: &Member| m.state == MemberState::Stable && m.epoch == self.target_epoch;
         self.members.iter().all(settled)
@@ -102,7 +102,8 @@ impl ConsumerGroup {
         members.find(|member| member.instance.as_deref() == Some(instance))
     }
 
-    /// Whether a member may commit a partition, from an epoch at which it had it already (KIP-1251).
+    /// Checks that a member may commit a partition. An older epoch is accepted if the member already owned the
+    /// partition then (KIP-1251).
     pub(crate) fn check_commit(
         &self,
         id: &str,
@@ -124,7 +125,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether a member may ask what is committed. Who is none may.
+    /// Checks the member id and epoch of an OffsetFetch. Requests from non-members are always allowed.
     pub(crate) fn check_fetch(&self, id: Option<&str>, epoch: i32) -> Result<(), ResponseError> {
         let id = match id {
             None if epoch < 0 => return Ok(()),
@@ -137,7 +138,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes a member out; whether there was one. The others are assigned anew with their next heartbeats.
+    /// Removes a member and returns whether it was in the group. The others are reassigned at their next heartbeats.
     pub(super) fn fence(&mut self, id: &str) -> bool {
         let was_member = self.member(id).is_some();
         if was_member {
@@ -146,7 +147,7 @@ impl ConsumerGroup {
         was_member
     }
 
-    /// Takes members out together.
+    /// Removes several members with a single epoch increment.
     fn fence_all(&mut self, ids: &[Arc<str>]) {
         for id in ids {
             self.members.retain(|member| member.id != *id);
@@ -156,25 +157,25 @@ impl ConsumerGroup {
         }
         self.epoch = self.epoch.saturating_add(1);
         if self.members.is_empty() {
-            // there is nothing to assign
+            // An empty group has nothing to assign.
             self.target_epoch = self.epoch;
             self.known.clear();
         }
     }
 
-    /// Does what was to be done by now.
+    /// Removes the members whose session or rebalance timeout has expired.
     pub(super) fn advance(&mut self, now: Duration) {
         while let Some((_, Timer::Session(id) | Timer::Rebalance(id))) = self.timers.take_due(now) {
             self.fence(&id);
         }
     }
 
-    /// No session runs out before the group is reloaded.
-    pub(super) fn stand_still(&mut self) {
+    /// Stops all timers until the next reload.
+    pub(super) fn stop_timers(&mut self) {
         self.timers.clear();
     }
 
-    /// Another node coordinates the group from now on: sessions begin anew. Everything else is in the log of groups.
+    /// Restarts the timers, as a new coordinator does. All other state is persisted and survives the change.
     pub(super) fn reload(&mut self, now: Duration) {
         self.timers.clear();
         for member in &self.members {
@@ -188,7 +189,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// The topics that members subscribe to, with their partitions.
+    /// The subscribed topics and their partition counts.
     fn metadata(&self, topics: &Topics) -> BTreeMap<Uuid, i32> {
         let all: BTreeSet<Uuid> = self
             .members
@@ -204,13 +205,13 @@ impl ConsumerGroup {
             .collect()
     }
 
-    /// Says anew what each member is to have.
+    /// Recomputes the target assignment.
     fn assign(&mut self, topics: &Topics) {
         let members = self.members.iter().map(|member| Candidate {
             id: Arc::clone(&member.id),
             instance: member.instance.clone(),
             topics: subscribed(member, topics),
-            had: self.target.get(&member.id).cloned().unwrap_or_default(),
+            previous: self.target.get(&member.id).cloned().unwrap_or_default(),
         });
         let members: Vec<Candidate> = members.collect();
         self.used_assignor = self.assignor();
@@ -219,19 +220,19 @@ impl ConsumerGroup {
     }
 }
 
-/// The topics that a member subscribes to and that there are.
+/// The existing topics that a member subscribes to, by name or pattern.
 fn subscribed(member: &Member, topics: &Topics) -> BTreeSet<Uuid> {
     let named = topics.iter();
     let named = named.filter(|topic| member.topics.contains(&*topic.name));
     let mut found: BTreeSet<Uuid> = named.map(|topic| topic.id).collect();
-    found.append(&mut fitting(&member.regex, topics));
+    found.append(&mut matching_topics(&member.regex, topics));
     found
 }
 
-/// The topics that a pattern fits; none if it is empty.
-fn fitting(pattern: &str, topics: &Topics) -> BTreeSet<Uuid> {
+/// The topics that match a pattern; none if the pattern is empty.
+fn matching_topics(pattern: &str, topics: &Topics) -> BTreeSet<Uuid> {
     let regex = Some(pattern).filter(|pattern| !pattern.is_empty());
-    // it was compiled when it came, and refused if it could not be
+    // Invalid patterns were already rejected on arrival.
     let Some(regex) = regex.and_then(|regex| compile(regex).ok()) else {
         return BTreeSet::new();
     };
@@ -239,9 +240,10 @@ fn fitting(pattern: &str, topics: &Topics) -> BTreeSet<Uuid> {
     found.map(|topic| topic.id).collect()
 }
 
-/// A pattern that has to fit a topic's whole name. An empty one is none, and is not to come here.
+/// Compiles a pattern that must match a whole topic name. Callers must filter out the empty pattern, which means no
+/// pattern.
 fn compile(pattern: &str) -> Result<Regex, ResponseError> {
-    // by itself too, so that it cannot close the group that is put around it
+    // The pattern is first compiled alone, so that an unbalanced `)` cannot close the enclosing group.
     Regex::new(pattern).map_err(|_| ResponseError::InvalidRegularExpression)?;
     let whole = RegexBuilder::new(&format!("^(?:{pattern})$"))
         .size_limit(REGEX_SIZE)

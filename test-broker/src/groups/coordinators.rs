@@ -1,10 +1,10 @@
 use kafka_protocol::ResponseError;
 
-/// `offsets.topic.num.partitions`: groups are spread over so many partitions of `__consumer_offsets`, and the leader of a
-/// partition coordinates its groups.
+/// `offsets.topic.num.partitions`. Groups are spread over the partitions of `__consumer_offsets`, and each partition's
+/// leader coordinates its groups.
 const PARTITIONS: usize = 50;
 
-/// Which node coordinates which groups.
+/// The mapping from groups to their coordinator nodes.
 #[derive(Debug)]
 pub(crate) struct Coordinators {
     partitions: Vec<Placement>,
@@ -13,7 +13,7 @@ pub(crate) struct Coordinators {
 #[derive(Clone, Debug)]
 struct Placement {
     node: Option<i32>,
-    /// It reads the groups and does not answer for them yet.
+    /// Whether the coordinator is still loading these groups and cannot serve them.
     loading: bool,
 }
 
@@ -39,7 +39,7 @@ impl Coordinators {
         self.place(group)?.node
     }
 
-    /// Whether a node answers for a group.
+    /// Checks that `node` coordinates the group and has finished loading it.
     pub(crate) fn check(&self, group: &str, node: i32) -> Result<(), ResponseError> {
         match self.place(group) {
             Some(place) if place.node == Some(node) && place.loading => {
@@ -50,7 +50,7 @@ impl Coordinators {
         }
     }
 
-    /// Moves a group, and with it all groups of its partition.
+    /// Moves a `__consumer_offsets` partition, with all its groups, to `node`.
     pub(super) fn set_node(&mut self, partition: usize, node: i32) {
         if let Some(place) = self.partitions.get_mut(partition) {
             place.node = Some(node);
@@ -58,8 +58,8 @@ impl Coordinators {
         }
     }
 
-    /// Whether a node answers for the groups of a partition.
-    pub(super) fn answers(&self, partition: usize) -> bool {
+    /// Whether a `__consumer_offsets` partition has a coordinator that has finished loading.
+    pub(super) fn is_active(&self, partition: usize) -> bool {
         let place = self.partitions.get(partition);
         place.is_some_and(|place| place.node.is_some() && !place.loading)
     }
@@ -70,7 +70,8 @@ impl Coordinators {
         }
     }
 
-    /// Gives what a dead node coordinated to the live ones, which are told in order. The partitions that moved.
+    /// Moves a dead node's `__consumer_offsets` partitions to the next live node and returns them. `live` must be
+    /// sorted.
     pub(super) fn node_died(&mut self, node: i32, live: &[i32]) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, place) in self.partitions.iter_mut().enumerate() {
@@ -84,7 +85,7 @@ impl Coordinators {
         moved
     }
 
-    /// Gives a node what no other could take over. The partitions that it got.
+    /// Moves the `__consumer_offsets` partitions without a coordinator to `node` and returns them.
     pub(super) fn node_returned(&mut self, node: i32) -> Vec<usize> {
         let mut moved = Vec::new();
         for (index, place) in self.partitions.iter_mut().enumerate() {
@@ -97,7 +98,7 @@ impl Coordinators {
     }
 }
 
-/// The partition of `__consumer_offsets` that has a group.
+/// The `__consumer_offsets` partition that stores a group.
 pub(super) fn partition_of(group: &str) -> usize {
     (java_hash(group) & 0x7fff_ffff) as usize % PARTITIONS
 }
@@ -114,15 +115,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn groups_are_spread_as_kafka_spreads_them() {
-        // jshell> "orders".hashCode(); "".hashCode(); "größe".hashCode()
+    fn group_id_hash_matches_java_string_hash_code() {
+        // The expected values are from jshell: "orders".hashCode(); "".hashCode(); "größe".hashCode()
         assert_eq!(java_hash("orders") as i32, -1_008_770_331);
         assert_eq!(java_hash(""), 0);
         assert_eq!(java_hash("gr\u{f6}\u{df}e") as i32, 98_762_257);
     }
 
     #[test]
-    fn a_dead_node_s_groups_go_to_the_next_one_and_stay_there() {
+    fn groups_of_a_dead_node_move_to_the_next_node_and_stay_there() {
         let mut coordinators = Coordinators::new(&[1, 2, 3]);
         let of_node = |coordinators: &Coordinators, node| {
             let of = coordinators.partitions.iter();

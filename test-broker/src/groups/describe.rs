@@ -1,4 +1,4 @@
-//! What can be seen of a group from outside.
+//! Snapshots of groups, for tests to inspect.
 
 use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::StrBytes;
@@ -75,7 +75,7 @@ pub enum GroupState {
 }
 
 impl GroupState {
-    /// As the protocol names it.
+    /// The state's name on the wire.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Empty => "Empty",
@@ -100,7 +100,7 @@ impl From<State> for GroupState {
 }
 
 impl Group {
-    /// What kind of clients its members are.
+    /// The group's protocol type, such as `consumer`.
     pub(crate) fn protocol_type(&self) -> StrBytes {
         match &self.membership {
             Membership::Classic(group) => group.protocol_type().cloned().unwrap_or_default(),
@@ -198,8 +198,8 @@ fn describe_consumer(group: &ConsumerGroup, topics: &Topics) -> GroupDescription
     }
 }
 
-/// The partitions of an assignment in the layout of consumers (`ConsumerProtocolAssignment`): version, topics, each with
-/// its partitions. A member wrote it, so no count in it is believed.
+/// Parses the partitions of a `ConsumerProtocolAssignment`: a version, then topics with their partitions. A client
+/// wrote these bytes, so their counts are not trusted.
 fn partitions(mut assignment: Bytes) -> Option<Vec<TopicPartition>> {
     assignment.try_get_i16().ok()?;
     let mut found = Vec::new();

@@ -2,18 +2,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What is committed for one partition.
+/// The committed offset of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Committed {
     pub(crate) offset: i64,
-    /// The epoch of the last record consumed; -1 if it was not told (KIP-320).
+    /// The leader epoch of the last consumed record; -1 if the commit had none (KIP-320).
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: String,
-    /// When it was committed.
+    /// The commit time since broker startup.
     pub(crate) time: Duration,
 }
 
-/// What a group has committed.
+/// A group's committed offsets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Offsets {
     by_topic: BTreeMap<Arc<str>, BTreeMap<i32, Committed>>,

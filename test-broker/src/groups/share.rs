@@ -14,7 +14,7 @@ pub(crate) const LEAVE: i32 = -1;
 #[derive(Debug)]
 pub(crate) struct ShareGroup {
     pub(super) epoch: i32,
-    /// In join order.
+    /// The members in join order.
     pub(super) members: Vec<Member>,
     session_timeout: Duration,
     expiry: Timers<String>,
@@ -26,7 +26,7 @@ pub(super) struct Member {
     pub(super) client_id: String,
     pub(super) epoch: i32,
     pub(super) assigned: BTreeSet<PartitionId>,
-    /// Still accepted, because the response with the current epoch may have been lost.
+    /// The previous epoch is still accepted, because the response with the current one may have been lost.
     previous_epoch: i32,
     topics: BTreeSet<String>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct MemberUpdate {
 impl Default for ShareGroup {
     fn default() -> Self {
         Self {
-            // as in Kafka, so that the first member gets epoch 2
+            // As in Kafka, the epoch starts at 1, so that the first member gets epoch 2.
             epoch: 1,
             members: Vec::new(),
             session_timeout: Duration::ZERO,
@@ -112,7 +112,7 @@ impl ShareGroup {
         })
     }
 
-    /// Returns whether it was a member.
+    /// Removes a member. Returns whether it was in the group.
     pub(super) fn remove(&mut self, id: &str) -> bool {
         let Some(index) = self.members.iter().position(|member| member.id == id) else {
             return false;
@@ -140,7 +140,7 @@ impl ShareGroup {
         }
     }
 
-    pub(super) fn stand_still(&mut self) {
+    pub(super) fn stop_timers(&mut self) {
         self.expiry.clear();
     }
 }

@@ -1,10 +1,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Timers wait at least so long, so that none that sets itself again holds time up.
-const SHORTEST: Duration = Duration::from_millis(1);
+/// The minimum delay, so that a timer that restarts itself cannot fire endlessly at one instant.
+const MIN_DELAY: Duration = Duration::from_millis(1);
 
-/// What is to happen to a group later, by what it is: one timer each. Times are since the start of the broker.
+/// A group's timers, at most one per key. Times are measured from broker startup.
 #[derive(Clone, Debug)]
 pub(crate) struct Timers<K> {
     times: BTreeMap<K, Duration>,
@@ -21,10 +21,10 @@ impl<K> Default for Timers<K> {
 }
 
 impl<K: Clone + Ord> Timers<K> {
-    /// Sets a timer, in place of the one that it had.
+    /// Starts a timer, replacing any with the same key.
     pub(super) fn set(&mut self, key: K, now: Duration, delay: Duration) {
         self.cancel(&key);
-        let time = now.saturating_add(delay.max(SHORTEST));
+        let time = now.saturating_add(delay.max(MIN_DELAY));
         self.times.insert(key.clone(), time);
         self.order.insert((time, key));
     }
@@ -43,7 +43,7 @@ impl<K: Clone + Ord> Timers<K> {
         self.order.first().map(|(time, _)| *time)
     }
 
-    /// Takes out the first timer that has run out, with its time.
+    /// Removes and returns the earliest expired timer and its deadline.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<(Duration, K)> {
         let due = self.order.first().filter(|(time, _)| *time <= now);
         let (time, key) = due.cloned()?;

@@ -7,7 +7,7 @@ use record_batch::{
 
 use super::{AbortedRange, AbortedTransaction, PartitionLog, StoredBatch};
 
-/// What the topic's configuration says about produced batches.
+/// The topic settings that apply to produced batches.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ProduceLimits {
     /// `max.message.bytes`.
@@ -16,11 +16,11 @@ pub(crate) struct ProduceLimits {
     pub(crate) log_append_time: Option<i64>,
 }
 
-/// Where a produced batch stands.
+/// The result of appending a produced batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Appended {
     pub(crate) base_offset: i64,
-    /// The largest timestamp of a batch that was there already: an idempotent producer sent it again.
+    /// The original batch's largest timestamp, if an idempotent producer sent a duplicate.
     pub(crate) duplicate: Option<i64>,
 }
 
@@ -51,13 +51,13 @@ pub(crate) enum AppendError {
     #[error(
         "an entry of offsets up to {last_offset} cannot be appended to a log that ends at {log_end}"
     )]
-    BehindTheEnd { last_offset: i64, log_end: i64 },
+    OffsetNotIncreasing { last_offset: i64, log_end: i64 },
     #[error("truncated entry: only {present} bytes are present")]
-    Cut { present: usize },
+    Truncated { present: usize },
 }
 
 impl AppendError {
-    /// The error that a producer is told.
+    /// The error code for the Produce response.
     pub(crate) fn response_error(&self) -> ResponseError {
         match self {
             Self::Batch(error) => match error.kind() {
@@ -67,21 +67,20 @@ impl AppendError {
                 _ => ResponseError::InvalidRecord,
             },
             Self::TooLarge { .. } => ResponseError::MessageTooLarge,
-            // no transaction coordinator, so that no transactional id is known
+            // There is no transaction coordinator, so every transactional id is unknown.
             Self::Transactional => ResponseError::InvalidProducerIdMapping,
             Self::Zstd => ResponseError::UnsupportedCompressionType,
             Self::Producer { error, .. } => *error,
-            Self::Cut { .. } => ResponseError::CorruptMessage,
+            Self::Truncated { .. } => ResponseError::CorruptMessage,
             Self::NotOneBatch
             | Self::BaseOffset(_)
             | Self::Control
             | Self::NoSequence
-            | Self::BehindTheEnd { .. } => ResponseError::InvalidRecord,
+            | Self::OffsetNotIncreasing { .. } => ResponseError::InvalidRecord,
         }
     }
 
-    /// What a producer is told besides: a real broker finds words for a magic that it does not know, and for nothing else
-    /// that is refused here.
+    /// The error message for the Produce response. Of these errors, Kafka sends one only for an unknown magic byte.
     pub(crate) fn message(&self) -> Option<String> {
         match self {
             Self::Batch(error) if matches!(error.kind(), BatchErrorKind::UnknownMagic { .. }) => {
@@ -91,8 +90,8 @@ impl AppendError {
         }
     }
 
-    /// Whether the answer tells the start of the log all the same, as a real broker's does for what it finds late.
-    pub(crate) fn tells_log_start(&self) -> bool {
+    /// Whether the error response includes the log start offset, as Kafka's does for errors found late in the append.
+    pub(crate) fn reports_log_start(&self) -> bool {
         match self {
             Self::NotOneBatch | Self::TooLarge { .. } | Self::Transactional | Self::Zstd => false,
             error => error.response_error() != ResponseError::CorruptMessage,
@@ -101,7 +100,7 @@ impl AppendError {
 }
 
 impl PartitionLog {
-    /// Appends a batch that a client produced: checks it, gives it its offsets, remembers its sequence numbers.
+    /// Validates a produced batch, assigns its offsets and records its sequence numbers.
     pub(crate) fn append_produced(
         &mut self,
         batch: &Bytes,
@@ -132,8 +131,8 @@ impl PartitionLog {
         })
     }
 
-    /// Appends entries as they are, with the offsets and epochs that they carry: of any magic, compacted, transactional,
-    /// control, even with a wrong CRC. All or nothing.
+    /// Appends all entries or none, with their offsets and epochs unchanged. They may have any magic, be compacted,
+    /// transactional or control batches, or have a wrong CRC.
     pub(crate) fn append_as_is(
         &mut self,
         bytes: &Bytes,
@@ -147,12 +146,12 @@ impl PartitionLog {
             let header = *entry.header();
             let first = match header.magic() {
                 2 => header.base_offset(),
-                // a compressed message carries the offset of its last record
+                // A compressed v0 or v1 message carries the offset of its last record.
                 _ => header.last_offset(),
             };
             if first < log_end || header.last_offset() < first {
                 let last_offset = header.last_offset();
-                return Err(AppendError::BehindTheEnd {
+                return Err(AppendError::OffsetNotIncreasing {
                     last_offset,
                     log_end,
                 });
@@ -168,7 +167,7 @@ impl PartitionLog {
         }
         if let Some(tail) = walk.tail() {
             let present = tail.present;
-            return Err(AppendError::Cut { present });
+            return Err(AppendError::Truncated { present });
         }
         for (header, bytes, control) in checked {
             if let Some(epoch) = header.partition_leader_epoch() {
@@ -193,7 +192,7 @@ impl PartitionLog {
         self.producers.settle(self.high_watermark());
     }
 
-    /// Follows producers and transactions.
+    /// Updates the producer and transaction state for an appended batch.
     pub(super) fn track(&mut self, header: &BatchHeader, control: Option<ControlType>) {
         if !header.is_control() {
             self.producers.data(header);
@@ -219,7 +218,7 @@ impl PartitionLog {
     }
 }
 
-/// What a broker checks of a batch from a client, in its order. The beginning of another batch behind it is left out.
+/// Runs Kafka's checks on a produced batch, in Kafka's order. A partial batch after it is ignored.
 fn check_produced(
     records: &Bytes,
     limits: ProduceLimits,
@@ -253,7 +252,7 @@ fn check_produced(
     Ok(header)
 }
 
-/// Whether a produced batch can only be read by clients that know zstd (KIP-110).
+/// Whether a produced batch is compressed with zstd (KIP-110).
 pub(crate) fn is_zstd(batch: &[u8]) -> bool {
     let codec = BatchHeader::parse(batch).map(|header| header.compression());
     codec == Ok(Some(Compression::Zstd))

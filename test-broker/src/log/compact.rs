@@ -9,11 +9,11 @@ use super::PartitionLog;
 use crate::records::{BatchBuilder, ProducerRecord};
 
 impl PartitionLog {
-    /// Compacts the log as the cleaner does: of each key the last record stays, of records without a key all. Batches
-    /// keep their offsets; one that is left without records goes, unless it is the last of its producer, which stays
-    /// empty so that the sequence numbers are known. Batches of transactions and control batches stay as they are.
+    /// Compacts the log like Kafka's cleaner, keeping each key's last record and all keyless records. Batches keep
+    /// their offsets. An emptied batch is removed unless it is its producer's last, which preserves the sequence
+    /// numbers. Transactional and control batches are unchanged.
     ///
-    /// The number of records removed.
+    /// Returns the number of records removed.
     pub(crate) fn compact(&mut self, decoder: &mut Decoder) -> usize {
         let mut latest: HashMap<Bytes, i64> = HashMap::new();
         let decoded: Vec<Option<DecodedBatch>> = self
@@ -69,7 +69,7 @@ impl PartitionLog {
     }
 }
 
-/// The batch without the records that are not the latest of their key.
+/// Rebuilds a batch without the records that a later one with the same key supersedes.
 fn rewrite(old: &DecodedBatch, latest: &HashMap<Bytes, i64>) -> BatchBuilder {
     let header = old.header();
     let mut batch = BatchBuilder::new()

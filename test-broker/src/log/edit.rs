@@ -1,4 +1,4 @@
-//! What happens to a log other than an append: truncation, deletion, and the rewriting that a cleaner does.
+//! Log changes other than appends: truncation, deletion, and rebuilding the derived state.
 
 use record_batch::{Decoder, FreshBuffers, entries};
 
@@ -7,7 +7,7 @@ use super::producers::Producers;
 use super::{OutOfRange, PartitionLog};
 
 impl PartitionLog {
-    /// Cuts the log so that it ends at `offset`, as an unclean election does. A batch that contains the offset goes too.
+    /// Truncates the log to `offset`, as an unclean election does. A batch that contains the offset is removed too.
     pub(crate) fn truncate(&mut self, offset: i64, decoder: &mut Decoder) {
         if offset >= self.log_end_offset {
             return;
@@ -23,7 +23,7 @@ impl PartitionLog {
     /// Moves the start of the log up to `offset`, as DeleteRecords and retention do.
     ///
     /// # Errors
-    /// If the offset lies behind the high watermark.
+    /// Fails if the offset is above the high watermark.
     pub(crate) fn delete_records(&mut self, offset: i64) -> Result<(), OutOfRange> {
         if offset > self.high_watermark() {
             return Err(OutOfRange);
@@ -37,7 +37,7 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Removes the batches whose base offset is given, which leaves gaps; the number of those that were there.
+    /// Removes the batches with these base offsets, leaving gaps. Returns the number removed.
     pub(crate) fn remove_batches(&mut self, base_offsets: &[i64], decoder: &mut Decoder) -> usize {
         let before = self.batches.len();
         self.batches
@@ -46,12 +46,12 @@ impl PartitionLog {
         before - self.batches.len()
     }
 
-    /// Computes anew what follows from the batches.
+    /// Recomputes the byte positions, index, producer state and aborted transactions from the batches.
     pub(super) fn rebuild(&mut self, decoder: &mut Decoder) {
         self.producers = Producers::default();
         self.index = OffsetIndex::default();
         self.aborted.clear();
-        // the end does not move back: who waits for what is appended measures from there
+        // The end position must not decrease, because waiting fetches measure new data against it.
         let bytes: usize = self.batches.iter().map(|batch| batch.bytes.len()).sum();
         self.end_position = self.end_position.saturating_sub(bytes as u64);
         let mut headers = Vec::with_capacity(self.batches.len());

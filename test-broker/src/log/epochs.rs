@@ -1,11 +1,11 @@
-/// An entry of the answer of OffsetForLeaderEpoch: the epoch that the log knows, and where it ends.
+/// An OffsetForLeaderEpoch result: the matching epoch and its end offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EpochEndOffset {
     pub(crate) epoch: i32,
     pub(crate) end_offset: i64,
 }
 
-/// Where each leader epoch begins (KIP-101); epochs and offsets both rise.
+/// The start offset of each leader epoch (KIP-101), ascending in both epoch and offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LeaderEpochs {
     starts: Vec<(i32, i64)>,
@@ -16,14 +16,14 @@ impl LeaderEpochs {
         self.starts.last().map(|(epoch, _)| *epoch)
     }
 
-    /// The epoch that covers `offset`, if the first known one does not begin behind it.
+    /// The epoch that covers `offset`; `None` if the offset precedes all known epochs.
     pub(crate) fn at(&self, offset: i64) -> Option<i32> {
         let after = self.starts.partition_point(|(_, start)| *start <= offset);
         let covering = self.starts.get(after.checked_sub(1)?);
         covering.map(|(epoch, _)| *epoch)
     }
 
-    /// Where `epoch` begins, if something may have been written under it.
+    /// The start offset of `epoch`, if the log still tracks it.
     pub(crate) fn start_of(&self, epoch: i32) -> Option<i64> {
         let mut starts = self.starts.iter();
         starts
@@ -31,7 +31,7 @@ impl LeaderEpochs {
             .map(|(_, start)| *start)
     }
 
-    /// Notes that `epoch` begins at `start`. An epoch under which nothing was written gives way to the next.
+    /// Records that `epoch` starts at `start`. It replaces a previous epoch that has no records.
     pub(super) fn assign(&mut self, epoch: i32, start: i64) {
         match self.starts.last() {
             Some((latest, _)) if epoch <= *latest => {}
@@ -42,7 +42,7 @@ impl LeaderEpochs {
         }
     }
 
-    /// Forgets the epochs that begin at `end` or behind it.
+    /// Removes the epochs that start at or after `end`.
     pub(super) fn truncate_to(&mut self, end: i64) {
         self.starts.retain(|(_, start)| *start < end);
     }
@@ -60,8 +60,8 @@ impl LeaderEpochs {
         }
     }
 
-    /// `None` where the answer is (-1, -1): for an epoch above the newest, or none (-1). A smaller number is an epoch like
-    /// any other to Kafka.
+    /// The end of `epoch`. Returns `None`, sent as (-1, -1), for an epoch above the latest or for -1. Like Kafka, it
+    /// treats smaller numbers as ordinary epochs.
     pub(super) fn end_offset_for(&self, epoch: i32, log_end: i64) -> Option<EpochEndOffset> {
         let end = |epoch, end_offset| Some(EpochEndOffset { epoch, end_offset });
         if self.latest() == Some(epoch) {
@@ -86,17 +86,17 @@ mod tests {
         epochs
     }
 
-    fn answers(epochs: &LeaderEpochs, asked: i32) -> (i32, i64) {
+    fn end_of(epochs: &LeaderEpochs, requested: i32) -> (i32, i64) {
         epochs
-            .end_offset_for(asked, 100)
+            .end_offset_for(requested, 100)
             .map_or((-1, -1), |end| (end.epoch, end.end_offset))
     }
 
-    /// The table of `LeaderEpochFileCache.endOffsetFor`.
+    /// The expected values follow Kafka's `LeaderEpochFileCache.endOffsetFor`.
     #[test]
     fn an_epoch_ends_where_the_next_known_one_begins() {
         let known = epochs(&[(2, 10), (5, 20), (7, 50)]);
-        for (asked, answer) in [
+        for (requested, response) in [
             (7, (7, 100)),
             (6, (5, 50)),
             (5, (5, 50)),
@@ -108,13 +108,13 @@ mod tests {
             (-1, (-1, -1)),
             (-2, (-2, 10)),
         ] {
-            assert_eq!(answers(&known, asked), answer, "epoch {asked}");
+            assert_eq!(end_of(&known, requested), response, "epoch {requested}");
         }
-        assert_eq!(answers(&epochs(&[]), 0), (-1, -1));
+        assert_eq!(end_of(&epochs(&[]), 0), (-1, -1));
     }
 
     #[test]
-    fn an_epoch_without_data_gives_way() {
+    fn an_epoch_without_records_is_replaced_by_the_next() {
         assert_eq!(
             epochs(&[(0, 0), (1, 0), (2, 5), (3, 5)]).starts,
             [(1, 0), (3, 5)]
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_are_cut_with_the_log() {
+    fn epochs_follow_log_deletion_and_truncation() {
         let mut known = epochs(&[(2, 10), (5, 20), (7, 50)]);
         known.start_at(30);
         assert_eq!(known.starts, [(5, 30), (7, 50)]);

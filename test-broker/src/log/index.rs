@@ -1,8 +1,8 @@
 /// Bytes between two entries of the index: `log.index.interval.bytes`.
 const INTERVAL: u64 = 4096;
 
-/// The sparse offset index of a log. It is needed because the range for which a Fetch answer lists aborted transactions
-/// ends at the next *index entry* behind the bytes returned, so that transactions beyond them may be listed too.
+/// The sparse offset index of a log. Kafka lists aborted transactions up to the next *index entry* after the returned
+/// bytes, so a Fetch response may list transactions beyond its records. The index reproduces that.
 #[derive(Debug, Default)]
 pub(super) struct OffsetIndex {
     /// Last offset and position of a batch.
@@ -19,7 +19,7 @@ impl OffsetIndex {
         self.bytes_since_entry += size as u64;
     }
 
-    /// The offset of the first entry at `position` or behind it.
+    /// The offset of the first entry at or after `position`.
     pub(super) fn upper_bound(&self, position: u64) -> Option<i64> {
         let at = self.entries.partition_point(|(_, at)| *at < position);
         self.entries.get(at).map(|(offset, _)| *offset)

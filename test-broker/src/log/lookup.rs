@@ -3,11 +3,11 @@ use record_batch::{DecodedBatch, Decoder, FreshBuffers, Record, entries};
 
 use super::PartitionLog;
 
-/// An offset found by time.
+/// The result of a ListOffsets lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FoundOffset {
     pub(crate) offset: i64,
-    /// In ms; -1 where the question was not about time.
+    /// The record's timestamp in milliseconds; -1 unless the lookup was by timestamp.
     pub(crate) timestamp: i64,
     pub(crate) leader_epoch: Option<i32>,
 }
@@ -28,8 +28,7 @@ fn decode(bytes: &Bytes, decoder: &mut Decoder) -> Option<DecodedBatch> {
 }
 
 impl PartitionLog {
-    /// The first record whose time is `timestamp` or later. Looks into batches; one that cannot be decoded is passed
-    /// over.
+    /// The first record with a timestamp at or after `timestamp`. Batches that cannot be decoded are skipped.
     pub(crate) fn find_by_timestamp(
         &self,
         timestamp: i64,
@@ -47,7 +46,7 @@ impl PartitionLog {
             })
     }
 
-    /// The first record with the largest time of all (KIP-734).
+    /// The first record with the largest timestamp in the log (KIP-734).
     pub(crate) fn find_max_timestamp(&self, decoder: &mut Decoder) -> Option<FoundOffset> {
         let times = self
             .batches

@@ -3,17 +3,17 @@ use std::collections::{BTreeMap, HashMap, VecDeque};
 use kafka_protocol::ResponseError;
 use record_batch::BatchHeader;
 
-/// Batches per producer that are remembered to tell a repeated one: the most requests that an idempotent producer has
-/// in flight.
-const REMEMBERED: usize = 5;
+/// The number of batches kept per producer to detect duplicates, which is an idempotent producer's in-flight limit.
+const RETAINED_BATCHES: usize = 5;
 
-/// What was appended for idempotent and transactional producers (KIP-98).
+/// The state of idempotent and transactional producers in one partition (KIP-98).
 #[derive(Debug, Default)]
 pub(super) struct Producers {
     states: HashMap<i64, ProducerState>,
-    /// First offsets of open transactions, and whose they are.
+    /// The producer id of each open transaction, by first offset.
     open: BTreeMap<i64, i64>,
-    /// First offset and marker of transactions whose marker may lie behind the high watermark.
+    /// The marker offset, by first offset, of each ended transaction whose marker may not be below the high watermark
+    /// yet.
     ended: BTreeMap<i64, i64>,
 }
 
@@ -35,21 +35,21 @@ pub(super) struct Sequences {
 /// A transaction that a marker ended.
 pub(super) struct EndedTransaction {
     pub(super) first_offset: i64,
-    /// The last stable offset, were there no high watermark.
+    /// The last stable offset after this marker, ignoring the high watermark.
     pub(super) last_stable_offset: i64,
 }
 
-/// Sequence numbers go from 0 to 2^31 - 1 and from there to 0.
+/// The sequence number of a batch's last record. Sequence numbers wrap from 2^31 - 1 to 0.
 fn last_sequence(header: &BatchHeader) -> i32 {
     let last = i64::from(header.base_sequence()) + i64::from(header.last_offset_delta());
     (last & i64::from(i32::MAX)) as i32
 }
 
 impl Producers {
-    /// Checks the sequence numbers of a produced batch. `Some` if it was appended already.
+    /// Checks the sequence numbers of a produced batch. Returns the original if the batch is a duplicate.
     pub(super) fn check(&self, header: &BatchHeader) -> Result<Option<Sequences>, ResponseError> {
         let Some(state) = header.producer_id().and_then(|id| self.states.get(&id)) else {
-            // nothing is known of the producer, as after its records were deleted: any sequence will do
+            // An unknown producer may start at any sequence number, because its records may have been deleted.
             return Ok(None);
         };
         let (first, last) = (header.base_sequence(), last_sequence(header));
@@ -75,14 +75,14 @@ impl Producers {
         }
     }
 
-    /// Notes a batch of data that was appended.
+    /// Records an appended data batch.
     pub(super) fn data(&mut self, header: &BatchHeader) {
         let Some(producer) = header.producer_id() else {
             return;
         };
         let state = self.state(producer, header.producer_epoch());
         if header.base_sequence() >= 0 {
-            if state.recent.len() == REMEMBERED {
+            if state.recent.len() == RETAINED_BATCHES {
                 state.recent.pop_front();
             }
             state.recent.push_back(Sequences {
@@ -98,7 +98,7 @@ impl Producers {
         }
     }
 
-    /// Notes the marker that ends a transaction; `None` if the producer had none open.
+    /// Records the marker that ends a transaction; `None` if the producer had none open.
     pub(super) fn marker(&mut self, header: &BatchHeader) -> Option<EndedTransaction> {
         let state = self.state(header.producer_id()?, header.producer_epoch());
         let first_offset = state.open_since.take()?;
@@ -137,7 +137,8 @@ impl Producers {
         self.ended.retain(|_, marker| *marker >= high_watermark);
     }
 
-    /// Forgets transactions whose last record was deleted. One that is open stays so, whatever was deleted of it.
+    /// Forgets ended transactions whose markers were deleted. An open transaction stays open even if its records were
+    /// deleted.
     pub(super) fn start_at(&mut self, log_start: i64) {
         self.ended.retain(|_, marker| *marker >= log_start);
     }

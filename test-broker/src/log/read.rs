@@ -8,14 +8,14 @@ use super::PartitionLog;
 /// How far a consumer may read: `isolation.level`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Isolation {
-    /// To the high watermark.
+    /// The consumer reads up to the high watermark.
     ReadUncommitted,
-    /// To the last stable offset; aborted transactions are listed.
+    /// The consumer reads up to the last stable offset, and aborted transactions are listed.
     ReadCommitted,
 }
 
 impl Isolation {
-    /// `None` for a level that there is not.
+    /// Parses the wire value; `None` if it is invalid.
     pub(crate) fn from_level(level: i8) -> Option<Self> {
         match level {
             0 => Some(Self::ReadUncommitted),
@@ -29,17 +29,17 @@ impl Isolation {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadLimits {
     pub(crate) max_bytes: usize,
-    /// Whether the first batch is given whole even if it is larger (KIP-74).
+    /// Whether the first batch is returned whole even if it exceeds `max_bytes` (KIP-74).
     pub(crate) at_least_one: bool,
     pub(crate) isolation: Isolation,
     /// The end of the log at the replica that reads, if it lags.
     pub(crate) replica_end: Option<i64>,
 }
 
-/// What one read brought.
+/// The result of one read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReadData {
-    /// Whole batches; the last one may be cut.
+    /// The batches; the last one may be truncated.
     pub(crate) records: Vec<Bytes>,
     pub(crate) size: usize,
     /// Aborted transactions of the range; `None` under read_uncommitted.
@@ -60,7 +60,7 @@ pub(crate) struct WholeBatch {
 pub(crate) struct OutOfRange;
 
 impl PartitionLog {
-    /// The end of what a reader of this isolation sees.
+    /// The end offset visible at this isolation level.
     pub(crate) fn end_for(&self, isolation: Isolation, replica_end: Option<i64>) -> i64 {
         let end = match isolation {
             Isolation::ReadUncommitted => self.high_watermark(),
@@ -69,8 +69,8 @@ impl PartitionLog {
         end.min(replica_end.unwrap_or(end))
     }
 
-    /// Reads from the batch that contains `offset`, or follows it, so that data may begin below it. Bytes are cut at
-    /// the limit, not between batches.
+    /// Reads from the batch that contains or follows `offset`, so the data may start before it. The last batch is
+    /// truncated at the size limit.
     pub(crate) fn read(&self, offset: i64, limits: ReadLimits) -> Result<ReadData, OutOfRange> {
         let end = limits.replica_end.unwrap_or(self.log_end_offset);
         if offset < self.log_start_offset || offset > end {
@@ -94,7 +94,7 @@ impl PartitionLog {
         let visible = usize::try_from(visible).unwrap_or(usize::MAX);
         let limit = match limits.at_least_one {
             true => limits.max_bytes.max(batch.bytes.len()),
-            // a cut first batch is of no use to anybody; later versions than 2 get nothing instead
+            // A truncated first batch is useless, so Fetch v3 and later return no data instead.
             false if limits.max_bytes < batch.bytes.len() => return Ok(empty),
             false => limits.max_bytes,
         };
@@ -145,7 +145,7 @@ impl PartitionLog {
             })
     }
 
-    /// The order is that of the markers, not that of the first offsets.
+    /// Lists the aborted transactions that overlap a range, ordered by marker rather than by first offset.
     fn list_aborted(&self, offset: i64, upper: i64, list: &mut Vec<AbortedTransaction>) {
         for range in &self.aborted {
             if range.last_offset >= offset && range.transaction.first_offset < upper {

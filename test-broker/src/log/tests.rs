@@ -52,7 +52,7 @@ fn batch(base: i64, values: &[&str]) -> BatchBuilder {
         .fold(batch, |batch, value| batch.record(*value))
 }
 
-/// Offsets of the whole batches, and the bytes of a cut one.
+/// Reads the log. Returns the offset ranges of the whole batches and the size of a trailing partial one.
 fn read(log: &PartitionLog, offset: i64, limits: ReadLimits) -> (Vec<(i64, i64)>, usize) {
     let data = log.read(offset, limits).expect("in range");
     let bytes: Bytes = data.records.concat().into();
@@ -61,7 +61,7 @@ fn read(log: &PartitionLog, offset: i64, limits: ReadLimits) -> (Vec<(i64, i64)>
     let offsets = walk
         .by_ref()
         .map(|entry| {
-            let header = *entry.expect("sound").header();
+            let header = *entry.expect("a valid batch").header();
             (header.base_offset(), header.last_offset())
         })
         .collect();
@@ -71,7 +71,10 @@ fn read(log: &PartitionLog, offset: i64, limits: ReadLimits) -> (Vec<(i64, i64)>
 fn offsets(log: &PartitionLog) -> Vec<i64> {
     let mut offsets = Vec::new();
     for stored in &log.batches {
-        let entry = entries(&stored.bytes).next().expect("one").expect("sound");
+        let entry = entries(&stored.bytes)
+            .next()
+            .expect("one")
+            .expect("a valid batch");
         let batch = decoder()
             .decode(&stored.bytes, &entry, &mut FreshBuffers)
             .expect("decoded");
@@ -89,14 +92,14 @@ fn a_read_begins_with_the_batch_that_contains_the_offset() {
 }
 
 #[test]
-fn an_offset_in_a_gap_gives_the_next_batch() {
+fn an_offset_in_a_gap_returns_the_next_batch() {
     let log = log([batch(0, &["a"]), batch(10, &["b"])]);
     assert_eq!(read(&log, 1, READ), (vec![(10, 10)], 0));
     assert_eq!(read(&log, 9, READ), (vec![(10, 10)], 0));
 }
 
 #[test]
-fn the_end_is_in_range_and_empty_what_is_beyond_is_not() {
+fn a_read_is_empty_at_the_log_end_and_out_of_range_outside_the_log() {
     let mut log = log([batch(5, &["a"])]);
     assert_eq!(read(&log, 6, READ), (vec![], 0));
     assert_eq!(log.read(7, READ).err(), Some(OutOfRange));
@@ -107,7 +110,7 @@ fn the_end_is_in_range_and_empty_what_is_beyond_is_not() {
 }
 
 #[test]
-fn the_first_batch_comes_whole_and_the_rest_is_cut_at_the_limit() {
+fn the_first_batch_is_whole_and_later_data_is_truncated_at_the_limit() {
     let log = log([batch(0, &["a"]), batch(1, &["b"]), batch(2, &["c"])]);
     let size = log.batches[0].bytes.len();
     let limited = |max_bytes| ReadLimits { max_bytes, ..READ };
@@ -122,7 +125,7 @@ fn the_first_batch_comes_whole_and_the_rest_is_cut_at_the_limit() {
 }
 
 #[test]
-fn without_the_first_batch_rule_a_batch_that_does_not_fit_is_not_begun() {
+fn an_oversized_first_batch_is_omitted_unless_at_least_one_is_required() {
     let log = log([batch(0, &["a"]), batch(1, &["b"])]);
     let size = log.batches[0].bytes.len();
     let limited = |max_bytes| ReadLimits {
@@ -136,7 +139,7 @@ fn without_the_first_batch_rule_a_batch_that_does_not_fit_is_not_begun() {
 }
 
 #[test]
-fn a_held_high_watermark_ends_what_consumers_see() {
+fn reads_stop_at_a_held_high_watermark() {
     let mut log = log([batch(0, &["a"])]);
     log.hold_high_watermark(true);
     log.append_as_is(&batch(1, &["b"]).build(), &mut decoder())
@@ -154,7 +157,7 @@ fn a_held_high_watermark_ends_what_consumers_see() {
 }
 
 #[test]
-fn a_lagging_replica_has_an_end_of_its_own() {
+fn reads_from_a_lagging_replica_stop_at_its_log_end() {
     let log = log([batch(0, &["a"]), batch(1, &["b"])]);
     let lagging = ReadLimits {
         replica_end: Some(1),
@@ -166,8 +169,8 @@ fn a_lagging_replica_has_an_end_of_its_own() {
 }
 
 #[test]
-fn batches_of_every_magic_stand_in_one_log() {
-    // messages of magic 0 and 1 at offsets 0 and 1: no key, value "v"
+fn one_log_holds_batches_of_every_magic() {
+    // These are messages of magic 0 and 1 at offsets 0 and 1, with no key and the value "v".
     let v0 = b"\0\0\0\0\0\0\0\0\0\0\0\x0f\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\x01v";
     let v1 =
         b"\0\0\0\0\0\0\0\x01\0\0\0\x17\0\0\0\0\x01\0\0\0\0\0\0\0\0\x07\xff\xff\xff\xff\0\0\0\x01v";
@@ -186,7 +189,7 @@ fn raw_bytes_are_appended_whole_or_not_at_all() {
     let overlap = [batch(2, &["c"]).build(), batch(2, &["d"]).build()].concat();
     assert!(matches!(
         append(overlap.into()),
-        Err(AppendError::BehindTheEnd {
+        Err(AppendError::OffsetNotIncreasing {
             last_offset: 2,
             log_end: 3
         })
@@ -194,7 +197,7 @@ fn raw_bytes_are_appended_whole_or_not_at_all() {
     let whole = batch(2, &["c"]).build();
     assert_eq!(
         append(whole.slice(..whole.len() - 1)),
-        Err(AppendError::Cut {
+        Err(AppendError::Truncated {
             present: whole.len() - 1
         })
     );
@@ -202,13 +205,13 @@ fn raw_bytes_are_appended_whole_or_not_at_all() {
     let backwards = batch(2, &["c"]).last_offset_delta(-3).build();
     assert!(matches!(
         append(backwards),
-        Err(AppendError::BehindTheEnd { .. })
+        Err(AppendError::OffsetNotIncreasing { .. })
     ));
     assert_eq!((log.log_end_offset(), log.batches.len()), (2, 1));
 }
 
 #[test]
-fn a_produced_batch_is_given_its_place() {
+fn a_produced_batch_is_assigned_offsets_and_the_leader_epoch() {
     let mut log = log([batch(0, &["a", "b"])]);
     let sent = batch(0, &["c", "d"])
         .leader_epoch(-1)
@@ -230,7 +233,7 @@ fn a_produced_batch_is_given_its_place() {
 }
 
 #[test]
-fn b077_a_topic_of_log_append_time_stamps_batches() {
+fn b077_log_append_time_overrides_producer_timestamps() {
     let mut log = PartitionLog::default();
     let limits = ProduceLimits {
         log_append_time: Some(5000),
@@ -253,7 +256,7 @@ fn b077_a_topic_of_log_append_time_stamps_batches() {
 }
 
 #[test]
-fn what_a_broker_refuses_is_refused_by_its_name() {
+fn invalid_batches_are_rejected_with_kafka_error_codes() {
     let good = batch(0, &["a", "b"]);
     let mut wrong_crc = good.build().to_vec();
     wrong_crc[65] ^= 1;
@@ -261,7 +264,7 @@ fn what_a_broker_refuses_is_refused_by_its_name() {
     let large = batch(0, &["a"; 1000]);
     let garbage = {
         let mut batch = good.build().to_vec();
-        batch[61] = 0xff; // length of the first record
+        batch[61] = 0xff; // This corrupts the first record's length.
         record_batch::produced::write_crc(&mut batch).expect("a batch");
         batch
     };
@@ -307,15 +310,15 @@ fn what_a_broker_refuses_is_refused_by_its_name() {
         ),
         (good.build().slice(..30), ResponseError::InvalidRecord),
     ] {
-        let refused = log.append_produced(&bytes, 0, limits, &mut decoder());
-        let error = refused.expect_err("refused");
+        let rejected = log.append_produced(&bytes, 0, limits, &mut decoder());
+        let error = rejected.expect_err("rejected");
         assert_eq!(error.response_error(), expected, "{error}");
     }
     assert_eq!(log.log_end_offset(), 0);
 }
 
 #[test]
-fn an_idempotent_producer_is_held_to_its_sequence() {
+fn idempotent_producer_sequences_and_epochs_are_validated() {
     let mut log = PartitionLog::default();
     let two = |epoch, sequence| batch(0, &["a", "b"]).producer(9, epoch, sequence);
     let fresh = |base_offset| {
@@ -343,13 +346,13 @@ fn an_idempotent_producer_is_held_to_its_sequence() {
             fresh(i64::from(sequence))
         );
     }
-    // the first is not among the last five any more
+    // The first batch is no longer among the five that are kept to detect duplicates.
     assert_eq!(
         produce(&mut log, &two(0, 0)),
         Err(ResponseError::OutOfOrderSequenceNumber)
     );
     assert_eq!(produce(&mut log, &two(0, 2)), repeated(2));
-    // a new epoch begins at 0 and fences the old one
+    // A new producer epoch starts at sequence 0 and fences the old epoch.
     assert_eq!(
         produce(&mut log, &two(1, 5)),
         Err(ResponseError::OutOfOrderSequenceNumber)
@@ -359,7 +362,7 @@ fn an_idempotent_producer_is_held_to_its_sequence() {
         produce(&mut log, &two(0, 12)),
         Err(ResponseError::InvalidProducerEpoch)
     );
-    // a producer that the log knows nothing of may begin anywhere
+    // An unknown producer may start at any sequence number.
     assert_eq!(
         produce(&mut log, &batch(0, &["x"]).producer(10, 0, 55)),
         fresh(14)
@@ -386,8 +389,8 @@ fn sequence_numbers_wrap_to_zero() {
 }
 
 #[test]
-fn times_are_looked_up_within_batches() {
-    // the example of broker behaviour: 2, 4, 6, 8 at offsets 0 to 3
+fn timestamps_are_looked_up_within_batches() {
+    // Offsets 0 to 3 have the timestamps 2, 4, 6 and 8.
     for codec in [
         Compression::None,
         Compression::Gzip,
@@ -402,7 +405,7 @@ fn times_are_looked_up_within_batches() {
             })
         };
         let log = log([times(&[2, 4]), times(&[6, 8]).base_offset(2)]);
-        for (asked, expected) in [
+        for (requested, expected) in [
             (0, Some((0, 2))),
             (3, Some((1, 4))),
             (4, Some((1, 4))),
@@ -410,11 +413,11 @@ fn times_are_looked_up_within_batches() {
             (8, Some((3, 8))),
             (9, None),
         ] {
-            let found = log.find_by_timestamp(asked, &mut decoder());
+            let found = log.find_by_timestamp(requested, &mut decoder());
             assert_eq!(
                 found.map(|f| (f.offset, f.timestamp)),
                 expected,
-                "time {asked}, {codec}"
+                "time {requested}, {codec}"
             );
         }
         let largest = log.find_max_timestamp(&mut decoder()).expect("some");
@@ -427,7 +430,7 @@ fn times_are_looked_up_within_batches() {
 }
 
 #[test]
-fn times_out_of_order_and_below_the_log_start() {
+fn timestamp_lookup_handles_unordered_and_deleted_records() {
     let times = |base, times: &[i64]| {
         times
             .iter()
@@ -454,7 +457,7 @@ fn times_out_of_order_and_below_the_log_start() {
 }
 
 #[test]
-fn truncation_takes_batches_transactions_and_epochs_with_it() {
+fn truncation_removes_batches_transaction_markers_and_epochs() {
     let mut log = log([
         batch(0, &["a", "b"]),
         transactions::data(2, 1, &["c"]),
@@ -467,21 +470,21 @@ fn truncation_takes_batches_transactions_and_epochs_with_it() {
     assert_eq!(
         (log.log_end_offset(), log.last_stable_offset()),
         (3, 2),
-        "open again"
+        "the transaction is open again"
     );
     assert_eq!(log.epochs().latest(), Some(0));
     log.truncate(1, &mut decoder());
     assert_eq!(
         (log.log_end_offset(), log.batches.len()),
         (1, 0),
-        "the batch that contains it goes"
+        "the batch that contains the offset is removed"
     );
     log.truncate(5, &mut decoder());
     assert_eq!(log.log_end_offset(), 1);
 }
 
 #[test]
-fn deleted_records_go_batch_by_batch() {
+fn deleting_records_removes_only_whole_batches() {
     let mut log = log([batch(0, &["a", "b"]), batch(2, &["c", "d"])]);
     log.delete_records(3).expect("in range");
     assert_eq!((log.log_start_offset(), offsets(&log)), (3, vec![2, 3]));
@@ -516,7 +519,7 @@ fn b070_compaction_keeps_the_last_record_of_a_key_and_the_offsets_of_batches() {
     ]);
     assert_eq!(log.compact(&mut decoder()), 6);
     assert_eq!(offsets(&log), [2, 5, 8, 9]);
-    // the first keeps its span, the second is gone, the idempotent producer's is left empty
+    // The first batch keeps its offset range, the second is removed, and the idempotent producer's remains empty.
     assert_eq!(read(&log, 0, READ).0, [(0, 2), (5, 5), (6, 7), (8, 9)]);
     assert_eq!(log.batches[2].header.record_count(), Some(0));
     assert_eq!(log.compact(&mut decoder()), 0);

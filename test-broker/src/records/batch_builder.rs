@@ -15,7 +15,7 @@ const CONTROL: i16 = 0b0010_0000;
 /// use record_batch::Compression;
 /// use test_broker::BatchBuilder;
 ///
-/// // what compaction leaves of a batch of offsets 100 to 109
+/// // Compaction has left two records of the batch at offsets 100 to 109.
 /// let batch = BatchBuilder::new()
 ///     .base_offset(100)
 ///     .compression(Compression::Lz4)
@@ -75,7 +75,7 @@ impl BatchBuilder {
     /// # let _ = (data, abort);
     /// ```
     pub fn end_transaction(producer_id: i64, producer_epoch: i16, commit: bool) -> Self {
-        // version 0, type ABORT 0 or COMMIT 1; version 0, coordinator epoch 0
+        // The key is version 0 and the type (0 ABORT, 1 COMMIT). The value is version 0 and coordinator epoch 0.
         let key = [0, 0, 0, u8::from(commit)];
         let mut batch = Self::new()
             .producer(producer_id, producer_epoch, -1)
@@ -153,7 +153,7 @@ impl BatchBuilder {
         self
     }
 
-    /// How many records it has.
+    /// The number of records.
     pub(crate) fn records(&self) -> usize {
         self.records.len()
     }

@@ -21,11 +21,11 @@ pub(super) fn decode(mut body: Bytes, version: i16) -> Result<OffsetCommitReques
     let body = &mut body;
     let mut request = OffsetCommitRequest::default()
         .with_group_id(GroupId(string(body)?.unwrap_or_default()))
-        .with_generation_id_or_member_epoch(body.try_get_i32().map_err(|_| Malformed::Cut)?)
+        .with_generation_id_or_member_epoch(body.try_get_i32().map_err(|_| Malformed::Truncated)?)
         .with_member_id(string(body)?.unwrap_or_default())
         .with_group_instance_id(string(body)?);
     for _ in 1..varint(body)? {
-        let id = body.try_get_u128().map_err(|_| Malformed::Cut)?;
+        let id = body.try_get_u128().map_err(|_| Malformed::Truncated)?;
         let mut topic = OffsetCommitRequestTopic::default().with_topic_id(Uuid::from_u128(id));
         for _ in 1..varint(body)? {
             let partition = OffsetCommitRequestPartition::decode(body, COMMIT_BY_TOPIC_ID - 1);
@@ -52,7 +52,7 @@ fn string(body: &mut Bytes) -> Result<Option<StrBytes>, Malformed> {
 
 fn take(body: &mut Bytes, length: usize) -> Result<Bytes, Malformed> {
     if body.len() < length {
-        return Err(Malformed::Cut);
+        return Err(Malformed::Truncated);
     }
     Ok(body.split_to(length))
 }
@@ -60,7 +60,7 @@ fn take(body: &mut Bytes, length: usize) -> Result<Bytes, Malformed> {
 fn varint(body: &mut Bytes) -> Result<usize, Malformed> {
     let mut value = 0;
     for shift in (0..32).step_by(7) {
-        let byte = body.try_get_u8().map_err(|_| Malformed::Cut)?;
+        let byte = body.try_get_u8().map_err(|_| Malformed::Truncated)?;
         value |= usize::from(byte & 0x7f) << shift;
         if byte < 0x80 {
             return Ok(value);

@@ -8,7 +8,7 @@ use crate::cluster::Topics;
 use crate::request_log::{FetchPartitionSummary, FetchSummary, RequestSummary, ShareSummary};
 
 impl Request {
-    /// What the request log keeps of it.
+    /// Extracts the fields that the request log keeps.
     pub(crate) fn summary(&self, topics: &Topics) -> RequestSummary {
         match self {
             Self::Fetch(request) => RequestSummary::Fetch(fetch(request, topics)),
@@ -179,7 +179,7 @@ impl Request {
     }
 }
 
-/// The topic's name, which later versions of some requests give by its id.
+/// The topic's name, resolved from its id if the request uses ids. An unknown id stands in for the name.
 fn name(name: &TopicName, id: Uuid, topics: &Topics) -> String {
     if id.is_nil() {
         return name.to_string();

@@ -1,4 +1,5 @@
-//! SCRAM as the broker speaks it (RFC 5802): written for itself, not with the client's code, so that no fault is on both sides.
+//! The server side of SCRAM (RFC 5802). It shares no code with the client, so that a bug cannot hide by being on both
+//! sides.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hmac::{Hmac, KeyInit, Mac};
@@ -7,7 +8,7 @@ use sha2::{Digest, Sha256, Sha512};
 use super::Credentials;
 
 const ITERATIONS: u32 = 4096;
-/// What the broker adds to the client's nonce.
+/// The suffix that the broker appends to the client's nonce.
 const NONCE: &str = "test-broker";
 
 #[derive(Debug, Clone, Copy)]
@@ -17,7 +18,7 @@ pub(crate) enum Hash {
 }
 
 impl Hash {
-    pub(super) const fn refusal(self) -> &'static str {
+    pub(super) const fn failure_message(self) -> &'static str {
         match self {
             Self::Sha256 => {
                 "Authentication failed during authentication due to invalid credentials with SASL mechanism SCRAM-SHA-256"
@@ -62,20 +63,24 @@ impl Hash {
     }
 }
 
-/// A conversation in which the client has been told what to prove.
+/// A SCRAM exchange that awaits the client's proof.
 #[derive(Debug)]
 pub(crate) struct Scram {
     pub(super) hash: Hash,
-    /// `None`: whatever is proved is taken for true.
+    /// The salted password; `None` for an impostor, which accepts any proof.
     salted_password: Option<Vec<u8>>,
-    /// Both first messages, as they are signed.
-    said: String,
+    /// The client-first and server-first messages, as they appear in the signed text.
+    first_messages: String,
 }
 
 impl Scram {
-    /// The answer to a client's first message; `None` if it names nobody who is known.
-    pub(super) fn begin(hash: Hash, known: &Credentials, said: &[u8]) -> Option<(Self, Vec<u8>)> {
-        let bare = str::from_utf8(said).ok()?.strip_prefix("n,,")?;
+    /// Handles the client-first message and returns the challenge; `None` if it is malformed or the user is unknown.
+    pub(super) fn begin(
+        hash: Hash,
+        known: &Credentials,
+        message: &[u8],
+    ) -> Option<(Self, Vec<u8>)> {
+        let bare = str::from_utf8(message).ok()?.strip_prefix("n,,")?;
         let (name, nonce) = bare.strip_prefix("n=")?.split_once(",r=")?;
         let name = name.replace("=2C", ",").replace("=3D", "=");
         let salt = format!("salt of {name}");
@@ -88,15 +93,15 @@ impl Scram {
         let begun = Self {
             hash,
             salted_password,
-            said: format!("{bare},{challenge}"),
+            first_messages: format!("{bare},{challenge}"),
         };
         Some((begun, challenge.into_bytes()))
     }
 
-    /// The broker's signature; `None` if the client does not know the password.
-    pub(super) fn end(&self, said: &[u8]) -> Option<Vec<u8>> {
-        let (bare, proof) = str::from_utf8(said).ok()?.split_once(",p=")?;
-        let signed = format!("{},{bare}", self.said);
+    /// Verifies the client's proof and returns the server signature; `None` if the proof is wrong.
+    pub(super) fn end(&self, message: &[u8]) -> Option<Vec<u8>> {
+        let (bare, proof) = str::from_utf8(message).ok()?.split_once(",p=")?;
+        let signed = format!("{},{bare}", self.first_messages);
         let password = match &self.salted_password {
             Some(password) => {
                 let stored_key = self.hash.digest(&self.hash.mac(password, b"Client Key"));

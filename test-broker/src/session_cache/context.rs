@@ -8,11 +8,11 @@ use uuid::Uuid;
 use super::SessionCache;
 use super::session::{FetchParameters, Identity, PartitionKey, SessionPartition, next_epoch};
 
-/// Session id of an answer without a session.
+/// The session id of a response without a session.
 const NO_SESSION: i32 = 0;
-/// Epoch of a request for a full answer and a new session.
+/// The epoch that requests a full response and a new session.
 const INITIAL_EPOCH: i32 = 0;
-/// Epoch of a request for a full answer and no session.
+/// The epoch that requests a full response without a session.
 const FINAL_EPOCH: i32 = -1;
 
 /// The session fields of a Fetch request.
@@ -22,27 +22,27 @@ pub(crate) struct FetchMetadata {
     pub(crate) epoch: i32,
     /// Whether the request comes from a follower.
     pub(crate) privileged: bool,
-    /// Whether it names topics by id: version 13 and later.
+    /// Whether the request identifies topics by id, as version 13 and later do.
     pub(crate) uses_topic_ids: bool,
 }
 
-/// How a Fetch request is to be answered.
+/// The kind of response that a Fetch request gets.
 #[derive(Debug)]
 pub(crate) enum FetchContext {
-    /// With a top-level error and no partition.
+    /// The response has a top-level error and no partitions.
     Error(ResponseError),
-    /// With all partitions and no session.
+    /// The response lists all partitions and has no session.
     Sessionless(Vec<(PartitionKey, FetchParameters)>),
-    /// With all partitions, and a new session if the cache grants one.
+    /// The response lists all partitions, and opens a session if the cache has room.
     Full {
         metadata: FetchMetadata,
         partitions: Vec<(PartitionKey, FetchParameters)>,
     },
-    /// With the partitions of a session that have something to tell.
+    /// The response lists only the session's partitions that have records, errors or changes.
     Incremental { session_id: i32, next_epoch: i32 },
 }
 
-/// What reading one partition brought, as far as sessions are concerned.
+/// The parts of a partition's read result that the session needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Outcome {
     pub(crate) key: PartitionKey,
@@ -50,20 +50,20 @@ pub(crate) struct Outcome {
     pub(crate) high_watermark: i64,
     pub(crate) log_start_offset: i64,
     pub(crate) error: bool,
-    /// A preferred read replica (KIP-392) or a diverging epoch is told.
+    /// Whether the result has a preferred read replica (KIP-392) or a diverging epoch.
     pub(crate) hint: bool,
 }
 
-/// The session fields of the answer, and which outcomes it names.
+/// The session fields of a response, and which partitions it lists.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Answer {
+pub(crate) struct SessionResponse {
     pub(crate) error: Option<ResponseError>,
     pub(crate) session_id: i32,
-    /// Parallel to the outcomes.
+    /// For each outcome, whether the response lists its partition.
     pub(crate) named: Vec<bool>,
 }
 
-impl Answer {
+impl SessionResponse {
     pub(super) fn empty(error: Option<ResponseError>, session_id: i32) -> Self {
         Self {
             error,
@@ -74,8 +74,8 @@ impl Answer {
 }
 
 impl SessionCache {
-    /// Takes a request in: changes and touches its session, or removes it. `named` and `forgotten` are what the
-    /// request says about partitions.
+    /// Applies a request to its session, updating or removing it. `named` and `forgotten` are the request's two
+    /// partition lists.
     pub(crate) fn begin(
         &mut self,
         metadata: FetchMetadata,
@@ -128,8 +128,8 @@ impl SessionCache {
         }
     }
 
-    /// The partitions to read, in order: that of the request, or that of the session, whose names are resolved as far
-    /// as they were not.
+    /// The partitions to read, in request order or, for an incremental fetch, in session order. Unresolved topic ids in
+    /// the session are looked up again.
     pub(crate) fn partitions(
         &mut self,
         context: &FetchContext,
@@ -157,20 +157,20 @@ impl SessionCache {
         }
     }
 
-    /// Decides what the answer names and remembers what the client is told with it.
-    pub(crate) fn answer(
+    /// Selects the partitions that the response lists, and caches the values that it sends.
+    pub(crate) fn respond(
         &mut self,
         context: &FetchContext,
         outcomes: &[Outcome],
         now: Duration,
-    ) -> Answer {
-        let all = |session_id| Answer {
+    ) -> SessionResponse {
+        let all = |session_id| SessionResponse {
             error: None,
             session_id,
             named: vec![true; outcomes.len()],
         };
         match context {
-            FetchContext::Error(error) => Answer::empty(Some(*error), NO_SESSION),
+            FetchContext::Error(error) => SessionResponse::empty(Some(*error), NO_SESSION),
             FetchContext::Sessionless(_) => all(NO_SESSION),
             FetchContext::Full {
                 metadata,
@@ -184,21 +184,21 @@ impl SessionCache {
             FetchContext::Incremental {
                 session_id,
                 next_epoch,
-            } => self.answer_incremental(*session_id, *next_epoch, outcomes),
+            } => self.respond_incremental(*session_id, *next_epoch, outcomes),
         }
     }
 
-    fn answer_incremental(
+    fn respond_incremental(
         &mut self,
         session_id: i32,
         next_epoch: i32,
         outcomes: &[Outcome],
-    ) -> Answer {
+    ) -> SessionResponse {
         let mut named = Vec::with_capacity(outcomes.len());
         let Some(session) = self.session_mut(session_id) else {
-            // evicted while the request waited: it is answered all the same, the next one learns of it
+            // The session was evicted during the wait. This request still succeeds, and the next one gets the error.
             named.extend(outcomes.iter().map(|o| o.has_records || o.error || o.hint));
-            return Answer {
+            return SessionResponse {
                 error: None,
                 session_id,
                 named,
@@ -206,7 +206,7 @@ impl SessionCache {
         };
         if session.epoch != next_epoch {
             let error = ResponseError::InvalidFetchSessionEpoch;
-            return Answer::empty(Some(error), session_id);
+            return SessionResponse::empty(Some(error), session_id);
         }
         for outcome in outcomes {
             let identity = outcome.key.identity();
@@ -214,21 +214,21 @@ impl SessionCache {
                 named.push(false);
                 continue;
             };
-            let news = partition.tell(outcome);
-            named.push(news);
-            if news && outcome.has_records {
+            let must_list = partition.cache_outcome(outcome);
+            named.push(must_list);
+            if must_list && outcome.has_records {
                 session.move_to_end(&identity);
             }
         }
-        Answer {
+        SessionResponse {
             error: None,
             session_id,
             named,
         }
     }
 
-    /// The answer to a throttled client: empty. The epoch of its session is consumed (KIP-219).
-    pub(crate) fn answer_throttled(&self, context: &FetchContext) -> Answer {
+    /// The empty response for a throttled client. The request still consumes its session epoch (KIP-219).
+    pub(crate) fn respond_throttled(&self, context: &FetchContext) -> SessionResponse {
         match context {
             FetchContext::Incremental {
                 session_id,
@@ -238,14 +238,14 @@ impl SessionCache {
                     .session(*session_id)
                     .is_some_and(|session| session.epoch != *next_epoch);
                 let error = raced.then_some(ResponseError::InvalidFetchSessionEpoch);
-                Answer::empty(error, *session_id)
+                SessionResponse::empty(error, *session_id)
             }
-            _ => Answer::empty(None, NO_SESSION),
+            _ => SessionResponse::empty(None, NO_SESSION),
         }
     }
 }
 
-/// A partition that a request names twice counts once: at its first place, with its last parameters.
+/// Deduplicates a request's partitions. Each keeps its first position and its last parameters.
 fn drop_repeated(named: &mut Vec<(PartitionKey, FetchParameters)>) {
     let mut places: HashMap<Identity, usize> = HashMap::with_capacity(named.len());
     let mut kept: Vec<(PartitionKey, FetchParameters)> = Vec::with_capacity(named.len());
@@ -259,7 +259,7 @@ fn drop_repeated(named: &mut Vec<(PartitionKey, FetchParameters)>) {
     *named = kept;
 }
 
-/// The partitions of a new session: in the order of the answer, with the values of that answer.
+/// The partitions of a new session, in response order and with the response's offsets.
 fn cached_partitions(
     partitions: &[(PartitionKey, FetchParameters)],
     outcomes: &[Outcome],
@@ -282,22 +282,22 @@ fn cached_partitions(
 }
 
 impl SessionPartition {
-    /// Whether there is something to tell the client; remembers what it is told.
-    fn tell(&mut self, outcome: &Outcome) -> bool {
-        let mut news = outcome.has_records || outcome.hint;
+    /// Caches the outcome's offsets. Returns whether the response must list the partition.
+    fn cache_outcome(&mut self, outcome: &Outcome) -> bool {
+        let mut must_list = outcome.has_records || outcome.hint;
         if self.high_watermark != outcome.high_watermark {
             self.high_watermark = outcome.high_watermark;
-            news = true;
+            must_list = true;
         }
         if self.log_start_offset != outcome.log_start_offset {
             self.log_start_offset = outcome.log_start_offset;
-            news = true;
+            must_list = true;
         }
         if outcome.error {
-            // so that the partition is named again when the error is gone
+            // Resetting the high watermark makes the next response list the partition once the error clears.
             self.high_watermark = -1;
-            news = true;
+            must_list = true;
         }
-        news
+        must_list
     }
 }

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
-/// A partition as a Fetch request names it: by topic id from version 13 on (KIP-516), by name before.
+/// A partition as a Fetch request identifies it: by topic id from version 13 (KIP-516), and by name before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionKey {
-    /// The topic's name; `None` while its id resolves to none.
+    /// The topic's name; `None` while its id is unknown.
     pub(crate) topic: Option<Arc<str>>,
     /// The topic's id, nil before version 13.
     pub(crate) topic_id: Uuid,
     pub(crate) partition: i32,
 }
 
-/// What makes two keys the same partition of a session: the id if there is one, the name otherwise.
+/// The identity of a partition within a session: by topic id if there is one, otherwise by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Identity {
     Id(Uuid, i32),
@@ -31,25 +31,26 @@ impl PartitionKey {
     }
 }
 
-/// What a request asks of one partition.
+/// A request's parameters for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FetchParameters {
     pub(crate) fetch_offset: i64,
     pub(crate) max_bytes: i32,
-    /// -1 if the client does not check it.
+    /// The leader epoch that the client knows; -1 skips the check.
     pub(crate) current_leader_epoch: i32,
-    /// -1 if there is none; only followers send it.
+    /// The epoch of the last fetched batch, or -1. Only followers send it.
     pub(crate) last_fetched_epoch: i32,
 }
 
-/// A partition of a session, with what the client was last told about it.
+/// A partition of a session, with the offsets last sent to the client.
 #[derive(Clone, Debug)]
 pub(super) struct SessionPartition {
     pub(super) key: PartitionKey,
     pub(super) parameters: FetchParameters,
-    /// -1 until told, and after an error, so that the next answer names the partition.
+    /// The last high watermark sent. It is -1 initially and after an error, so that the next response lists the
+    /// partition.
     pub(super) high_watermark: i64,
-    /// -1 until told.
+    /// The last log start offset sent; -1 initially.
     pub(super) log_start_offset: i64,
 }
 
@@ -63,7 +64,7 @@ pub(super) struct Session {
     pub(super) last_used: Duration,
     /// The epoch that the next request must carry.
     pub(super) epoch: i32,
-    /// Its size when it was last touched; what eviction compares.
+    /// The partition count at the last use, which eviction compares.
     pub(super) cached_size: usize,
     places: HashMap<Identity, u64>,
     order: BTreeMap<u64, SessionPartition>,
@@ -123,7 +124,7 @@ impl Session {
         self.order.get_mut(place)
     }
 
-    /// Adds a partition that is new, changes one that is known. A new one's first answer always names it.
+    /// Adds a partition or updates its parameters. A new partition is always listed in its first response.
     pub(super) fn update(&mut self, key: PartitionKey, parameters: FetchParameters) {
         match self.get_mut(&key.identity()) {
             Some(partition) => partition.parameters = parameters,
@@ -142,7 +143,7 @@ impl Session {
         }
     }
 
-    /// Partitions that gave records go to the end (KAFKA-12330), so that none starves.
+    /// Moves a partition that returned records to the end, so that no other starves (KAFKA-12330).
     pub(super) fn move_to_end(&mut self, identity: &Identity) {
         let Some(place) = self.places.get(identity) else {
             return;
@@ -153,7 +154,7 @@ impl Session {
     }
 }
 
-/// The epoch that follows: 1 after 2^31 - 1, since 0 asks for a new session.
+/// The next session epoch. It wraps from 2^31 - 1 to 1, because 0 requests a new session.
 pub(super) fn next_epoch(epoch: i32) -> i32 {
     epoch.checked_add(1).unwrap_or(1)
 }

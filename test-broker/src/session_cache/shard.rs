@@ -7,13 +7,13 @@ use fastrand::Rng;
 use super::session::{Session, SessionPartition};
 
 /// Order of eviction: unprivileged before privileged, small before large, then by id.
-type Worth = (bool, usize, i32);
+type EvictionRank = (bool, usize, i32);
 
-fn worth(session: &Session) -> Worth {
+fn eviction_rank(session: &Session) -> EvictionRank {
     (session.privileged, session.cached_size, session.id)
 }
 
-/// A part of the cache with slots and ids of its own.
+/// A part of the cache with its own slots and id range.
 #[derive(Debug)]
 pub(super) struct Shard {
     slots: usize,
@@ -21,8 +21,8 @@ pub(super) struct Shard {
     ids: Range<i32>,
     sessions: HashMap<i32, Session>,
     by_last_use: BTreeSet<(Duration, i32)>,
-    evictable_by_all: BTreeSet<Worth>,
-    evictable_by_privileged: BTreeSet<Worth>,
+    evictable_by_all: BTreeSet<EvictionRank>,
+    evictable_by_privileged: BTreeSet<EvictionRank>,
     cached_partitions: usize,
     evictions: u64,
 }
@@ -90,9 +90,9 @@ impl Shard {
         }
     }
 
-    /// Makes room for a newcomer of this worth, if a session is stale or worth no more. Among equals the newcomer
-    /// loses, since its id counts as 0.
-    fn evict_for(&mut self, newcomer: Worth, now: Duration) -> bool {
+    /// Evicts a session that is stale or ranks no higher than the new one. The new session loses ties, because its id
+    /// counts as 0.
+    fn evict_for(&mut self, newcomer: EvictionRank, now: Duration) -> bool {
         let Some(&(last_used, oldest)) = self.by_last_use.first() else {
             return false;
         };
@@ -119,7 +119,7 @@ impl Shard {
         }
     }
 
-    /// Refreshes time of use, size and both orders of eviction: on creation and with each incremental request.
+    /// Updates a session's last use, size and eviction ranks. It runs for each incremental request.
     pub(super) fn touch(&mut self, id: i32, now: Duration) {
         let Some(mut session) = self.sessions.remove(&id) else {
             return;
@@ -135,18 +135,18 @@ impl Shard {
         self.by_last_use.insert((session.last_used, session.id));
         let old = session.last_used.saturating_sub(session.created) > self.min_eviction_age;
         if old {
-            self.evictable_by_all.insert(worth(session));
+            self.evictable_by_all.insert(eviction_rank(session));
         }
         if old || !session.privileged {
-            self.evictable_by_privileged.insert(worth(session));
+            self.evictable_by_privileged.insert(eviction_rank(session));
         }
         self.cached_partitions += session.cached_size;
     }
 
     fn leave(&mut self, session: &Session) {
         self.by_last_use.remove(&(session.last_used, session.id));
-        self.evictable_by_all.remove(&worth(session));
-        self.evictable_by_privileged.remove(&worth(session));
+        self.evictable_by_all.remove(&eviction_rank(session));
+        self.evictable_by_privileged.remove(&eviction_rank(session));
         self.cached_partitions -= session.cached_size;
     }
 }

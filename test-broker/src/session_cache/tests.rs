@@ -1,4 +1,4 @@
-use super::context::Answer;
+use super::context::SessionResponse;
 use super::*;
 use kafka_protocol::ResponseError;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ fn request(session_id: i32, epoch: i32) -> FetchMetadata {
     }
 }
 
-/// A partition at high watermark 10 and log start 0 that has nothing to tell but that.
+/// A partition without records or errors, at high watermark 10 and log start offset 0.
 fn idle(partition: i32) -> Outcome {
     Outcome {
         key: key(partition),
@@ -59,7 +59,7 @@ fn idle(partition: i32) -> Outcome {
     }
 }
 
-/// Asks for a session of `size` partitions; its id, 0 if refused.
+/// Requests a session of `size` partitions. Returns its id, or 0 if none was created.
 fn create(cache: &mut SessionCache, size: i32, privileged: bool, now: u64) -> i32 {
     let metadata = FetchMetadata {
         privileged,
@@ -67,10 +67,14 @@ fn create(cache: &mut SessionCache, size: i32, privileged: bool, now: u64) -> i3
     };
     let context = cache.begin(metadata, named(0..size), &[], ms(now));
     let outcomes: Vec<_> = (0..size).map(idle).collect();
-    let answer = cache.answer(&context, &outcomes, ms(now));
-    assert_eq!(answer.error, None);
-    assert_eq!(answer.named.len(), size as usize, "a full answer names all");
-    answer.session_id
+    let response = cache.respond(&context, &outcomes, ms(now));
+    assert_eq!(response.error, None);
+    assert_eq!(
+        response.named.len(),
+        size as usize,
+        "a full response lists all partitions"
+    );
+    response.session_id
 }
 
 /// An incremental request that changes nothing.
@@ -90,13 +94,13 @@ fn incremental(
     partitions: Vec<(PartitionKey, FetchParameters)>,
     forgotten: &[PartitionKey],
     outcomes: &[Outcome],
-) -> Answer {
+) -> SessionResponse {
     let context = cache.begin(request(id, epoch), partitions, forgotten, ms(1));
-    cache.answer(&context, outcomes, ms(1))
+    cache.respond(&context, outcomes, ms(1))
 }
 
 #[test]
-fn b057_ids_are_positive_and_unique_and_a_full_shard_refuses() {
+fn b057_ids_are_positive_and_unique_and_a_full_shard_creates_no_session() {
     let mut ids = std::collections::HashSet::new();
     let mut large = cache(8000, 8, 1000);
     for _ in 0..8000 {
@@ -114,7 +118,7 @@ fn b057_ids_are_positive_and_unique_and_a_full_shard_refuses() {
 }
 
 #[test]
-fn b058_a_session_unused_for_too_long_makes_room() {
+fn b058_an_idle_session_is_evicted_for_a_new_one() {
     let mut cache = cache(3, 1, 100);
     let id1 = create(&mut cache, 10, false, 0);
     let id2 = create(&mut cache, 20, false, 10);
@@ -130,7 +134,7 @@ fn b058_a_session_unused_for_too_long_makes_room() {
 }
 
 #[test]
-fn b059_an_old_session_goes_to_a_larger_newcomer_and_any_consumer_to_a_follower() {
+fn b059_larger_sessions_evict_old_ones_and_followers_evict_consumers() {
     let mut cache = cache(3, 1, 100);
     let id1 = create(&mut cache, 10, false, 0);
     let id2 = create(&mut cache, 20, false, 10);
@@ -161,7 +165,7 @@ fn b059_an_old_session_goes_to_a_larger_newcomer_and_any_consumer_to_a_follower(
 }
 
 #[test]
-fn b060_followers_take_the_slots_of_consumers_then_of_old_followers() {
+fn b060_followers_evict_consumers_then_old_followers() {
     let mut cache = cache(2, 1, 1000);
     let s1 = create(&mut cache, 1, true, 0);
     let s2 = create(&mut cache, 1, false, 500);
@@ -172,7 +176,7 @@ fn b060_followers_take_the_slots_of_consumers_then_of_old_followers() {
 }
 
 #[test]
-fn b061_partitions_are_counted_when_their_session_is_touched() {
+fn b061_the_cached_partition_count_updates_when_a_session_is_used() {
     let mut cache = cache(2, 1, 100);
     let small = create(&mut cache, 2, false, 0);
     let large = create(&mut cache, 4, false, 0);
@@ -200,90 +204,93 @@ fn b061_partitions_are_counted_when_their_session_is_touched() {
 fn b062_forgetting_the_last_partition_ends_the_session() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 2, false, 0);
-    let answer = incremental(&mut cache, id, 1, vec![], &[key(0), key(1)], &[]);
-    assert_eq!((answer.error, answer.session_id), (None, 0));
+    let response = incremental(&mut cache, id, 1, vec![], &[key(0), key(1)], &[]);
+    assert_eq!((response.error, response.session_id), (None, 0));
     assert_eq!(cache.metrics().sessions, 0);
-    let answer = incremental(&mut cache, id, 2, vec![], &[], &[]);
-    assert_eq!(answer.error, Some(ResponseError::FetchSessionIdNotFound));
+    let response = incremental(&mut cache, id, 2, vec![], &[], &[]);
+    assert_eq!(response.error, Some(ResponseError::FetchSessionIdNotFound));
 }
 
 #[test]
 fn b062_a_final_epoch_removes_the_session() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 2, false, 0);
-    let answer = incremental(&mut cache, id, -1, named([0]), &[], &[idle(0)]);
-    assert_eq!((answer.error, answer.session_id), (None, 0));
-    assert_eq!(answer.named, [true]);
+    let response = incremental(&mut cache, id, -1, named([0]), &[], &[idle(0)]);
+    assert_eq!((response.error, response.session_id), (None, 0));
+    assert_eq!(response.named, [true]);
     assert_eq!(cache.metrics().sessions, 0);
 }
 
 #[test]
-fn b063_only_news_is_named() {
+fn b063_an_incremental_response_lists_only_changed_partitions() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 2, false, 0);
-    let mut say = |epoch, outcome: Outcome| {
-        let answer = incremental(&mut cache, id, epoch, vec![], &[], &[outcome, idle(1)]);
-        assert_eq!((answer.error, answer.session_id), (None, id));
-        assert!(!answer.named[1]);
-        answer.named[0]
+    let mut is_listed = |epoch, outcome: Outcome| {
+        let response = incremental(&mut cache, id, epoch, vec![], &[], &[outcome, idle(1)]);
+        assert_eq!((response.error, response.session_id), (None, id));
+        assert!(!response.named[1]);
+        response.named[0]
     };
-    // an outcome does not even carry the last stable offset, so that a change of it alone names nothing
-    assert!(!say(1, idle(0)));
+    // `Outcome` has no last stable offset, so a change of that offset alone never lists a partition.
+    assert!(!is_listed(1, idle(0)));
     let higher = Outcome {
         high_watermark: 11,
         ..idle(0)
     };
-    assert!(say(2, higher.clone()));
-    assert!(!say(3, higher.clone()));
+    assert!(is_listed(2, higher.clone()));
+    assert!(!is_listed(3, higher.clone()));
     let deleted = Outcome {
         log_start_offset: 3,
         ..higher
     };
-    assert!(say(4, deleted.clone()));
-    assert!(!say(5, deleted.clone()));
+    assert!(is_listed(4, deleted.clone()));
+    assert!(!is_listed(5, deleted.clone()));
     let hint = Outcome {
         hint: true,
         ..deleted.clone()
     };
-    assert!(say(6, hint.clone()));
-    assert!(say(7, hint));
+    assert!(is_listed(6, hint.clone()));
+    assert!(is_listed(7, hint));
     let failed = Outcome {
         error: true,
         high_watermark: -1,
         log_start_offset: -1,
         ..idle(0)
     };
-    assert!(say(8, failed.clone()));
-    assert!(say(9, failed));
-    assert!(say(10, deleted.clone()), "told again after an error");
-    assert!(!say(11, deleted));
+    assert!(is_listed(8, failed.clone()));
+    assert!(is_listed(9, failed));
+    assert!(
+        is_listed(10, deleted.clone()),
+        "listed again after an error"
+    );
+    assert!(!is_listed(11, deleted));
 }
 
 #[test]
-fn b063_an_added_partition_is_named_in_its_first_answer() {
+fn b063_an_added_partition_is_listed_in_its_first_response() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 1, false, 0);
     let outcomes = [idle(0), idle(5)];
-    let answer = incremental(&mut cache, id, 1, named([5]), &[], &outcomes);
-    assert_eq!(answer.named, [false, true]);
-    let answer = incremental(&mut cache, id, 2, vec![], &[], &outcomes);
-    assert_eq!(answer.named, [false, false]);
+    let response = incremental(&mut cache, id, 1, named([5]), &[], &outcomes);
+    assert_eq!(response.named, [false, true]);
+    let response = incremental(&mut cache, id, 2, vec![], &[], &outcomes);
+    assert_eq!(response.named, [false, false]);
 }
 
 #[test]
-fn b064_partitions_that_gave_records_go_to_the_end() {
+fn b064_partitions_that_returned_records_move_to_the_end() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 4, false, 0);
     let outcomes: Vec<_> = (0..4)
         .map(|p| Outcome {
             has_records: p == 1 || p == 2,
-            // a new high watermark alone moves nothing
+            // A new high watermark alone does not move a partition to the end.
             high_watermark: 11,
             ..idle(p)
         })
         .collect();
-    let answer = incremental(&mut cache, id, 1, vec![], &[], &outcomes);
-    assert_eq!(answer.named, [true; 4]);
+    let response = incremental(&mut cache, id, 1, vec![], &[], &outcomes);
+    assert_eq!(response.named, [true; 4]);
     let order: Vec<_> = cache.covered(id).map(|key| key.partition).collect();
     assert_eq!(order, [0, 3, 1, 2]);
 }
@@ -304,25 +311,25 @@ fn b065_an_unknown_topic_id_stays_and_resolves_later() {
         log_start_offset: -1,
         ..idle(0)
     };
-    let id = cache.answer(&context, &[failed], ms(0)).session_id;
+    let id = cache.respond(&context, &[failed], ms(0)).session_id;
     assert_ne!(id, 0);
 
     let context = cache.begin(request(id, 1), vec![], &[], ms(1));
     let resolved = cache.partitions(&context, |_| Some(Arc::from("t")));
     assert_eq!(resolved[0].0, key(0));
-    let answer = cache.answer(&context, &[idle(0)], ms(1));
-    assert_eq!((answer.session_id, answer.named), (id, vec![true]));
+    let response = cache.respond(&context, &[idle(0)], ms(1));
+    assert_eq!((response.session_id, response.named), (id, vec![true]));
 }
 
 #[test]
-fn b066_sessions_go_round_robin_over_shards_whose_ids_tell_them() {
+fn b066_sessions_fill_shards_round_robin_and_ids_identify_the_shard() {
     let mut cache = cache(16, 8, 1000);
     let range = i32::MAX / 8;
     let ids: Vec<_> = (0..16).map(|_| create(&mut cache, 1, false, 0)).collect();
     let shards: Vec<_> = ids.iter().map(|id| id / range).collect();
     assert_eq!(shards, [0, 1, 2, 3, 4, 5, 6, 7, 0, 1, 2, 3, 4, 5, 6, 7]);
     cache.remove(ids[3]);
-    // the next in turn is shard 0, which is full although shard 3 has room
+    // Round-robin picks shard 0, which is full, although shard 3 has room.
     assert_eq!(create(&mut cache, 1, false, 0), 0);
 
     cache.next_shard = u32::MAX;
@@ -331,7 +338,7 @@ fn b066_sessions_go_round_robin_over_shards_whose_ids_tell_them() {
 }
 
 #[test]
-fn b066_fewer_slots_than_shards_grant_nothing() {
+fn b066_fewer_slots_than_shards_allow_no_session() {
     assert_eq!(create(&mut cache(7, 8, 1000), 1, false, 0), 0);
     let mut fifteen = cache(15, 8, 1000);
     let granted = (0..16)
@@ -341,28 +348,28 @@ fn b066_fewer_slots_than_shards_grant_nothing() {
 }
 
 #[test]
-fn b055_errors_of_a_session_leave_it_in_its_slot() {
+fn b055_session_errors_do_not_remove_the_session() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 1, false, 0);
-    let answer = incremental(&mut cache, id, 5, vec![], &[], &[]);
+    let response = incremental(&mut cache, id, 5, vec![], &[], &[]);
     assert_eq!(
-        answer,
-        Answer::empty(Some(ResponseError::InvalidFetchSessionEpoch), 0)
+        response,
+        SessionResponse::empty(Some(ResponseError::InvalidFetchSessionEpoch), 0)
     );
-    let answer = incremental(&mut cache, id + 1, 1, vec![], &[], &[]);
+    let response = incremental(&mut cache, id + 1, 1, vec![], &[], &[]);
     assert_eq!(
-        answer,
-        Answer::empty(Some(ResponseError::FetchSessionIdNotFound), 0)
+        response,
+        SessionResponse::empty(Some(ResponseError::FetchSessionIdNotFound), 0)
     );
     let by_name = FetchMetadata {
         uses_topic_ids: false,
         ..request(id, 1)
     };
     let context = cache.begin(by_name, vec![], &[], ms(0));
-    let answer = cache.answer(&context, &[], ms(0));
+    let response = cache.respond(&context, &[], ms(0));
     assert_eq!(
-        answer,
-        Answer::empty(Some(ResponseError::FetchSessionTopicIdError), 0)
+        response,
+        SessionResponse::empty(Some(ResponseError::FetchSessionTopicIdError), 0)
     );
     assert_eq!(
         incremental(&mut cache, id, 1, vec![], &[], &[idle(0)]).session_id,
@@ -371,12 +378,12 @@ fn b055_errors_of_a_session_leave_it_in_its_slot() {
 }
 
 #[test]
-fn b055_hostile_ids_are_not_found() {
+fn b055_invalid_session_ids_are_not_found() {
     let mut cache = cache(10, 8, 1000);
     for id in [0, -1, i32::MIN, i32::MAX] {
         for epoch in [1, -2, i32::MIN, i32::MAX] {
-            let answer = incremental(&mut cache, id, epoch, vec![], &[], &[]);
-            assert_eq!(answer.error, Some(ResponseError::FetchSessionIdNotFound));
+            let response = incremental(&mut cache, id, epoch, vec![], &[], &[]);
+            assert_eq!(response.error, Some(ResponseError::FetchSessionIdNotFound));
         }
     }
 }
@@ -391,25 +398,31 @@ fn the_epoch_wraps_to_one() {
 }
 
 #[test]
-fn a_racing_request_is_told_so_with_the_id_of_its_session() {
+fn an_overtaken_request_gets_an_epoch_error_with_its_session_id() {
     let mut cache = cache(10, 1, 1000);
     let id = create(&mut cache, 1, false, 0);
     let waits = cache.begin(request(id, 1), vec![], &[], ms(0));
     touch(&mut cache, id, 2, 0);
-    let raced = Answer::empty(Some(ResponseError::InvalidFetchSessionEpoch), id);
-    assert_eq!(cache.answer(&waits, &[idle(0)], ms(0)), raced);
-    assert_eq!(cache.answer_throttled(&waits), raced);
+    let raced = SessionResponse::empty(Some(ResponseError::InvalidFetchSessionEpoch), id);
+    assert_eq!(cache.respond(&waits, &[idle(0)], ms(0)), raced);
+    assert_eq!(cache.respond_throttled(&waits), raced);
 }
 
 #[test]
-fn a_throttled_answer_is_empty_and_consumes_the_epoch() {
+fn a_throttled_response_is_empty_and_consumes_the_epoch() {
     let mut cache = cache(10, 1, 1000);
     let full = cache.begin(request(0, 0), named([0]), &[], ms(0));
-    assert_eq!(cache.answer_throttled(&full), Answer::empty(None, 0));
+    assert_eq!(
+        cache.respond_throttled(&full),
+        SessionResponse::empty(None, 0)
+    );
     assert_eq!(cache.metrics().sessions, 0);
     let id = create(&mut cache, 1, false, 0);
     let context = cache.begin(request(id, 1), vec![], &[], ms(0));
-    assert_eq!(cache.answer_throttled(&context), Answer::empty(None, id));
+    assert_eq!(
+        cache.respond_throttled(&context),
+        SessionResponse::empty(None, id)
+    );
     touch(&mut cache, id, 2, 0);
 }
 
@@ -428,7 +441,7 @@ fn a_full_request_without_partitions_gets_a_session_of_size_zero() {
 }
 
 #[test]
-fn a_partition_named_twice_counts_once_with_its_last_offset() {
+fn a_partition_listed_twice_counts_once_with_its_last_offset() {
     let mut cache = cache(10, 1, 1000);
     let twice = vec![(key(0), at(3)), (key(1), at(0)), (key(0), at(7))];
     let context = cache.begin(request(0, 0), twice, &[], ms(0));

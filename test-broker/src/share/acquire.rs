@@ -13,9 +13,9 @@ use crate::log::{PartitionLog, ReadLimits, WholeBatch};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ShareAcquireMode {
-    /// Rounded up to whole batches; the only mode of version 1.
+    /// The limit is rounded up to whole batches. This is the only mode of version 1.
     BatchOptimized,
-    /// As a strict limit.
+    /// The limit is strict.
     RecordLimit,
 }
 

@@ -28,7 +28,7 @@ pub(crate) struct Session {
     /// The connection that opened the session, and whose end closes it.
     pub(crate) connection: u64,
     pub(crate) next_epoch: i32,
-    /// In the order in which they were added.
+    /// The partitions in the order in which they were added.
     partitions: Vec<PartitionId>,
     /// Partitions whose last response had no error.
     healthy: BTreeSet<PartitionId>,

@@ -3,7 +3,7 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-/// Memory for a request grows with what arrived, by at most this much ahead of it.
+/// The initial read buffer size. Beyond it, the buffer grows only in proportion to the bytes received.
 const READ_AHEAD: usize = 64 * 1024;
 
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +17,7 @@ pub(crate) enum FrameError {
     Io(#[from] io::Error),
 }
 
-/// Other protocols announce themselves in the four bytes of the length.
+/// A hint for the error message if the length prefix looks like the start of HTTP or TLS.
 fn not_kafka(length: i32) -> &'static str {
     match &length.to_be_bytes() {
         b"GET " | b"POST" | b"HEAD" | b"PUT " => "; this is an HTTP client",
@@ -28,7 +28,7 @@ fn not_kafka(length: i32) -> &'static str {
 
 /// Reads one request. `None` when the client closed the connection between two requests.
 ///
-/// The announced length is not trusted with an allocation.
+/// The declared length is untrusted, so memory is allocated only as bytes arrive.
 pub(crate) async fn read_frame<R>(reader: &mut R, limit: usize) -> Result<Option<Bytes>, FrameError>
 where
     R: AsyncRead + Unpin,
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_frame_is_read_and_no_byte_more() {
+    async fn reading_a_frame_consumes_no_further_bytes() {
         let mut input: &[u8] = &[0, 0, 0, 2, 7, 8, 9];
         let frame = read_frame(&mut input, 10).await.expect("a frame");
         assert_eq!(frame.as_deref(), Some(&[7, 8][..]));
@@ -80,23 +80,23 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_close_between_frames_is_the_end_and_one_within_is_an_error() {
+    async fn eof_is_clean_between_frames_and_an_error_within_one() {
         assert!(matches!(read(&[], 10).await, Ok(None)));
         for cut in [&[0, 0][..], &[0, 0, 0, 2], &[0, 0, 0, 2, 7]] {
-            let error = read(cut, 10).await.expect_err("cut");
+            let error = read(cut, 10).await.expect_err("truncated");
             assert!(matches!(error, FrameError::Io(e) if e.kind() == io::ErrorKind::UnexpectedEof));
         }
     }
 
     #[tokio::test]
-    async fn f017_lengths_beyond_the_limit_are_refused_before_anything_is_allocated() {
+    async fn f017_lengths_beyond_the_limit_are_rejected_before_allocation() {
         for length in [11, i32::MAX, -1, i32::MIN] {
-            let error = read(&length.to_be_bytes(), 10).await.expect_err("refused");
+            let error = read(&length.to_be_bytes(), 10).await.expect_err("rejected");
             assert!(matches!(error, FrameError::Length { length: l, limit: 10 } if l == length));
         }
         let http = read(b"GET / HTTP/1.1", 100 << 20)
             .await
-            .expect_err("refused");
+            .expect_err("rejected");
         assert!(http.to_string().ends_with("this is an HTTP client"));
     }
 }

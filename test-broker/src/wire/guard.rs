@@ -1,23 +1,22 @@
-//! The check of a request before it is decoded.
+//! Validates a request before it is decoded.
 //!
-//! The decoder of crate `kafka-protocol` allocates what the count of an array claims: eight bytes suffice to abort the
-//! process, and that cannot be caught. So a request is first walked over by its layout (`schema`), and each count and
-//! length held against the bytes that are there. What passes is decoded along the same path, so that every count that
-//! the decoder allocates for was seen here.
+//! `kafka-protocol` allocates an array by its declared count, so eight bytes can abort the process, and an abort cannot
+//! be caught. Each request is therefore first walked by its layout (`schema`), which validates every count and length
+//! against the available bytes. The decoder follows the same path, so it allocates only for validated counts.
 
 use kafka_protocol::messages::ApiKey;
 
 use super::schema::{Reader, layout_of};
 
-/// Elements of all arrays and tagged fields of one request together. A decoded one takes some hundred bytes, its encoding
-/// as few as two, so that the frame's size alone does not bound the memory.
+/// The limit on array elements and tagged fields in one request. An element can take two bytes on the wire and hundreds
+/// once decoded, so the frame size alone does not bound the memory.
 const MAX_ELEMENTS: usize = 1_000_000;
 
-/// Why a request is refused before it is decoded. The connection is closed, as a real broker does.
+/// The reason why a request cannot be decoded. As in Kafka, the connection is then closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Malformed {
     #[error("the request ends within a field")]
-    Cut,
+    Truncated,
     #[error("a length below -1")]
     NegativeLength,
     #[error("an array of {count} elements in {left} bytes")]
@@ -53,7 +52,7 @@ impl Budget {
     }
 }
 
-/// Checks the body of a request of `api`, which must be one that the broker answers in `version`.
+/// Validates a request body. The broker must support `api` in `version`.
 pub(crate) fn check(api: ApiKey, version: i16, body: &[u8]) -> Result<(), Malformed> {
     let Some(layout) = layout_of(api) else {
         return Err(Malformed::Undecodable(format!("{api:?} is not supported")));

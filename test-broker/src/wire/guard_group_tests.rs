@@ -1,4 +1,4 @@
-//! Requests about groups.
+//! Sample requests of the group APIs, for the guard's tests.
 
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -198,7 +198,8 @@ fn share(samples: &mut Vec<Sample>) {
     let forgotten = fetch::ForgottenTopic::default().with_partitions(vec![1, 2]);
     let plain = sample(1, request.clone()).body;
     let full = sample(1, request.with_forgotten_topics_data(vec![forgotten; 2])).body;
-    // two null ids and the epoch take 6 bytes, the limits 20; `plain` ends with no forgotten topics and no tags
+    // Two null ids and the epoch take 6 bytes, and the limits take 20. `plain` ends with two bytes for the empty
+    // forgotten topics and tags.
     let (ids, limits, rest) = (&full[..6], &full[6..26], &full[26..]);
     let topics = &plain[26..plain.len() - 2];
     for (version, flag) in [(1, &[][..]), (2, &[1])] {

@@ -30,7 +30,7 @@ fn name(value: &'static str) -> TopicName {
     TopicName(text(value))
 }
 
-/// An encoded request, and a decoder to hold the check against.
+/// An encoded request, and the decoder that the guard must protect.
 struct Sample {
     api: ApiKey,
     version: i16,
@@ -169,7 +169,7 @@ fn fetch(version: i16) -> FetchRequest {
 }
 
 #[test]
-fn the_walk_ends_where_the_request_ends() {
+fn validation_consumes_exactly_the_request_body() {
     for sample in samples() {
         let layout = layout_of(sample.api).expect("served");
         let mut reader = Reader::new(&sample.body);
@@ -186,12 +186,12 @@ fn the_walk_ends_where_the_request_ends() {
 }
 
 #[test]
-fn a_cut_request_is_refused_wherever_it_is_cut() {
+fn a_request_truncated_at_any_byte_is_rejected() {
     for sample in samples() {
         for cut in 0..sample.body.len() {
-            let refused = check(sample.api, sample.version, &sample.body[..cut]);
+            let rejected = check(sample.api, sample.version, &sample.body[..cut]);
             assert!(
-                refused.is_err(),
+                rejected.is_err(),
                 "{:?} v{} cut at {cut}",
                 sample.api,
                 sample.version
@@ -202,9 +202,9 @@ fn a_cut_request_is_refused_wherever_it_is_cut() {
 
 /// The decoder would abort the process if the check let a large count through.
 #[test]
-fn f017_what_passes_is_decoded_without_an_allocation_by_its_claims() {
+fn f017_mutated_requests_that_pass_validation_decode_without_huge_allocations() {
     let mut rng = Rng::with_seed(1);
-    let (mut passed, mut refused) = (0, 0);
+    let (mut passed, mut rejected) = (0, 0);
     for sample in samples() {
         for _ in 0..2000 {
             let mut body = sample.body.to_vec();
@@ -221,19 +221,19 @@ fn f017_what_passes_is_decoded_without_an_allocation_by_its_claims() {
                     passed += 1;
                     (sample.decode)(&mut Bytes::from(body), sample.version);
                 }
-                Err(_) => refused += 1,
+                Err(_) => rejected += 1,
             }
         }
     }
     assert!(
-        passed > 10_000 && refused > 10_000,
-        "{passed} passed, {refused} refused"
+        passed > 10_000 && rejected > 10_000,
+        "{passed} passed, {rejected} rejected"
     );
 }
 
 #[test]
-fn f017_declared_counts_and_lengths_are_refused() {
-    // Metadata v0: one array of topics
+fn f017_invalid_counts_and_lengths_are_rejected() {
+    // A Metadata v0 body is one array of topics.
     let count = |count: i32| check(ApiKey::Metadata, 0, &count.to_be_bytes());
     assert!(matches!(
         count(i32::MAX),
@@ -242,7 +242,7 @@ fn f017_declared_counts_and_lengths_are_refused() {
     assert_eq!(count(-2), Err(Malformed::NegativeLength));
     assert_eq!(count(-1), Ok(()));
     assert_eq!(count(0), Ok(()));
-    // Metadata v12, compact
+    // Metadata v12 uses a compact array length.
     let compact = check(ApiKey::Metadata, 12, &[0xff, 0xff, 0xff, 0xff, 0x0f]);
     assert!(matches!(compact, Err(Malformed::Count { left: 0, .. })));
     let endless = check(ApiKey::Metadata, 12, &[0xff; 5]);
@@ -252,8 +252,8 @@ fn f017_declared_counts_and_lengths_are_refused() {
 }
 
 #[test]
-fn f017_many_small_elements_are_refused_too() {
-    // DeleteTopics v4: names of one byte each, the shortest that a decoder makes a string of
+fn f017_too_many_array_elements_are_rejected() {
+    // This DeleteTopics v4 body has empty topic names, each encoded in one byte but decoded into a string.
     let mut body = vec![0x82, 0x89, 0x7a];
     body.resize(3 + 2_000_001, 1);
     assert_eq!(
@@ -263,7 +263,7 @@ fn f017_many_small_elements_are_refused_too() {
 }
 
 #[test]
-fn a_tagged_field_whose_size_lies_is_refused() {
+fn a_tagged_field_with_a_wrong_size_is_rejected() {
     let request = FetchRequest::default().with_cluster_id(Some(text("cluster")));
     let sample = sample(12, request);
     let mut body = sample.body.to_vec();
@@ -273,13 +273,13 @@ fn a_tagged_field_whose_size_lies_is_refused() {
         "size of the tag: a length byte and seven letters"
     );
     body[size] = 7;
-    let refused = check(sample.api, 12, &body);
-    assert_eq!(refused, Err(Malformed::TagSize { number: 0, size: 7 }));
+    let rejected = check(sample.api, 12, &body);
+    assert_eq!(rejected, Err(Malformed::TagSize { number: 0, size: 7 }));
 }
 
 #[test]
-fn f017_many_tagged_fields_are_refused_too() {
-    // ApiVersions v3: two empty names, then 2,000,000 tagged fields of no bytes, number 1 each
+fn f017_too_many_tagged_fields_are_rejected() {
+    // This ApiVersions v3 body has two empty names, then 2,000,000 empty tagged fields with tag 1.
     let mut body = vec![1, 1, 0x80, 0x89, 0x7a];
     body.resize(5 + 4_000_000, 1);
     for size in body[5..].iter_mut().skip(1).step_by(2) {

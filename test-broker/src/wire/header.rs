@@ -16,7 +16,7 @@ impl RequestHeader {
     /// Takes the fixed part of the header from the front of `frame`.
     pub(crate) fn take(frame: &mut Bytes) -> Result<Self, Malformed> {
         if frame.remaining() < 8 {
-            return Err(Malformed::Cut);
+            return Err(Malformed::Truncated);
         }
         Ok(Self {
             api_key: frame.get_i16(),

@@ -3,10 +3,10 @@ use std::io::IoSlice;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// Stored batches shorter than this are copied into the answer, longer ones are sent from where they are.
-const WORTH_A_SLICE: usize = 4096;
+/// Stored batches below this size are copied into the response; larger ones are sent without a copy.
+const MIN_ZERO_COPY_BYTES: usize = 4096;
 
-/// The bytes of an answer: encoded parts and slices of stored batches between them, written without being joined.
+/// The bytes of a response: encoded fields interleaved with slices of stored batches, written without being joined.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Payload {
     parts: VecDeque<Bytes>,
@@ -18,7 +18,7 @@ impl Payload {
         self.length
     }
 
-    /// All of it in one piece, for faults that touch single bytes.
+    /// Copies the payload into one buffer, for faults that change single bytes.
     pub(crate) fn join(&mut self) -> BytesMut {
         let mut joined = BytesMut::with_capacity(self.length);
         joined.put(self);
@@ -83,14 +83,14 @@ impl PayloadWriter {
         }
     }
 
-    /// Where fields are encoded to.
+    /// The buffer into which fields are encoded.
     pub(crate) fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
 
     /// Appends stored bytes.
     pub(crate) fn put_bytes(&mut self, bytes: &Bytes) {
-        if bytes.len() < WORTH_A_SLICE {
+        if bytes.len() < MIN_ZERO_COPY_BYTES {
             self.buffer.extend_from_slice(bytes);
         } else {
             self.flush();
@@ -107,7 +107,7 @@ impl PayloadWriter {
         }
     }
 
-    /// The whole frame.
+    /// Finishes the frame by prepending its length.
     pub(crate) fn into_frame(mut self) -> Payload {
         self.flush();
         let length = i32::try_from(self.length).unwrap_or(i32::MAX);
@@ -125,7 +125,7 @@ pub(crate) fn put_compact(buffer: &mut BytesMut, value: Option<&str>) {
     buffer.put_slice(value.unwrap_or_default().as_bytes());
 }
 
-/// Seven bits a byte, least significant first.
+/// Writes an unsigned varint: seven bits per byte, least significant first.
 pub(crate) fn put_varint(buffer: &mut BytesMut, value: usize) {
     let mut rest = value;
     while rest >= 0x80 {
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn a_frame_is_its_length_and_its_parts_in_order() {
-        let large = Bytes::from(vec![7; WORTH_A_SLICE]);
+        let large = Bytes::from(vec![7; MIN_ZERO_COPY_BYTES]);
         let mut writer = PayloadWriter::new();
         writer.buffer().put_u8(1);
         writer.put_bytes(&Bytes::from_static(&[2, 3]));
@@ -149,7 +149,7 @@ mod tests {
         writer.buffer().put_u8(9);
         let mut frame = writer.into_frame();
 
-        let mut expected = (WORTH_A_SLICE as i32 + 4).to_be_bytes().to_vec();
+        let mut expected = (MIN_ZERO_COPY_BYTES as i32 + 4).to_be_bytes().to_vec();
         expected.extend([1, 2, 3]);
         expected.extend(&large);
         expected.push(9);
@@ -157,7 +157,7 @@ mod tests {
         let mut slices = [IoSlice::new(&[]); 8];
         assert_eq!(frame.chunks_vectored(&mut slices), 4);
         assert_eq!(slices[2].as_ptr(), large.as_ptr(), "not copied");
-        // in steps that end within and between parts
+        // The steps end both within parts and at their boundaries.
         let mut read = Vec::new();
         while frame.has_remaining() {
             let step = frame.chunk().len().min(5);

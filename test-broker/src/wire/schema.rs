@@ -1,4 +1,4 @@
-//! The layouts of the requests that the broker answers, as far as it takes to check them without decoding them.
+//! The layouts of the supported requests, in enough detail to validate them without decoding.
 
 pub(super) mod share;
 
@@ -6,7 +6,7 @@ use kafka_protocol::messages::ApiKey;
 
 use super::guard::{Budget, Malformed};
 
-/// What a field looks like on the wire.
+/// The wire type of a field.
 pub(super) enum Shape {
     /// A number, flag or id of this many bytes.
     Fixed(usize),
@@ -109,7 +109,7 @@ impl Walk {
     }
 }
 
-/// Steps over the primitive types of the protocol; every length is held against what is there.
+/// Reads the protocol's primitive types, validating every length against the remaining bytes.
 pub(super) struct Reader<'a> {
     bytes: &'a [u8],
     at: usize,
@@ -126,7 +126,7 @@ impl<'a> Reader<'a> {
 
     fn take(&mut self, size: usize) -> Result<&'a [u8], Malformed> {
         let rest = self.bytes.get(self.at..).unwrap_or_default();
-        let taken = rest.get(..size).ok_or(Malformed::Cut)?;
+        let taken = rest.get(..size).ok_or(Malformed::Truncated)?;
         self.at += size;
         Ok(taken)
     }
@@ -136,10 +136,10 @@ impl<'a> Reader<'a> {
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Malformed> {
-        self.take(N)?.try_into().map_err(|_| Malformed::Cut)
+        self.take(N)?.try_into().map_err(|_| Malformed::Truncated)
     }
 
-    /// An unsigned varint of 32 bits; one that is longer or larger is refused, whatever a decoder would make of it.
+    /// Reads an unsigned 32-bit varint. A longer or larger one is rejected, however a decoder would treat it.
     fn varint(&mut self) -> Result<u32, Malformed> {
         let mut value = 0_u64;
         for group in 0..5 {
@@ -184,7 +184,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The declared count of an array: never more than there are bytes left, nor than the request may hold in all.
+    /// Reads an array's count, which must exceed neither the remaining bytes nor the request's element budget.
     fn count(&mut self, compact: bool, budget: &mut Budget) -> Result<usize, Malformed> {
         let count = self.length::<4>(compact)?.unwrap_or(0);
         let left = self.bytes.len() - self.at;
@@ -195,7 +195,8 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    /// Tagged fields. A known one must be as long as it says, since the decoder goes by its type and not by its size.
+    /// Reads tagged fields. A known field must match its declared size, because the decoder reads it by type and
+    /// ignores the size.
     pub(super) fn tags(
         &mut self,
         known: &'static [Tag],
@@ -257,7 +258,7 @@ const fn layout(flexible: i16, fields: &'static [Field]) -> Layout {
     }
 }
 
-/// The layout of the requests of `api`; `None` if the broker does not answer it.
+/// The request layout of `api`; `None` if the broker does not support it.
 pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
     Some(match api {
         ApiKey::ApiVersions => &API_VERSIONS,
@@ -289,16 +290,16 @@ pub(super) fn layout_of(api: ApiKey) -> Option<&'static Layout> {
     })
 }
 
-// mechanism
+// The only field is the mechanism name.
 static SASL_HANDSHAKE: Layout = layout(i16::MAX, &[field(Shape::Text)]);
 
-// what the mechanism says
+// The only field is the mechanism's message.
 static SASL_AUTHENTICATE: Layout = layout(2, &[field(Shape::Blob)]);
 
-// client software name and version
+// The fields are: client software name and version.
 static API_VERSIONS: Layout = layout(3, &[since(Shape::Text, 3), since(Shape::Text, 3)]);
 
-// topics {id, name}, allow auto creation, include operations of the cluster and of topics
+// The fields are: topics {id, name}, allow auto creation, include cluster operations, include topic operations.
 static METADATA: Layout = layout(
     9,
     &[
@@ -309,8 +310,8 @@ static METADATA: Layout = layout(
     ],
 );
 
-// topics {name, partitions, replication factor, assignments {partition, brokers}, configs {name, value}}, timeout,
-// validate only
+// The fields are: topics {name, partitions, replication factor, assignments {partition, brokers}, configs {name,
+// value}}, timeout, validate only.
 static CREATE_TOPICS: Layout = layout(
     5,
     &[
@@ -326,7 +327,7 @@ static CREATE_TOPICS: Layout = layout(
     ],
 );
 
-// topics {name, id}, names, timeout
+// The fields are: topics {name, id}, names, timeout.
 static DELETE_TOPICS: Layout = layout(
     4,
     &[
@@ -336,7 +337,7 @@ static DELETE_TOPICS: Layout = layout(
     ],
 );
 
-// transactional id, timeout, producer id and epoch
+// The fields are: transactional id, timeout, producer id and epoch.
 static INIT_PRODUCER_ID: Layout = layout(
     2,
     &[
@@ -347,7 +348,7 @@ static INIT_PRODUCER_ID: Layout = layout(
     ],
 );
 
-// transactional id, acks, timeout, topics {name, id, partitions {index, records}}
+// The fields are: transactional id, acks, timeout, topics {name, id, partitions {index, records}}.
 static PRODUCE: Layout = layout(
     9,
     &[
@@ -362,9 +363,9 @@ static PRODUCE: Layout = layout(
     ],
 );
 
-// replica, max wait, min and max bytes, isolation level, session id and epoch, topics {name, id, partitions {index,
-// leader epoch, offset, last fetched epoch, log start offset, max bytes}}, forgotten {name, id, partitions}, rack;
-// tagged: cluster id, replica state; per partition: directory id, high watermark
+// The fields are: replica, max wait, min and max bytes, isolation level, session id and epoch, topics {name, id,
+// partitions {index, leader epoch, offset, last fetched epoch, log start offset, max bytes}}, forgotten {name, id,
+// partitions}, rack; tagged: cluster id, replica state; per partition: directory id, high watermark.
 static FETCH: Layout = Layout {
     flexible: 12,
     fields: &[
@@ -425,7 +426,7 @@ static FETCH: Layout = Layout {
     ],
 };
 
-// replica, isolation level, topics {name, partitions {index, leader epoch, timestamp}}, timeout
+// The fields are: replica, isolation level, topics {name, partitions {index, leader epoch, timestamp}}, timeout.
 static LIST_OFFSETS: Layout = layout(
     6,
     &[
@@ -439,7 +440,7 @@ static LIST_OFFSETS: Layout = layout(
     ],
 );
 
-// replica, topics {name, partitions {index, current leader epoch, leader epoch}}
+// The fields are: replica, topics {name, partitions {index, current leader epoch, leader epoch}}.
 static OFFSET_FOR_LEADER_EPOCH: Layout = layout(
     4,
     &[
@@ -451,7 +452,7 @@ static OFFSET_FOR_LEADER_EPOCH: Layout = layout(
     ],
 );
 
-// key, type, keys
+// The fields are: key, type, keys.
 static FIND_COORDINATOR: Layout = layout(
     3,
     &[
@@ -461,7 +462,8 @@ static FIND_COORDINATOR: Layout = layout(
     ],
 );
 
-// group, generation, member, instance, retention, topics {name, partitions {index, offset, leader epoch, metadata}}
+// The fields are: group, generation, member, instance, retention, topics {name, partitions {index, offset, leader
+// epoch, metadata}}.
 static OFFSET_COMMIT: Layout = layout(
     8,
     &[
@@ -483,7 +485,8 @@ static OFFSET_COMMIT: Layout = layout(
     ],
 );
 
-// group, topics {name, partitions}, groups {group, member, epoch, topics {name, partitions}}, require stable
+// The fields are: group, topics {name, partitions}, groups {group, member, epoch, topics {name, partitions}}, require
+// stable.
 static OFFSET_FETCH: Layout = layout(
     6,
     &[
@@ -506,7 +509,8 @@ static OFFSET_FETCH: Layout = layout(
     ],
 );
 
-// group, session and rebalance timeout, member, instance, protocol type, protocols {name, metadata}, reason
+// The fields are: group, session and rebalance timeout, member, instance, protocol type, protocols {name, metadata},
+// reason.
 static JOIN_GROUP: Layout = layout(
     6,
     &[
@@ -521,7 +525,7 @@ static JOIN_GROUP: Layout = layout(
     ],
 );
 
-// group, generation, member, instance, protocol type and name, assignments {member, assignment}
+// The fields are: group, generation, member, instance, protocol type and name, assignments {member, assignment}.
 static SYNC_GROUP: Layout = layout(
     4,
     &[
@@ -535,7 +539,7 @@ static SYNC_GROUP: Layout = layout(
     ],
 );
 
-// group, generation, member, instance
+// The fields are: group, generation, member, instance.
 static HEARTBEAT: Layout = layout(
     4,
     &[
@@ -546,7 +550,7 @@ static HEARTBEAT: Layout = layout(
     ],
 );
 
-// group, member, members {id, instance, reason}
+// The fields are: group, member, members {id, instance, reason}.
 static LEAVE_GROUP: Layout = layout(
     4,
     &[
@@ -563,7 +567,7 @@ static LEAVE_GROUP: Layout = layout(
     ],
 );
 
-// states, types
+// The fields are: states, types.
 static LIST_GROUPS: Layout = layout(
     3,
     &[
@@ -572,11 +576,12 @@ static LIST_GROUPS: Layout = layout(
     ],
 );
 
-// groups, include operations
+// The fields are: groups, include operations.
 static DESCRIBE_GROUPS: Layout =
     layout(5, &[field(Shape::ArrayOf(&Shape::Text)), since(BOOLEAN, 3)]);
 
-// group, member, epoch, instance, rack, rebalance timeout, topics, regex, assignor, owned {topic id, partitions}
+// The fields are: group, member, epoch, instance, rack, rebalance timeout, topics, regex, assignor, owned {topic id,
+// partitions}.
 static CONSUMER_GROUP_HEARTBEAT: Layout = layout(
     0,
     &[
@@ -593,6 +598,6 @@ static CONSUMER_GROUP_HEARTBEAT: Layout = layout(
     ],
 );
 
-// groups, include operations
+// The fields are: groups, include operations.
 static CONSUMER_GROUP_DESCRIBE: Layout =
     layout(0, &[field(Shape::ArrayOf(&Shape::Text)), field(BOOLEAN)]);

@@ -22,12 +22,12 @@ fn offered(response: &ApiVersionsResponse) -> Vec<(i16, i16, i16)> {
         .collect()
 }
 
-async fn ask(builder: Builder, version: i16) -> ApiVersionsResponse {
+async fn query(builder: Builder, version: i16) -> ApiVersionsResponse {
     let broker = builder.start_in_memory().expect("started");
     client(&broker, 1).call(&request(version), version).await
 }
 
-/// As Apache Kafka 4.4.0 answers, where the protocol crate knows the version; without what this broker does not do.
+/// The versions that Apache Kafka 4.4.0 advertises, limited to those that this broker can decode and serve.
 const OFFERED: [(i16, i16, i16); 25] = [
     (0, 0, 13),
     (1, 4, 18),
@@ -57,9 +57,9 @@ const OFFERED: [(i16, i16, i16); 25] = [
 ];
 
 #[tokio::test]
-async fn every_version_tells_the_same() {
+async fn every_version_advertises_the_same_apis() {
     for version in 0..=4 {
-        let response = ask(TestBroker::builder(), version).await;
+        let response = query(TestBroker::builder(), version).await;
         assert_eq!(
             (response.error_code, offered(&response)),
             (0, OFFERED.to_vec())
@@ -67,9 +67,9 @@ async fn every_version_tells_the_same() {
     }
 }
 
-/// KIP-511: in the layout of version 0, with the versions that would have been right.
+/// KIP-511 requires the v0 format and the list of supported ApiVersions versions.
 #[tokio::test]
-async fn f044_an_unknown_version_is_answered_in_the_layout_of_version_0() {
+async fn f044_an_unsupported_version_gets_a_version_0_response() {
     let broker = TestBroker::builder().api_versions(ApiKey::ApiVersions, 0..=2);
     let broker = broker.start_in_memory().expect("started");
     let mut client = client(&broker, 1);
@@ -77,7 +77,7 @@ async fn f044_an_unknown_version_is_answered_in_the_layout_of_version_0() {
         client
             .send_raw(&frame(&request(version), version, 77))
             .await;
-        let mut body = client.receive_frame().await.expect("an answer");
+        let mut body = client.receive_frame().await.expect("a response");
         let header = ResponseHeader::decode(&mut body, 0).expect("a header");
         assert_eq!(header.correlation_id, 77);
         let response = ApiVersionsResponse::decode(&mut body, 0).expect("version 0");
@@ -87,22 +87,22 @@ async fn f044_an_unknown_version_is_answered_in_the_layout_of_version_0() {
         );
         assert_eq!((offered(&response), body.len()), (vec![(18, 0, 2)], 0));
     }
-    // the connection is still good
+    // The connection remains usable.
     let response = client.call(&request(2), 2).await;
     assert_eq!(response.error_code, 0);
-    let asked: Vec<_> = broker.requests().iter().map(|r| r.api_version).collect();
-    assert_eq!(asked, [3, 4, 2]);
+    let requested: Vec<_> = broker.requests().iter().map(|r| r.api_version).collect();
+    assert_eq!(requested, [3, 4, 2]);
 }
 
 #[tokio::test]
-async fn a_version_that_nobody_knows_is_answered_too() {
+async fn a_future_version_gets_a_version_0_response() {
     let broker = TestBroker::builder().start_in_memory().expect("started");
     let mut client = client(&broker, 1);
-    // version 99: what follows the correlation id cannot be understood and need not be
+    // The broker cannot parse version 99 beyond the correlation id, and does not need to.
     client
         .send_raw(&[0, 0, 0, 9, 0, 18, 0, 99, 0, 0, 0, 5, 0xff])
         .await;
-    let mut body = client.receive_frame().await.expect("an answer");
+    let mut body = client.receive_frame().await.expect("a response");
     assert_eq!(
         ResponseHeader::decode(&mut body, 0)
             .expect("a header")
@@ -120,13 +120,13 @@ async fn f044_versions_can_be_capped_and_apis_left_out() {
         .api_versions(ApiKey::Produce, 5..=8)
         .without_api(ApiKey::InitProducerId)
         .api_versions(ApiKey::DeleteTopics, 40..=50);
-    let response = ask(old.clone(), 3).await;
-    let told = offered(&response);
-    assert_eq!(told[..2], [(0, 5, 8), (1, 4, 11)]);
-    assert_eq!(told.len(), OFFERED.len() - 2);
-    assert!(told.iter().all(|(key, _, _)| ![20, 22].contains(key)));
+    let response = query(old.clone(), 3).await;
+    let reported = offered(&response);
+    assert_eq!(reported[..2], [(0, 5, 8), (1, 4, 11)]);
+    assert_eq!(reported.len(), OFFERED.len() - 2);
+    assert!(reported.iter().all(|(key, _, _)| ![20, 22].contains(key)));
 
-    // what is not offered closes the connection
+    // A request in a version that is not advertised closes the connection.
     let broker = old.api_versions(ApiKey::Metadata, 0..=7);
     let broker = broker.start_in_memory().expect("started");
     let mut client = client(&broker, 1);
@@ -135,7 +135,7 @@ async fn f044_versions_can_be_capped_and_apis_left_out() {
 }
 
 #[tokio::test]
-async fn a_client_that_calls_itself_something_odd_is_refused() {
+async fn an_invalid_client_software_name_is_rejected() {
     for (name, error) in [
         ("good-name.1", 0),
         ("-bad", 42),

@@ -61,13 +61,13 @@ impl Member {
             .with_protocols(vec![protocol])
     }
 
-    /// Sends a JoinGroup with the id that the broker gives, and does not wait for the answer.
+    /// Obtains a member id if necessary, then sends a JoinGroup without waiting for the response.
     async fn begin_join(&mut self) {
         if self.id.is_empty() && self.instance.is_none() {
             let request = self.join_request();
-            let told = self.client.call(&request, JOIN).await;
-            assert_eq!(told.error_code, ResponseError::MemberIdRequired.code());
-            self.id = told.member_id;
+            let response = self.client.call(&request, JOIN).await;
+            assert_eq!(response.error_code, ResponseError::MemberIdRequired.code());
+            self.id = response.member_id;
         }
         let request = self.join_request();
         self.client.send(&request, JOIN).await;
@@ -75,7 +75,7 @@ impl Member {
 
     async fn joined(&mut self) -> JoinGroupResponse {
         let joined = self.client.receive::<JoinGroupRequest>(JOIN).await;
-        let joined = joined.expect("an answer");
+        let joined = joined.expect("a response");
         if joined.error_code == 0 {
             self.id = joined.member_id.clone();
             self.generation = joined.generation_id;
@@ -102,7 +102,7 @@ impl Member {
 
     async fn synced(&mut self) -> SyncGroupResponse {
         let synced = self.client.receive::<SyncGroupRequest>(SYNC).await;
-        synced.expect("an answer")
+        synced.expect("a response")
     }
 
     async fn heartbeat(&mut self) -> Option<ResponseError> {
@@ -111,12 +111,12 @@ impl Member {
             .with_generation_id(self.generation)
             .with_member_id(self.id.clone())
             .with_group_instance_id(self.instance.clone());
-        let answer = self.client.call(&request, 4).await;
-        ResponseError::try_from_code(answer.error_code)
+        let response = self.client.call(&request, 4).await;
+        ResponseError::try_from_code(response.error_code)
     }
 }
 
-/// An assignment of one partition, as consumers write it.
+/// An assignment of one partition, in the consumer protocol's format.
 fn assignment(partition: i32) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);
@@ -159,7 +159,7 @@ async fn two_members(broker: &TestBroker, instances: [Option<&str>; 2]) -> [Memb
 }
 
 #[tokio::test(start_paused = true)]
-async fn b140_members_join_sync_and_are_seen_from_outside() {
+async fn b140_members_join_sync_and_appear_in_the_group_description() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
     let group = state(&broker);
@@ -183,7 +183,7 @@ async fn b140_members_join_sync_and_are_seen_from_outside() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b146_a_member_that_is_silent_is_out_after_its_session() {
+async fn b146_a_member_without_heartbeats_is_removed_after_the_session_timeout() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
     let begin = Instant::now();
@@ -199,20 +199,20 @@ async fn b146_a_member_that_is_silent_is_out_after_its_session() {
     assert_eq!(b.heartbeat().await, Some(ResponseError::UnknownMemberId));
     a.begin_join().await;
     assert_eq!(a.joined().await.generation_id, 3);
-    // the leader never assigns: it is out when the rebalance timeout ends
+    // The leader never sends its SyncGroup, so it is removed when its session expires.
     let gone = broker.wait_for_group(GROUP, |g| g.members.is_empty()).await;
     assert_eq!(gone.state, GroupState::Empty);
     assert!(begin.elapsed() >= Duration::from_secs(12 + 10));
 }
 
 #[tokio::test(start_paused = true)]
-async fn b141_a_rebalance_waits_for_all_up_to_the_rebalance_timeout() {
+async fn b141_an_unchanged_follower_rejoins_without_a_rebalance() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
     let begin = Instant::now();
     b.begin_join().await;
-    // b keeps waiting on its connection; a's heartbeats keep it in the group, and it does not join
-    let answered = async {
+    // Member b awaits its response, while member a sends heartbeats but does not rejoin.
+    let rejoined = async {
         let joined = b.joined().await;
         (joined.generation_id, begin.elapsed().as_secs())
     };
@@ -223,10 +223,10 @@ async fn b141_a_rebalance_waits_for_all_up_to_the_rebalance_timeout() {
         }
     };
     let (generation, after) = tokio::select! {
-        answered = answered => answered,
-        () = heartbeats => unreachable!("they do not end"),
+        rejoined = rejoined => rejoined,
+        () = heartbeats => unreachable!("the heartbeat loop never ends"),
     };
-    // a follower that joins with what it had is told the same again
+    // A follower that rejoins with unchanged metadata gets the current generation at once.
     assert_eq!((generation, after), (2, 0));
     broker.expel_member(GROUP, a.id.as_str());
     b.begin_join().await;
@@ -234,14 +234,17 @@ async fn b141_a_rebalance_waits_for_all_up_to_the_rebalance_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b152_a_static_member_is_back_without_a_rebalance_and_fences_the_old_one() {
+async fn b152_a_static_member_rejoins_without_a_rebalance_and_fences_the_old_one() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [Some("a"), Some("b")]).await;
     let mut again = Member::new(&broker, Some("a"));
     again.begin_join().await;
     let joined = again.joined().await;
     assert_eq!((joined.error_code, joined.generation_id), (0, 2));
-    assert!(joined.skip_assignment, "it leads, and is not to assign");
+    assert!(
+        joined.skip_assignment,
+        "the returning leader skips the assignment"
+    );
     again.begin_sync(&[]).await;
     assert_eq!(again.synced().await.assignment, assignment(1));
     assert_eq!(a.heartbeat().await, Some(ResponseError::FencedInstanceId));
@@ -249,7 +252,7 @@ async fn b152_a_static_member_is_back_without_a_rebalance_and_fences_the_old_one
 }
 
 #[tokio::test(start_paused = true)]
-async fn b154_who_waits_is_sent_away_when_the_coordinator_moves() {
+async fn b154_a_pending_join_fails_when_the_coordinator_moves() {
     let broker = TestBroker::builder().nodes(2).topic("orders", 4);
     let broker = broker.start_in_memory().expect("a broker");
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
@@ -259,15 +262,19 @@ async fn b154_who_waits_is_sent_away_when_the_coordinator_moves() {
         .await;
     let other = 3 - broker.coordinator(GROUP).expect("a live node");
     broker.move_coordinator(GROUP, other).expect("a live node");
-    let not_here = ResponseError::NotCoordinator.code();
-    assert_eq!(a.joined().await.error_code, not_here);
+    let not_coordinator = ResponseError::NotCoordinator.code();
+    assert_eq!(a.joined().await.error_code, not_coordinator);
     assert_eq!(b.heartbeat().await, Some(ResponseError::NotCoordinator));
     b.client = client(&broker, other);
-    assert_eq!(b.heartbeat().await, None, "the group is as it was logged");
+    assert_eq!(
+        b.heartbeat().await,
+        None,
+        "the new coordinator loads the persisted group"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_error_can_be_forced_and_the_request_applied_all_the_same() {
+async fn group_errors_can_be_injected_before_or_after_the_request_is_applied() {
     let broker = broker();
     let [mut a, _b] = two_members(&broker, [None, None]).await;
     broker.inject(
@@ -308,12 +315,12 @@ async fn the_first_rebalance_waits_for_more_members() {
     assert_eq!(
         begin.elapsed().as_secs(),
         6,
-        "it is put off once more for the second"
+        "the second member extends the delay once"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_assignment_is_seen_until_the_next_one() {
+async fn describe_groups_shows_the_previous_assignment_during_a_rebalance() {
     let broker = broker();
     let [mut a, mut b] = two_members(&broker, [None, None]).await;
     let described = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(GROUP))]);
@@ -321,8 +328,8 @@ async fn an_assignment_is_seen_until_the_next_one() {
     broker
         .wait_for_group(GROUP, |g| g.state == GroupState::PreparingRebalance)
         .await;
-    let answer = b.client.call(&described, 6).await;
-    let members: Vec<(&[u8], &[u8])> = answer.groups[0]
+    let response = b.client.call(&described, 6).await;
+    let members: Vec<(&[u8], &[u8])> = response.groups[0]
         .members
         .iter()
         .map(|m| (&*m.member_metadata, &*m.member_assignment))
@@ -332,29 +339,29 @@ async fn an_assignment_is_seen_until_the_next_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_joins_elsewhere_is_told_no_member_id() {
+async fn a_join_at_the_wrong_coordinator_returns_no_member_id() {
     let broker = TestBroker::builder().nodes(2).topic("orders", 4);
     let broker = broker.start_in_memory().expect("a broker");
     let mut member = Member::new(&broker, None);
     member.client = client(&broker, 3 - broker.coordinator(GROUP).expect("a live node"));
     member.id = text("a");
     let request = member.join_request();
-    let answer = member.client.call(&request, JOIN).await;
-    assert_eq!(answer.error_code, ResponseError::NotCoordinator.code());
-    assert_eq!(answer.member_id.as_str(), "");
-    // what is wrong with the request itself is told with its own id
+    let response = member.client.call(&request, JOIN).await;
+    assert_eq!(response.error_code, ResponseError::NotCoordinator.code());
+    assert_eq!(response.member_id.as_str(), "");
+    // A validation error echoes the request's member id.
     let request = request.with_session_timeout_ms(1);
-    let answer = member.client.call(&request, JOIN).await;
+    let response = member.client.call(&request, JOIN).await;
     assert_eq!(
-        answer.error_code,
+        response.error_code,
         ResponseError::InvalidSessionTimeout.code()
     );
-    assert_eq!(answer.member_id.as_str(), "a");
+    assert_eq!(response.member_id.as_str(), "a");
 }
 
-/// A coordinator that reads its groups lets nobody's session run out, whoever looks meanwhile.
+/// No session expires while the coordinator is loading, even if the group is inspected meanwhile.
 #[tokio::test(start_paused = true)]
-async fn b154_sessions_stand_still_while_a_coordinator_loads() {
+async fn b154_sessions_do_not_expire_while_the_coordinator_loads() {
     let broker = broker();
     let [mut a, _b] = two_members(&broker, [None, None]).await;
     broker.set_coordinator_loading(GROUP, true);

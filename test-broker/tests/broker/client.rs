@@ -1,4 +1,4 @@
-//! A client of one connection, and requests in few words.
+//! A single-connection test client, and helpers that build requests.
 
 use std::io;
 
@@ -14,7 +14,7 @@ use test_broker::TestBroker;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use uuid::Uuid;
 
-/// The version of Fetch that tests use if they do not say.
+/// The default Fetch version in these tests.
 pub(crate) const FETCH: i16 = 17;
 
 pub(crate) fn topic_name(name: &str) -> TopicName {
@@ -30,7 +30,7 @@ pub(crate) struct Client<S = DuplexStream> {
     correlation_id: i32,
 }
 
-/// A connection to a node in memory.
+/// Opens an in-memory connection to a node.
 pub(crate) fn client(broker: &TestBroker, node: i32) -> Client {
     Client::new(broker.connect(node).expect("the node is up"))
 }
@@ -43,10 +43,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         }
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(crate) async fn call<R: Request>(&mut self, request: &R, version: i16) -> R::Response {
         self.send(request, version).await;
-        self.receive::<R>(version).await.expect("an answer")
+        self.receive::<R>(version).await.expect("a response")
     }
 
     pub(crate) async fn send<R: Request>(&mut self, request: &R, version: i16) {
@@ -59,7 +59,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         self.stream.write_all(bytes).await.expect("written");
     }
 
-    /// The answer to the last request; an error if the connection was closed.
+    /// Receives the response to the last request; an error if the connection was closed.
     pub(crate) async fn receive<R: Request>(&mut self, version: i16) -> io::Result<R::Response> {
         let mut body = self.receive_frame().await?;
         let header = R::Response::header_version(version);
@@ -77,7 +77,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         Ok(body.into())
     }
 
-    /// All bytes up to the end of the connection.
+    /// Reads until the broker closes the connection.
     pub(crate) async fn receive_to_end(&mut self) -> Vec<u8> {
         let mut bytes = Vec::new();
         self.stream.read_to_end(&mut bytes).await.expect("an end");
@@ -88,7 +88,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
         self.call(&fetch.request(FETCH), FETCH).await
     }
 
-    /// The answer for the only partition.
+    /// Fetches and returns the response's only partition.
     pub(crate) async fn fetch_one(&mut self, fetch: &Fetch) -> PartitionData {
         let response = self.fetch(fetch).await;
         let mut all = named(&response);
@@ -97,7 +97,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Client<S> {
     }
 }
 
-/// A whole frame with a request in it.
+/// Encodes a request as a complete frame.
 pub(crate) fn frame<R: Request>(request: &R, version: i16, correlation_id: i32) -> Bytes {
     let mut body = BytesMut::new();
     RequestHeader::default()
@@ -114,7 +114,7 @@ pub(crate) fn frame<R: Request>(request: &R, version: i16, correlation_id: i32) 
     frame.freeze()
 }
 
-/// A Fetch request: 1 MiB per partition, 10 MiB in all, no wait, no session, unless it is told otherwise.
+/// Builds a Fetch request. The defaults are 1 MiB per partition, 10 MiB in total, no wait and no session.
 #[derive(Clone)]
 pub(crate) struct Fetch {
     partitions: Vec<(Name, FetchPartition)>,
@@ -122,7 +122,7 @@ pub(crate) struct Fetch {
     request: FetchRequest,
 }
 
-/// A topic as requests name it, by version.
+/// A topic's name and id; the request version decides which is sent.
 #[derive(Clone)]
 struct Name(String, Uuid);
 
@@ -141,7 +141,7 @@ impl Fetch {
         }
     }
 
-    /// One partition, from an offset.
+    /// A request for one partition at an offset.
     pub(crate) fn at(broker: &TestBroker, topic: &str, partition: i32, offset: i64) -> Self {
         Self::new().and(broker, topic, partition, offset)
     }
@@ -152,17 +152,18 @@ impl Fetch {
     }
 
     pub(crate) fn and_id(mut self, topic: &str, id: Uuid, partition: i32, offset: i64) -> Self {
-        let asked = FetchPartition::default()
+        let requested = FetchPartition::default()
             .with_partition(partition)
             .with_fetch_offset(offset)
             .with_current_leader_epoch(-1)
             .with_log_start_offset(-1)
             .with_partition_max_bytes(1 << 20);
-        self.partitions.push((Name(topic.to_owned(), id), asked));
+        self.partitions
+            .push((Name(topic.to_owned(), id), requested));
         self
     }
 
-    /// Changes the last partition.
+    /// Changes the most recently added partition.
     pub(crate) fn with(mut self, change: impl FnOnce(&mut FetchPartition)) -> Self {
         change(&mut self.partitions.last_mut().expect("a partition").1);
         self
@@ -236,24 +237,24 @@ impl Fetch {
     }
 }
 
-/// All partitions of an answer, in order.
+/// All partitions of a response, in order.
 pub(crate) fn named(response: &FetchResponse) -> Vec<PartitionData> {
     let topics = response.responses.iter();
     topics.flat_map(|topic| topic.partitions.clone()).collect()
 }
 
-/// Partition numbers of an answer, in order.
+/// The partition indexes of a response, in order.
 pub(crate) fn numbers(response: &FetchResponse) -> Vec<i32> {
     named(response).iter().map(|p| p.partition_index).collect()
 }
 
-/// Base and last offsets of the whole batches of an answer.
+/// The base and last offset of each whole batch in a partition's response.
 pub(crate) fn batches(partition: &PartitionData) -> Vec<(i64, i64)> {
     let records = partition.records.clone().unwrap_or_default();
     let entries = record_batch::entries(&records);
     entries
         .map(|entry| {
-            let header = *entry.expect("a sound batch").header();
+            let header = *entry.expect("a valid batch").header();
             (header.base_offset(), header.last_offset())
         })
         .collect()

@@ -1,4 +1,4 @@
-//! FindCoordinator, OffsetCommit and OffsetFetch of a consumer that takes no part in a group.
+//! FindCoordinator, OffsetCommit and OffsetFetch for a consumer with manual assignment.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::{
@@ -35,20 +35,20 @@ fn commit(topic: &str, offsets: &[(i32, i64)]) -> OffsetCommitRequest {
 /// The error codes of a commit to the group's coordinator, partition by partition.
 async fn codes(broker: &TestBroker, request: &OffsetCommitRequest, version: i16) -> Vec<i16> {
     let node = broker.coordinator(GROUP).expect("a live node");
-    let answer = client(broker, node).call(request, version).await;
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+    let response = client(broker, node).call(request, version).await;
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|partition| partition.error_code).collect()
 }
 
 #[tokio::test]
-async fn what_is_committed_is_read_back_in_every_version() {
+async fn committed_offsets_are_read_back_in_every_version() {
     let broker = TestBroker::builder().topic("orders", 3).start_in_memory();
     let broker = broker.expect("a broker");
     let mut client = client(&broker, 1);
     for version in 2..=9 {
         let request = commit("orders", &[(0, i64::from(version)), (1, 7)]);
-        let answer = client.call(&request, version).await;
-        assert_eq!(answer.topics[0].partitions[1].error_code, 0);
+        let response = client.call(&request, version).await;
+        assert_eq!(response.topics[0].partitions[1].error_code, 0);
         let stored = broker.committed(GROUP, "orders", 0).expect("committed");
         assert_eq!(
             (stored.offset, stored.metadata.as_str()),
@@ -74,10 +74,10 @@ async fn what_is_committed_is_read_back_in_every_version() {
                     ])),
             ]),
         };
-        let answer = client.call(&request, version).await;
-        let single = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = client.call(&request, version).await;
+        let single = response.topics.iter().flat_map(|topic| &topic.partitions);
         let mut offsets: Vec<i64> = single.map(|p| p.committed_offset).collect();
-        for group in &answer.groups {
+        for group in &response.groups {
             let several = group.topics.iter().flat_map(|topic| &topic.partitions);
             offsets.extend(several.map(|p| p.committed_offset));
         }
@@ -90,14 +90,14 @@ async fn what_is_committed_is_read_back_in_every_version() {
 }
 
 #[tokio::test]
-async fn errors_stand_at_the_partition_that_they_concern() {
+async fn commit_errors_are_reported_per_partition() {
     let broker = TestBroker::builder().topic("orders", 2).start_in_memory();
     let broker = broker.expect("a broker");
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     let request = commit("orders", &[(0, 1), (2, 1)]);
     assert_eq!(codes(&broker, &request, 8).await, [0, unknown]);
     let mut member = commit("orders", &[(0, 1)]).with_generation_id_or_member_epoch(3);
-    member.group_id = GroupId(text("of-nobody"));
+    member.group_id = GroupId(text("unknown-group"));
     let illegal = ResponseError::IllegalGeneration.code();
     assert_eq!(codes(&broker, &member, 8).await, [illegal]);
     let not_found = ResponseError::GroupIdNotFound.code();
@@ -118,7 +118,7 @@ async fn errors_stand_at_the_partition_that_they_concern() {
 }
 
 #[tokio::test]
-async fn b154_a_group_s_coordinator_moves_and_loads() {
+async fn b154_commits_follow_a_coordinator_that_moves_loads_or_dies() {
     let broker = TestBroker::builder().nodes(3).topic("orders", 1);
     let broker = broker.start_in_memory().expect("a broker");
     let find = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(GROUP)]);
@@ -129,10 +129,10 @@ async fn b154_a_group_s_coordinator_moves_and_loads() {
 
     let request = commit("orders", &[(0, 1)]);
     broker.move_coordinator(GROUP, other).expect("a live node");
-    let answer = client(&broker, first).call(&request, 8).await;
+    let response = client(&broker, first).call(&request, 8).await;
     let code = |error: ResponseError| error.code();
     assert_eq!(
-        answer.topics[0].partitions[0].error_code,
+        response.topics[0].partitions[0].error_code,
         code(ResponseError::NotCoordinator)
     );
     broker.set_coordinator_loading(GROUP, true);
@@ -148,7 +148,7 @@ async fn b154_a_group_s_coordinator_moves_and_loads() {
 }
 
 #[tokio::test]
-async fn f012_a_deleted_topic_takes_its_committed_offsets_along() {
+async fn f012_deleting_a_topic_deletes_its_committed_offsets() {
     let broker = TestBroker::builder().topic("orders", 1).start_in_memory();
     let broker = broker.expect("a broker");
     broker
@@ -159,7 +159,7 @@ async fn f012_a_deleted_topic_takes_its_committed_offsets_along() {
 }
 
 #[tokio::test]
-async fn b154_a_group_that_moves_is_read_where_it_goes() {
+async fn b154_moving_a_coordinator_ends_its_loading_state() {
     let broker = TestBroker::builder().nodes(2).topic("orders", 1);
     let broker = broker.start_in_memory().expect("a broker");
     broker.set_coordinator_loading(GROUP, true);

@@ -1,4 +1,4 @@
-//! Groups whose members the broker assigns (KIP-848).
+//! KIP-848 groups, in which the broker computes the assignment.
 
 use std::time::Duration;
 
@@ -62,20 +62,20 @@ impl Member {
             .with_topic_partitions(Some(Vec::new()))
     }
 
-    /// Sends a request and does what the answer says.
+    /// Sends a heartbeat and adopts the epoch and assignment of its response.
     async fn call(&mut self, request: &ConsumerGroupHeartbeatRequest) -> Option<ResponseError> {
-        let answer = self.ask(request).await;
-        if answer.error_code == 0 {
-            self.epoch = answer.member_epoch;
-            if let Some(assignment) = answer.assignment {
+        let response = self.send(request).await;
+        if response.error_code == 0 {
+            self.epoch = response.member_epoch;
+            if let Some(assignment) = response.assignment {
                 let topics = assignment.topic_partitions.into_iter();
                 self.owned = topics.flat_map(|topic| topic.partitions).collect();
             }
         }
-        ResponseError::try_from_code(answer.error_code)
+        ResponseError::try_from_code(response.error_code)
     }
 
-    async fn ask(
+    async fn send(
         &mut self,
         request: &ConsumerGroupHeartbeatRequest,
     ) -> ConsumerGroupHeartbeatResponse {
@@ -88,12 +88,12 @@ impl Member {
         self.call(&request).await
     }
 
-    async fn beat(&mut self) -> Option<ResponseError> {
+    async fn heartbeat(&mut self) -> Option<ResponseError> {
         let request = self.request();
         self.call(&request).await
     }
 
-    /// Says what it owns, as after a revocation.
+    /// Reports the owned partitions, which acknowledges a revocation.
     async fn acknowledge(&mut self) -> Option<ResponseError> {
         let owned = TopicPartitions::default()
             .with_topic_id(self.topic_id)
@@ -114,35 +114,47 @@ impl Member {
             .with_member_id(self.id.clone())
             .with_generation_id_or_member_epoch(epoch)
             .with_topics(vec![topic]);
-        let answer = self.client.call(&request, 9).await;
-        answer.topics[0].partitions[0].error_code
+        let response = self.client.call(&request, 9).await;
+        response.topics[0].partitions[0].error_code
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn b169_a_partition_goes_to_its_new_owner_once_the_old_one_has_given_it_up() {
+async fn b169_a_partition_is_reassigned_only_after_its_revocation() {
     let broker = broker();
     let (mut a, mut b) = (
         Member::new(&broker, "a", None),
         Member::new(&broker, "b", None),
     );
     assert_eq!(a.join().await, None);
-    assert_eq!((a.epoch, a.owned.len()), (2, 4), "a group begins with 1");
+    assert_eq!(
+        (a.epoch, a.owned.len()),
+        (2, 4),
+        "the group epoch starts at 1"
+    );
     assert_eq!(b.join().await, None);
-    assert_eq!((b.epoch, b.owned.len()), (3, 0), "all is still a's");
+    assert_eq!(
+        (b.epoch, b.owned.len()),
+        (3, 0),
+        "a still owns all partitions"
+    );
     let group = broker.group(GROUP).expect("a group");
     assert_eq!(
         (group.protocol, group.state),
         (GroupProtocol::Consumer, GroupState::Reconciling)
     );
 
-    assert_eq!(a.beat().await, None);
-    assert_eq!((a.epoch, a.owned.len()), (2, 2), "two are to be given up");
-    b.beat().await;
+    assert_eq!(a.heartbeat().await, None);
+    assert_eq!(
+        (a.epoch, a.owned.len()),
+        (2, 2),
+        "a must revoke two partitions"
+    );
+    b.heartbeat().await;
     assert_eq!(b.owned.len(), 0);
     assert_eq!(a.acknowledge().await, None);
     assert_eq!(a.epoch, 3);
-    b.beat().await;
+    b.heartbeat().await;
     assert_eq!((b.epoch, b.owned.len()), (3, 2));
     let group = broker.group(GROUP).expect("a group");
     assert_eq!((group.state, group.generation), (GroupState::Stable, 3));
@@ -153,7 +165,7 @@ async fn b169_a_partition_goes_to_its_new_owner_once_the_old_one_has_given_it_up
 
     let leave = b.request().with_member_epoch(-1);
     assert_eq!(b.call(&leave).await, None);
-    a.beat().await;
+    a.heartbeat().await;
     assert_eq!((a.epoch, a.owned.len()), (4, 4));
     let describe =
         ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(GROUP))]);
@@ -171,33 +183,33 @@ async fn members_are_fenced_by_epoch_session_and_rebalance_timeout() {
     let ahead = a.request().with_member_epoch(9);
     assert_eq!(a.call(&ahead).await, Some(ResponseError::FencedMemberEpoch));
     let mut b = Member::new(&broker, "b", None);
-    let stranger = b.request().with_member_epoch(1);
+    let non_member = b.request().with_member_epoch(1);
     assert_eq!(
-        b.call(&stranger).await,
+        b.call(&non_member).await,
         Some(ResponseError::UnknownMemberId)
     );
 
-    // a is asked to give partitions up, keeps its session, and never says that it did
+    // Member a must revoke partitions but never acknowledges that, so its rebalance timeout expires.
     b.join().await;
-    a.beat().await;
+    a.heartbeat().await;
     for _ in 0..5 {
         tokio::time::sleep(Duration::from_secs(5)).await;
-        b.beat().await;
+        b.heartbeat().await;
     }
-    assert_eq!(a.beat().await, Some(ResponseError::UnknownMemberId));
+    assert_eq!(a.heartbeat().await, Some(ResponseError::UnknownMemberId));
     assert_eq!(b.owned.len(), 4);
-    // and b says nothing for a whole session
+    // Member b sends no heartbeat for a whole session timeout.
     tokio::time::sleep(Duration::from_secs(46)).await;
     assert_eq!(
         broker.group(GROUP).map(|group| group.state),
         Some(GroupState::Empty)
     );
-    assert_eq!(b.beat().await, Some(ResponseError::UnknownMemberId));
+    assert_eq!(b.heartbeat().await, Some(ResponseError::UnknownMemberId));
     assert_eq!(b.join().await, None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn b167_a_commit_from_an_older_epoch_is_stale_unless_the_partition_was_its_own() {
+async fn b167_a_commit_from_an_older_epoch_is_stale_unless_the_partition_was_owned_then() {
     let broker = broker();
     let (mut a, mut b) = (
         Member::new(&broker, "a", None),
@@ -205,23 +217,27 @@ async fn b167_a_commit_from_an_older_epoch_is_stale_unless_the_partition_was_its
     );
     a.join().await;
     b.join().await;
-    a.beat().await;
+    a.heartbeat().await;
     a.acknowledge().await;
-    b.beat().await;
+    b.heartbeat().await;
     let stale = ResponseError::StaleMemberEpoch.code();
-    let (kept, given_up) = (a.owned[0], b.owned[0]);
+    let (kept, revoked) = (a.owned[0], b.owned[0]);
     assert_eq!(a.commit(kept, 3).await, 0);
-    assert_eq!(a.commit(kept, 2).await, 0, "it has had it since epoch 2");
-    assert_eq!(a.commit(given_up, 2).await, stale);
+    assert_eq!(
+        a.commit(kept, 2).await,
+        0,
+        "a has owned the partition since epoch 2"
+    );
+    assert_eq!(a.commit(revoked, 2).await, stale);
     assert_eq!(a.commit(kept, 4).await, stale);
     assert_eq!(
-        b.commit(given_up, 2).await,
+        b.commit(revoked, 2).await,
         stale,
-        "it has had it since epoch 3 only"
+        "b has owned the partition only since epoch 3"
     );
-    let mut stranger = Member::new(&broker, "c", None);
+    let mut non_member = Member::new(&broker, "c", None);
     let unknown = ResponseError::UnknownMemberId.code();
-    assert_eq!(stranger.commit(0, 3).await, unknown);
+    assert_eq!(non_member.commit(0, 3).await, unknown);
 }
 
 #[tokio::test(start_paused = true)]
@@ -238,13 +254,17 @@ async fn a_static_member_keeps_its_partitions_while_it_is_away() {
     assert_eq!(a.call(&leave).await, None);
     let mut b = Member::new(&broker, "b", None);
     b.join().await;
-    assert_eq!(b.owned.len(), 0, "they are a's");
+    assert_eq!(b.owned.len(), 0, "the partitions are reserved for a");
     assert_eq!(again.join().await, None);
     assert_eq!(again.owned.len(), 2);
     let kept = again.owned[0];
-    assert_eq!(again.commit(kept, 0).await, 0, "it has it from the first");
+    assert_eq!(
+        again.commit(kept, 0).await,
+        0,
+        "inherited partitions count from epoch 0"
+    );
     a.epoch = 2;
-    assert_eq!(a.beat().await, Some(ResponseError::FencedInstanceId));
+    assert_eq!(a.heartbeat().await, Some(ResponseError::FencedInstanceId));
 }
 
 #[tokio::test(start_paused = true)]
@@ -260,39 +280,39 @@ async fn b169_new_topics_and_partitions_raise_the_epoch() {
     broker.add_partitions("orders", 6).expect("a topic");
     broker.create_topic("orders-new", 1).expect("a name");
     broker.create_topic("my-orders", 1).expect("a name");
-    a.beat().await;
+    a.heartbeat().await;
     assert_eq!((a.epoch, a.owned.len()), (3, 7));
-    // an empty pattern is none; it does not fit everything
+    // An empty pattern removes the subscription; it does not match every topic.
     let none = a.request().with_subscribed_topic_regex(Some(text("")));
     a.call(&none).await;
     assert_eq!(a.owned.len(), 0);
     for wrong in ["(", "a)(b", "(?=look)"] {
         let wrong = a.request().with_subscribed_topic_regex(Some(text(wrong)));
-        let refused = Some(ResponseError::InvalidRegularExpression);
-        assert_eq!(a.call(&wrong).await, refused);
+        let rejected = Some(ResponseError::InvalidRegularExpression);
+        assert_eq!(a.call(&wrong).await, rejected);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bad_pattern_makes_no_group() {
+async fn an_invalid_pattern_creates_no_group() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     let bad = a
         .join_request()
         .with_subscribed_topic_regex(Some(text("(")));
-    let refused = Some(ResponseError::InvalidRegularExpression);
-    assert_eq!(a.call(&bad).await, refused);
+    let rejected = Some(ResponseError::InvalidRegularExpression);
+    assert_eq!(a.call(&bad).await, rejected);
     assert_eq!(broker.group(GROUP), None);
     broker
         .set_committed(GROUP, "orders", 0, 1)
         .expect("a topic");
-    assert_eq!(a.call(&bad).await, refused);
+    assert_eq!(a.call(&bad).await, rejected);
     let group = broker.group(GROUP).expect("a group");
     assert_eq!(group.protocol, GroupProtocol::Classic);
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_that_say_too_little_are_refused() {
+async fn heartbeats_with_missing_or_invalid_fields_are_rejected() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     let good = a.join_request();
@@ -316,19 +336,19 @@ async fn requests_that_say_too_little_are_refused() {
         a.call(&assignor).await,
         Some(ResponseError::UnsupportedAssignor)
     );
-    let told = a
+    let response = a
         .client
         .call(&good.with_member_id(StrBytes::default()), 0)
         .await;
     assert_eq!(
-        told.member_id.expect("an id").len(),
+        response.member_id.expect("an id").len(),
         22,
         "version 0 lets the broker choose"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_two_protocols_do_not_mix() {
+async fn classic_requests_to_a_consumer_group_are_rejected() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     a.join().await;
@@ -336,41 +356,45 @@ async fn the_two_protocols_do_not_mix() {
         .with_group_id(GroupId(text(GROUP)))
         .with_member_id(text("a"))
         .with_generation_id(1);
-    let answer = a.client.call(&classic, 4).await;
-    assert_eq!(answer.error_code, ResponseError::UnknownMemberId.code());
+    let response = a.client.call(&classic, 4).await;
+    assert_eq!(response.error_code, ResponseError::UnknownMemberId.code());
     let join = JoinGroupRequest::default()
         .with_group_id(GroupId(text(GROUP)))
         .with_member_id(text("a"))
         .with_session_timeout_ms(10_000)
         .with_protocol_type(text("consumer"));
-    let answer = a.client.call(&join, 9).await;
-    let refused = ResponseError::InconsistentGroupProtocol.code();
-    assert_eq!((answer.error_code, &*answer.member_id), (refused, ""));
+    let response = a.client.call(&join, 9).await;
+    let rejected = ResponseError::InconsistentGroupProtocol.code();
+    assert_eq!((response.error_code, &*response.member_id), (rejected, ""));
 }
 
 #[tokio::test(start_paused = true)]
-async fn who_joins_again_in_a_rebalance_has_given_everything_up() {
+async fn rejoining_during_a_rebalance_completes_the_pending_revocation() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     let mut b = Member::new(&broker, "b", None);
     a.join().await;
     b.join().await;
-    a.beat().await;
+    a.heartbeat().await;
     let described = describe(&mut a).await;
     let held = |group: &DescribedGroup, member: usize| {
         let assignment = &group.members[member].assignment;
         let topics = assignment.topic_partitions.iter();
         topics.map(|topic| topic.partitions.len()).sum::<usize>()
     };
-    assert_eq!(held(&described, 0), 4, "it has not given up any yet");
+    assert_eq!(
+        held(&described, 0),
+        4,
+        "a has not revoked any partition yet"
+    );
     assert_eq!(a.join().await, None);
     assert_eq!((a.epoch, a.owned.len()), (3, 2));
-    b.beat().await;
+    b.heartbeat().await;
     assert_eq!(b.owned.len(), 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn only_a_subscription_takes_the_epoch_on() {
+async fn a_subscription_without_topics_does_not_increment_the_epoch() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     a.join().await;
@@ -386,7 +410,7 @@ async fn only_a_subscription_takes_the_epoch_on() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_topic_that_went_with_its_last_subscriber_takes_the_epoch_on_once() {
+async fn the_epoch_increments_once_when_the_last_subscriber_of_a_topic_leaves() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     let mut b = Member::new(&broker, "b", None);
@@ -394,9 +418,9 @@ async fn a_topic_that_went_with_its_last_subscriber_takes_the_epoch_on_once() {
     a.join().await;
     b.call(&nothing).await;
     let leave = a.request().with_member_epoch(-1);
-    assert_eq!((a.call(&leave).await, b.beat().await), (None, None));
+    assert_eq!((a.call(&leave).await, b.heartbeat().await), (None, None));
     assert_eq!(b.epoch, 3);
-    // and if nobody is left
+    // The epoch also increments only once when the group becomes empty.
     b.call(&nothing.clone().with_member_epoch(-1)).await;
     a.join().await;
     assert_eq!(a.epoch, 5);
@@ -406,7 +430,7 @@ async fn a_topic_that_went_with_its_last_subscriber_takes_the_epoch_on_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_are_taken_out_by_administrators() {
+async fn leave_group_removes_members_by_member_id_or_instance_id() {
     let broker = broker();
     let mut a = Member::new(&broker, "a", None);
     let mut b = Member::new(&broker, "b", Some("i"));
@@ -421,12 +445,12 @@ async fn members_are_taken_out_by_administrators() {
         .with_group_id(GroupId(text(GROUP)))
         .with_members(vec![
             named("a", None),
-            named("nobody", None),
+            named("unknown", None),
             named("a", Some("i")),
             named("", Some("i")),
         ]);
-    let answer = a.client.call(&request, 5).await;
-    let codes: Vec<i16> = answer.members.iter().map(|m| m.error_code).collect();
+    let response = a.client.call(&request, 5).await;
+    let codes: Vec<i16> = response.members.iter().map(|m| m.error_code).collect();
     let unknown = ResponseError::UnknownMemberId.code();
     let fenced = ResponseError::FencedInstanceId.code();
     assert_eq!(codes, [0, unknown, fenced, 0]);
@@ -438,24 +462,24 @@ async fn members_are_taken_out_by_administrators() {
 async fn describe(member: &mut Member) -> DescribedGroup {
     let request =
         ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(GROUP))]);
-    let answer = member.client.call(&request, 1).await;
-    answer.groups[0].clone()
+    let response = member.client.call(&request, 1).await;
+    response.groups[0].clone()
 }
 
 #[tokio::test(start_paused = true)]
-async fn each_revocation_has_all_of_the_rebalance_timeout() {
+async fn each_revocation_gets_the_full_rebalance_timeout() {
     let broker = broker();
     let [mut a, mut b, mut c, mut d] =
         ["a", "b", "c", "d"].map(|id| Member::new(&broker, id, None));
     a.join().await;
     b.join().await;
-    a.beat().await;
+    a.heartbeat().await;
     assert_eq!(a.owned.len(), 2);
     tokio::time::sleep(Duration::from_secs(15)).await;
     c.join().await;
     d.join().await;
     a.acknowledge().await;
-    assert_eq!(a.owned.len(), 1, "it is asked for another one");
+    assert_eq!(a.owned.len(), 1, "a must revoke another partition");
     tokio::time::sleep(Duration::from_secs(15)).await;
     assert_eq!(a.acknowledge().await, None);
 }

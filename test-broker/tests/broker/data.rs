@@ -1,4 +1,4 @@
-//! What tests do to logs, as clients see it.
+//! The log manipulation API, as seen by clients.
 
 use bytes::Bytes;
 use test_broker::{BatchBuilder, TestBroker};
@@ -11,7 +11,7 @@ fn broker() -> TestBroker {
 }
 
 #[tokio::test]
-async fn b069_an_empty_batch_is_given_like_any_other() {
+async fn b069_an_empty_batch_is_fetched_like_any_other() {
     let broker = broker();
     let empty = BatchBuilder::new()
         .base_offset(37)
@@ -67,14 +67,14 @@ async fn removed_batches_and_deleted_records_are_gone() {
 }
 
 #[tokio::test]
-async fn b079_a_batch_with_a_wrong_crc_can_stand_in_a_log() {
+async fn b079_append_raw_accepts_a_batch_with_a_wrong_crc() {
     let broker = broker();
     let mut corrupt = BatchBuilder::new().record("v").build().to_vec();
     corrupt[64] ^= 0xff;
     let corrupt = Bytes::from(corrupt);
     assert!(
         broker.append("t", 0, &corrupt).is_err(),
-        "not by a producer"
+        "a validated append rejects the batch"
     );
     broker.append_raw("t", 0, &corrupt).expect("appended");
     let read = client(&broker, 1)
@@ -84,11 +84,11 @@ async fn b079_a_batch_with_a_wrong_crc_can_stand_in_a_log() {
 }
 
 #[tokio::test]
-async fn what_is_appended_raw_must_be_whole_entries_with_rising_offsets() {
+async fn append_raw_requires_whole_entries_with_increasing_offsets() {
     let broker = broker();
     broker.produce("t", 0, ["a", "b"]).expect("produced");
     let back = BatchBuilder::new().base_offset(1).record("v").build();
-    let error = broker.append_raw("t", 0, &back).expect_err("refused");
+    let error = broker.append_raw("t", 0, &back).expect_err("rejected");
     assert!(error.to_string().starts_with("t-0: "), "{error}");
     let cut = BatchBuilder::new().base_offset(2).record("v").build();
     assert!(

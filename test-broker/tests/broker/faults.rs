@@ -23,7 +23,7 @@ fn fetch(broker: &TestBroker) -> Fetch {
 }
 
 #[tokio::test(start_paused = true)]
-async fn delay_before_and_after() {
+async fn a_delay_applies_before_or_after_the_request() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let slow = broker.inject(
@@ -37,7 +37,8 @@ async fn delay_before_and_after() {
     let late = broker.inject(late.times(2));
     for (seconds, seen) in [(5, 2), (3, 2), (0, 3)] {
         let start = Instant::now();
-        // what is produced while a request is held up is there when it is applied, not when its answer is
+        // A record produced during a delay of the request is fetched; one produced during a delay of the response is
+        // not.
         client
             .send(
                 &fetch(&broker).and(&broker, "t", 2, 0).request(FETCH),
@@ -49,7 +50,7 @@ async fn delay_before_and_after() {
         let response = client
             .receive::<FetchRequest>(FETCH)
             .await
-            .expect("an answer");
+            .expect("a response");
         assert_eq!(start.elapsed(), Duration::from_secs(seconds.max(1)));
         assert_eq!(batches(&named(&response)[0]).len(), seen);
     }
@@ -57,14 +58,17 @@ async fn delay_before_and_after() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn silence_is_for_the_whole_connection() {
+async fn silence_affects_all_later_requests_on_the_connection() {
     let broker = broker();
     let mut silent = client(&broker, 1);
     broker.inject(Fault::silence().on(ApiKey::Fetch).times(1));
     silent.send(&fetch(&broker).request(FETCH), FETCH).await;
     silent.send(&fetch(&broker).request(FETCH), FETCH).await;
-    let answer = tokio::time::timeout(Duration::from_secs(3600), silent.receive_frame()).await;
-    assert!(answer.is_err(), "no answer, and no close");
+    let response = tokio::time::timeout(Duration::from_secs(3600), silent.receive_frame()).await;
+    assert!(
+        response.is_err(),
+        "the connection stays open without a response"
+    );
     assert_eq!(
         numbers(&client(&broker, 1).fetch(&fetch(&broker)).await),
         [0],
@@ -99,14 +103,14 @@ async fn a_close_may_come_before_or_after_the_request_is_applied() {
             .await,
             Ok(Ok(_))
         );
-        assert!(closes, "no answer");
+        assert!(closes, "no response");
         let after = broker.offsets("t", 0).expect("a partition").log_end_offset;
         assert_eq!(after - before, appended);
     }
 }
 
 #[tokio::test]
-async fn an_error_at_a_partition_leaves_the_rest_alone() {
+async fn a_partition_error_does_not_affect_other_partitions() {
     let broker = broker();
     broker.produce("t", 2, ["b"]).expect("produced");
     let mut client = client(&broker, 1);
@@ -119,28 +123,28 @@ async fn an_error_at_a_partition_leaves_the_rest_alone() {
     let opened = client.fetch(&both.session(0, 0)).await;
     let codes: Vec<_> = named(&opened).iter().map(|p| p.error_code).collect();
     assert_eq!(codes, [0, 56]);
-    // in a session the partition need not be named to be hit
+    // The fault also hits a session's partition that the request does not list.
     let again = client
         .fetch(&Fetch::new().session(opened.session_id, 1))
         .await;
-    let told: Vec<_> = named(&again)
+    let reported: Vec<_> = named(&again)
         .iter()
         .map(|p| (p.partition_index, p.error_code))
         .collect();
-    assert_eq!(told, [(0, 0), (2, 56)]);
+    assert_eq!(reported, [(0, 0), (2, 56)]);
     let healed = client
         .fetch(&Fetch::new().session(opened.session_id, 2))
         .await;
-    let told: Vec<_> = named(&healed)
+    let reported: Vec<_> = named(&healed)
         .iter()
         .map(|p| (p.partition_index, p.error_code))
         .collect();
-    assert_eq!(told, [(2, 0), (0, 0)]);
+    assert_eq!(reported, [(2, 0), (0, 0)]);
     assert_eq!(broker.fault_hits(id), 2);
 }
 
 #[tokio::test]
-async fn an_error_stands_at_the_top_where_there_is_a_place_for_it() {
+async fn an_unscoped_error_uses_the_top_level_field_if_there_is_one() {
     let broker = broker();
     let mut client = client(&broker, 1);
     broker.inject(Fault::error(ResponseError::Unknown(999)));
@@ -182,7 +186,7 @@ async fn an_error_stands_at_the_top_where_there_is_a_place_for_it() {
 }
 
 #[tokio::test]
-async fn a_request_can_be_applied_and_fail_all_the_same() {
+async fn a_request_can_be_applied_and_still_return_an_error() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let timed_out = || Fault::error(ResponseError::RequestTimedOut).after_applying();
@@ -205,7 +209,7 @@ async fn a_request_can_be_applied_and_fail_all_the_same() {
 }
 
 #[tokio::test]
-async fn metadata_errors_stand_at_topics_and_partitions() {
+async fn metadata_errors_can_target_a_topic_or_a_partition() {
     let broker = broker();
     let mut client = client(&broker, 1);
     broker.inject(Fault::error(ResponseError::TopicAuthorizationFailed).topic("secret"));
@@ -227,14 +231,14 @@ async fn metadata_errors_stand_at_topics_and_partitions() {
 }
 
 #[tokio::test]
-async fn an_answer_can_be_cut_at_any_byte() {
+async fn a_response_can_be_truncated_at_any_byte() {
     let broker = broker();
     let whole = {
         let mut client = client(&broker, 1);
         client
             .send_raw(&frame(&fetch(&broker).request(FETCH), FETCH, 9))
             .await;
-        let body = client.receive_frame().await.expect("an answer");
+        let body = client.receive_frame().await.expect("a response");
         [&(body.len() as i32).to_be_bytes()[..], &body].concat()
     };
     for cut in [0, 1, 4, 7, whole.len() - 1] {
@@ -246,7 +250,7 @@ async fn an_answer_can_be_cut_at_any_byte() {
         assert_eq!(client.receive_to_end().await, whole[..cut]);
         assert_eq!(broker.fault_hits(id), 1);
     }
-    // an answer that is not longer is left alone
+    // A response that fits within the limit is unaffected.
     let id = broker.inject(Fault::truncate(whole.len()).on(ApiKey::Fetch));
     client(&broker, 1).fetch_one(&fetch(&broker)).await;
     assert_eq!(broker.fault_hits(id), 0);
@@ -260,7 +264,7 @@ async fn bytes_can_be_flipped_in_the_frame_and_in_records() {
     client
         .send_raw(&frame(&fetch(&broker).request(FETCH), FETCH, 0))
         .await;
-    let body = client.receive_frame().await.expect("an answer");
+    let body = client.receive_frame().await.expect("a response");
     assert_eq!(body[..4], [0, 0, 0, 0xff], "the correlation id");
 
     let good = client
@@ -269,7 +273,7 @@ async fn bytes_can_be_flipped_in_the_frame_and_in_records() {
         .records
         .expect("records");
     let id = broker.inject(Fault::flip_records(65, 0x0f).partition("t", 0).times(1));
-    // nothing to hit, nothing counted
+    // A response without records does not count as a hit.
     client.fetch_one(&Fetch::at(&broker, "t", 0, 1)).await;
     assert_eq!(broker.fault_hits(id), 0);
     let bad = client
@@ -282,12 +286,12 @@ async fn bytes_can_be_flipped_in_the_frame_and_in_records() {
     assert_eq!(
         client.fetch_one(&fetch(&broker)).await.records,
         Some(good),
-        "the log is sound"
+        "the stored batch is intact"
     );
 }
 
 #[tokio::test(start_paused = true)]
-async fn b073_records_can_be_anything() {
+async fn b073_a_fault_replaces_records_with_arbitrary_bytes() {
     let broker = broker();
     let mut client = client(&broker, 1);
     broker.inject(Fault::records(vec![0; 8]).partition("t", 2).times(1));
@@ -305,14 +309,14 @@ async fn b073_records_can_be_anything() {
 }
 
 #[tokio::test]
-async fn f017_answers_can_be_anything() {
+async fn f017_a_fault_replaces_a_response_with_arbitrary_bytes() {
     let broker = broker();
     let mut client = client(&broker, 1);
     broker.inject(Fault::answer_body(vec![1, 2, 3]).on(ApiKey::Fetch).times(1));
     client
         .send_raw(&frame(&fetch(&broker).request(FETCH), FETCH, 5))
         .await;
-    let body = client.receive_frame().await.expect("an answer");
+    let body = client.receive_frame().await.expect("a response");
     assert_eq!(
         body[..],
         [0, 0, 0, 5, 0, 1, 2, 3],
@@ -327,7 +331,7 @@ async fn f017_answers_can_be_anything() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b050_a_throttled_fetch_is_empty_and_its_connection_rests() {
+async fn b050_a_throttled_fetch_is_empty_and_mutes_its_connection() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let throttle = |times| {
@@ -339,7 +343,7 @@ async fn b050_a_throttled_fetch_is_empty_and_its_connection_rests() {
     let response = client.fetch(&fetch(&broker).session(0, 0)).await;
     assert_eq!((response.throttle_time_ms, response.session_id), (7000, 0));
     assert!(numbers(&response).is_empty());
-    // KIP-219: the answer came first, what follows waits
+    // The throttled response was sent at once, and the next request waits (KIP-219).
     let start = Instant::now();
     let opened = client.fetch(&fetch(&broker).session(0, 0)).await;
     assert_eq!(start.elapsed(), Duration::from_secs(7));
@@ -390,7 +394,7 @@ async fn a_fault_can_be_narrowed_down_to_a_node() {
 }
 
 #[tokio::test]
-async fn the_request_log_tells_what_was_asked() {
+async fn the_request_log_records_the_fields_of_a_fetch() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let opened = client.fetch(&fetch(&broker).session(0, 0)).await;
@@ -425,13 +429,13 @@ async fn the_request_log_tells_what_was_asked() {
         (1000, 7, 1)
     );
     assert_eq!((fetch.max_wait_ms, fetch.rack.as_str()), (0, "r"));
-    let asked = &fetch.partitions[0];
-    assert_eq!(asked.partition.to_string(), "t-2");
+    let requested = &fetch.partitions[0];
+    assert_eq!(requested.partition.to_string(), "t-2");
     assert_eq!(
         (
-            asked.fetch_offset,
-            asked.max_bytes,
-            asked.current_leader_epoch
+            requested.fetch_offset,
+            requested.max_bytes,
+            requested.current_leader_epoch
         ),
         (5, 99, 3)
     );
@@ -446,7 +450,7 @@ async fn the_request_log_tells_what_was_asked() {
 }
 
 #[tokio::test]
-async fn the_request_log_keeps_the_last_ones() {
+async fn the_request_log_keeps_only_the_latest_requests() {
     for (capacity, kept) in [(0, 0), (2, 2)] {
         let broker = TestBroker::builder().request_log(capacity);
         let broker = broker.start_in_memory().expect("started");

@@ -17,7 +17,7 @@ fn broker() -> TestBroker {
 
 /// Partitions 0 and 2 are led by node 1, 1 and 3 by node 2.
 #[tokio::test]
-async fn every_version_reads_the_same() {
+async fn every_version_returns_the_same_records() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for version in 4..=18 {
@@ -42,7 +42,7 @@ async fn every_version_reads_the_same() {
 }
 
 #[tokio::test]
-async fn neighbours_of_one_topic_share_an_entry_and_the_order_is_kept() {
+async fn adjacent_partitions_of_a_topic_share_an_entry_and_keep_their_order() {
     let broker = broker();
     broker.create_topic("u", 1).expect("created");
     let fetch = Fetch::at(&broker, "t", 2, 0)
@@ -54,7 +54,7 @@ async fn neighbours_of_one_topic_share_an_entry_and_the_order_is_kept() {
 }
 
 #[tokio::test]
-async fn limits_hold_except_for_the_first_batch() {
+async fn size_limits_apply_to_all_but_the_first_batch() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let both = Fetch::at(&broker, "t", 0, 0).and(&broker, "t", 2, 0);
@@ -78,7 +78,7 @@ async fn limits_hold_except_for_the_first_batch() {
         let response = client.fetch(&both.clone().max_bytes(max_bytes)).await;
         assert_eq!(sizes(named(&response)), expected, "max bytes {max_bytes}");
     }
-    // the limit of the second partition does not hold back the first
+    // The second partition's limit does not affect the first.
     let response = client
         .fetch(&both.clone().partition_max_bytes(first as i32 + 1))
         .await;
@@ -103,7 +103,7 @@ async fn the_brokers_own_limit_caps_the_request() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_read_is_told_per_partition() {
+async fn read_errors_are_reported_per_partition() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let cases = [
@@ -155,10 +155,10 @@ async fn what_cannot_be_read_is_told_per_partition() {
 }
 
 #[tokio::test]
-async fn b030_the_leader_is_told_with_its_address() {
+async fn b030_a_leadership_error_reports_the_leader_and_its_address() {
     let broker = broker();
     let mut client = client(&broker, 1);
-    for (version, told) in [(15, false), (16, true), (17, true)] {
+    for (version, reported) in [(15, false), (16, true), (17, true)] {
         let fetch = Fetch::at(&broker, "t", 1, 0).and(&broker, "t", 0, 0);
         let response = client.call(&fetch.request(version), version).await;
         let moved = &named(&response)[0];
@@ -172,7 +172,7 @@ async fn b030_the_leader_is_told_with_its_address() {
             .iter()
             .map(|node| (node.node_id.0, node.host.to_string(), node.port))
             .collect();
-        if told {
+        if reported {
             assert_eq!(leader, (2, 0), "KIP-951, version {version}");
             assert_eq!(nodes, [(2, "node-2".to_owned(), 9092)]);
         } else {
@@ -182,12 +182,12 @@ async fn b030_the_leader_is_told_with_its_address() {
 }
 
 #[tokio::test]
-async fn a_diverging_epoch_is_told_in_place_of_data() {
+async fn a_diverging_epoch_is_returned_instead_of_records() {
     let broker = broker();
     broker.bump_leader_epoch("t", 0).expect("bumped");
     broker.produce("t", 0, ["e"]).expect("produced");
     let mut client = client(&broker, 1);
-    // the log ends at 4 under epoch 0
+    // Epoch 0 ends at offset 4.
     let fetch = |offset, epoch| {
         Fetch::at(&broker, "t", 0, offset).with(|partition| partition.last_fetched_epoch = epoch)
     };
@@ -197,14 +197,17 @@ async fn a_diverging_epoch_is_told_in_place_of_data() {
         (-1, vec![(4, 4)])
     );
     let read = client.fetch_one(&fetch(5, 0)).await;
-    let told = (read.diverging_epoch.epoch, read.diverging_epoch.end_offset);
-    assert_eq!((read.error_code, told, batches(&read)), (0, (0, 4), vec![]));
+    let reported = (read.diverging_epoch.epoch, read.diverging_epoch.end_offset);
+    assert_eq!(
+        (read.error_code, reported, batches(&read)),
+        (0, (0, 4), vec![])
+    );
     let read = client.fetch_one(&fetch(4, 9)).await;
     assert_eq!(read.error_code, ResponseError::OffsetOutOfRange.code());
 }
 
 #[tokio::test]
-async fn a_topic_that_was_created_again_is_another_one() {
+async fn a_recreated_topic_rejects_fetches_with_the_old_id() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let old = Fetch::at(&broker, "t", 0, 0);
@@ -212,7 +215,7 @@ async fn a_topic_that_was_created_again_is_another_one() {
     broker.recreate_topic("t").expect("created again");
     let read = client.fetch_one(&old).await;
     assert_eq!(read.error_code, ResponseError::UnknownTopicId.code());
-    // a session knows the name of what it asked for by id
+    // The session cached the topic's name, which now resolves to a different id.
     let in_session = client
         .fetch_one(&Fetch::new().session(opened.session_id, 1))
         .await;
@@ -290,14 +293,14 @@ async fn b025_a_follower_in_the_clients_rack_is_preferred() {
             "no data with a hint"
         );
     }
-    // followers serve, and send nobody away
+    // A follower serves the fetch and never suggests another replica.
     let mut follower = client(&broker, 3);
     let read = follower.fetch_one(&fetch(0, "a")).await;
     assert_eq!(
         (read.preferred_read_replica.0, batches(&read)),
         (-1, vec![(0, 1)])
     );
-    // one that lags is out of range sooner, and not preferred for what it does not have
+    // A lagging follower returns OFFSET_OUT_OF_RANGE for offsets that it lacks, and is not preferred for them.
     broker.hold_follower("t", 0, 3, Some(0)).expect("held");
     let read = follower.fetch_one(&fetch(1, "b")).await;
     assert_eq!(read.error_code, ResponseError::OffsetOutOfRange.code());
@@ -309,7 +312,7 @@ async fn b025_a_follower_in_the_clients_rack_is_preferred() {
             .0,
         2
     );
-    // clients before version 11 are served by the leader alone
+    // Before version 11, only the leader serves fetches.
     let response = follower.call(&fetch(0, "").request(10), 10).await;
     assert_eq!(
         named(&response)[0].error_code,

@@ -1,4 +1,4 @@
-//! Whatever a client sends, the broker lives and others are served.
+//! Malformed input closes only its own connection; the broker keeps serving other clients.
 
 use bytes::{BufMut, BytesMut};
 use kafka_protocol::messages::MetadataRequest;
@@ -11,19 +11,19 @@ fn broker() -> TestBroker {
     broker.expect("started")
 }
 
-async fn is_well(broker: &TestBroker) {
+async fn assert_serving(broker: &TestBroker) {
     let all = MetadataRequest::default().with_topics(None);
     assert_eq!(client(broker, 1).call(&all, 9).await.topics.len(), 1);
 }
 
-async fn is_closed<S>(mut client: Client<S>)
+async fn assert_closed<S>(mut client: Client<S>)
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {
     assert_eq!(client.receive_to_end().await, []);
 }
 
-/// A frame of an API and version with this body behind the header.
+/// Builds a request frame with this API key, version and body.
 fn request(api: i16, version: i16, flexible: bool, body: &[u8]) -> BytesMut {
     let mut frame = BytesMut::new();
     frame.put_i32(10 + i32::from(flexible) + body.len() as i32);
@@ -39,38 +39,38 @@ fn request(api: i16, version: i16, flexible: bool, body: &[u8]) -> BytesMut {
 }
 
 #[tokio::test]
-async fn f017_frame_lengths_that_cannot_be_are_refused() {
+async fn f017_invalid_frame_lengths_close_the_connection() {
     let broker = broker();
     for length in [i32::MAX, -1, i32::MIN, (100 << 20) + 1] {
         let mut client = client(&broker, 1);
         client.send_raw(&length.to_be_bytes()).await;
-        is_closed(client).await;
+        assert_closed(client).await;
     }
     let mut http = client(&broker, 1);
     http.send_raw(b"GET / HTTP/1.1\r\n\r\n").await;
-    is_closed(http).await;
-    is_well(&broker).await;
+    assert_closed(http).await;
+    assert_serving(&broker).await;
 }
 
 #[tokio::test]
-async fn the_limit_of_a_frame_can_be_set() {
+async fn the_frame_size_limit_is_configurable() {
     let broker = TestBroker::builder().topic("t", 1).max_request_bytes(100);
     let broker = broker.start_in_memory().expect("started");
     let mut large = client(&broker, 1);
     large.send_raw(&101_i32.to_be_bytes()).await;
-    is_closed(large).await;
-    is_well(&broker).await;
+    assert_closed(large).await;
+    assert_serving(&broker).await;
 }
 
 #[tokio::test]
-async fn f017_declared_counts_are_not_believed() {
+async fn f017_oversized_array_counts_close_the_connection() {
     let broker = broker();
     let count = i32::MAX.to_be_bytes();
     let compact = [0xff, 0xff, 0xff, 0xff, 0x0f];
-    // Produce v8 and v9: transactional id, acks, timeout, topics
+    // Produce v8 and v9 start with the transactional id, acks, timeout and topic count.
     let produce = [&[0xff, 0xff, 0, 1, 0, 0, 0, 1][..], &count].concat();
     let produce_compact = [&[0, 0, 1, 0, 0, 0, 1][..], &compact].concat();
-    // Fetch v4 and v12: replica, wait, min, max, isolation, (session, epoch,) topics
+    // Fetch v4 and v12 start with the replica, wait, size limits, isolation level, session (v12 only) and topic count.
     let fetch = [&[0; 17][..], &count].concat();
     let fetch_compact = [&[0; 25][..], &compact].concat();
     for frame in [
@@ -87,15 +87,15 @@ async fn f017_declared_counts_are_not_believed() {
     ] {
         let mut client = client(&broker, 1);
         client.send_raw(&frame).await;
-        is_closed(client).await;
+        assert_closed(client).await;
     }
-    is_well(&broker).await;
+    assert_serving(&broker).await;
 }
 
 #[tokio::test]
-async fn what_is_not_served_closes_the_connection() {
+async fn unsupported_or_truncated_requests_close_the_connection() {
     let broker = broker();
-    // EndTxn, ShareGroupHeartbeat, an unknown key, negative ones, versions that do not exist
+    // The cases are EndTxn, a malformed ShareGroupHeartbeat, an unknown key, negative numbers and unsupported versions.
     for (api, version) in [
         (26, 2),
         (76, 1),
@@ -110,7 +110,7 @@ async fn what_is_not_served_closes_the_connection() {
         client
             .send_raw(&request(api, version, false, &[0; 20]))
             .await;
-        is_closed(client).await;
+        assert_closed(client).await;
     }
     for short in [
         &[0, 0, 0, 0][..],
@@ -119,13 +119,13 @@ async fn what_is_not_served_closes_the_connection() {
     ] {
         let mut client = client(&broker, 1);
         client.send_raw(short).await;
-        is_closed(client).await;
+        assert_closed(client).await;
     }
-    is_well(&broker).await;
+    assert_serving(&broker).await;
 }
 
 #[tokio::test]
-async fn random_bytes_do_not_take_it_down() {
+async fn random_bytes_do_not_crash_the_broker() {
     let broker = broker();
     let mut rng = fastrand::Rng::with_seed(3);
     for _ in 0..500 {
@@ -141,30 +141,30 @@ async fn random_bytes_do_not_take_it_down() {
         tokio::io::AsyncWriteExt::shutdown(&mut writer)
             .await
             .expect("closed");
-        let mut answer = Vec::new();
-        tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut answer)
+        let mut response = Vec::new();
+        tokio::io::AsyncReadExt::read_to_end(&mut reader, &mut response)
             .await
             .expect("an end");
     }
-    is_well(&broker).await;
+    assert_serving(&broker).await;
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_in_the_middle_is_forgotten() {
+async fn a_disconnect_within_a_request_releases_the_connection() {
     let broker = broker();
     let whole = frame(&MetadataRequest::default(), 9, 1);
     for cut in 0..whole.len() {
         let mut client = client(&broker, 1);
         client.send_raw(&whole[..cut]).await;
     }
-    is_well(&broker).await;
+    assert_serving(&broker).await;
     while broker.counters().connections_open > 0 {
         tokio::task::yield_now().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn f042_an_idle_connection_is_cut() {
+async fn f042_an_idle_connection_is_closed() {
     let idle = std::time::Duration::from_secs(600);
     let broker = broker();
     let mut silent = client(&broker, 1);

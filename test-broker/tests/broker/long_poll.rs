@@ -1,4 +1,4 @@
-//! Waiting for data: by counts and paused time, without a sleep that has to be long enough.
+//! Long polls. The tests use request counts and paused time, so they do not depend on real delays.
 
 use std::time::Duration;
 
@@ -24,11 +24,11 @@ async fn waiting(broker: &TestBroker, client: &mut Client, fetch: &Fetch) -> Ins
     Instant::now()
 }
 
-async fn answer(client: &mut Client) -> kafka_protocol::messages::FetchResponse {
+async fn receive_response(client: &mut Client) -> kafka_protocol::messages::FetchResponse {
     client
         .receive::<FetchRequest>(FETCH)
         .await
-        .expect("an answer")
+        .expect("a response")
 }
 
 #[tokio::test(start_paused = true)]
@@ -40,13 +40,13 @@ async fn a_produce_wakes_the_fetch_at_once() {
         .wait(30_000);
     let start = waiting(&broker, &mut client, &fetch).await;
     broker.produce("t", 2, ["x"]).expect("produced");
-    let response = answer(&mut client).await;
+    let response = receive_response(&mut client).await;
     assert_eq!(start.elapsed(), Duration::ZERO);
     assert_eq!(batches(&named(&response)[1]), [(0, 0)]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_data_it_waits_exactly_as_long_as_it_was_told() {
+async fn a_fetch_without_data_waits_exactly_max_wait() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for wait in [1, 500, 7777] {
@@ -60,7 +60,7 @@ async fn without_data_it_waits_exactly_as_long_as_it_was_told() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn it_waits_until_there_are_min_bytes() {
+async fn a_fetch_waits_until_min_bytes_are_available() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let size = 61 + 12;
@@ -75,14 +75,14 @@ async fn it_waits_until_there_are_min_bytes() {
         tokio::time::sleep_until(start + Duration::from_millis(at)).await;
         broker.produce("t", partition, ["value"]).expect("produced");
     }
-    let response = answer(&mut client).await;
+    let response = receive_response(&mut client).await;
     assert_eq!(start.elapsed(), Duration::from_secs(3));
     assert_eq!(batches(&named(&response)[0]).len(), 2);
     assert_eq!(batches(&named(&response)[1]).len(), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn another_partition_does_not_wake_it() {
+async fn data_in_another_partition_does_not_end_the_wait() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let start = waiting(
@@ -92,7 +92,7 @@ async fn another_partition_does_not_wake_it() {
     )
     .await;
     broker.produce("t", 2, ["x"]).expect("produced");
-    assert_eq!(batches(&named(&answer(&mut client).await)[0]), []);
+    assert_eq!(batches(&named(&receive_response(&mut client).await)[0]), []);
     assert_eq!(start.elapsed(), Duration::from_secs(1));
 }
 
@@ -108,13 +108,13 @@ async fn read_committed_waits_for_the_end_of_the_transaction() {
     let fetch = Fetch::at(&broker, "t", 0, 0).committed().wait(10_000);
     let start = waiting(&broker, &mut client, &fetch).await;
     tokio::time::sleep(Duration::from_secs(2)).await;
-    broker.produce("t", 0, ["behind it"]).expect("produced");
+    broker.produce("t", 0, ["later"]).expect("produced");
     tokio::time::sleep(Duration::from_secs(2)).await;
     let commit = BatchBuilder::end_transaction(7, 0, true).base_offset(2);
     broker
         .append_raw("t", 0, &commit.build())
         .expect("appended");
-    let response = answer(&mut client).await;
+    let response = receive_response(&mut client).await;
     assert_eq!(start.elapsed(), Duration::from_secs(4));
     assert_eq!(batches(&named(&response)[0]).len(), 3);
 }
@@ -148,7 +148,7 @@ async fn a_change_of_leader_epoch_topic_or_log_ends_the_wait() {
         let fetch = Fetch::at(&broker, "t", 0, 1).leader_epoch(0).wait(10_000);
         let start = waiting(&broker, &mut client, &fetch).await;
         change(&broker).expect("changed");
-        let response = answer(&mut client).await;
+        let response = receive_response(&mut client).await;
         assert_eq!(
             named(&response)[0].error_code,
             expected.code(),
@@ -158,9 +158,9 @@ async fn a_change_of_leader_epoch_topic_or_log_ends_the_wait() {
     }
 }
 
-/// Measured on Kafka 4.4: a partition that cannot be told of at all does not end the wait of the others.
+/// As measured on Kafka 4.4, a partition of an unknown topic does not end the wait for the other partitions.
 #[tokio::test(start_paused = true)]
-async fn an_unknown_topic_does_not_end_the_wait_of_others() {
+async fn an_unknown_topic_does_not_end_the_wait_for_other_partitions() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let unknown = uuid::Uuid::from_u128(9);
@@ -173,22 +173,25 @@ async fn an_unknown_topic_does_not_end_the_wait_of_others() {
     );
     let response = client.fetch(&fetch.and(&broker, "t", 2, 0)).await;
     assert_eq!(start.elapsed(), Duration::from_millis(500));
-    assert_eq!(numbers(&response), [2, 0], "what is unknown comes last");
+    assert_eq!(numbers(&response), [2, 0], "the unknown topic comes last");
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_waiters_are_woken_by_one_produce_and_leave_nothing_behind() {
+async fn one_produce_wakes_all_waiting_fetches() {
     let broker = broker();
     let fetch = Fetch::at(&broker, "t", 0, 0).wait(60_000);
     let mut clients: Vec<_> = (0..50).map(|_| client(&broker, 1)).collect();
     for client in &mut clients {
         waiting(&broker, client, &fetch).await;
     }
-    // half of them go away while they wait
+    // Half of the clients disconnect during the wait.
     clients.truncate(25);
     broker.produce("t", 0, ["x"]).expect("produced");
     for client in &mut clients {
-        assert_eq!(batches(&named(&answer(client).await)[0]), [(0, 0)]);
+        assert_eq!(
+            batches(&named(&receive_response(client).await)[0]),
+            [(0, 0)]
+        );
     }
     let counters = broker.counters();
     assert_eq!(
@@ -198,7 +201,7 @@ async fn many_waiters_are_woken_by_one_produce_and_leave_nothing_behind() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn f041_an_idle_consumer_asks_once_per_wait() {
+async fn f041_an_idle_consumer_sends_one_fetch_per_max_wait() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let start = Instant::now();
@@ -210,9 +213,9 @@ async fn f041_an_idle_consumer_asks_once_per_wait() {
     assert_eq!(broker.requests_of(ApiKey::Fetch).len(), 120);
 }
 
-/// What a cleaner took away does not have to be appended again first.
+/// The bytes removed by compaction must not be subtracted from the new data that ends the wait.
 #[tokio::test(start_paused = true)]
-async fn a_produce_wakes_the_fetch_also_of_a_log_that_was_compacted() {
+async fn a_produce_wakes_the_fetch_after_compaction() {
     let broker = broker();
     for value in ["x".repeat(1000), "y".to_owned()] {
         let record = test_broker::ProducerRecord::new(value).key("k");
@@ -223,6 +226,6 @@ async fn a_produce_wakes_the_fetch_also_of_a_log_that_was_compacted() {
     let start = waiting(&broker, &mut client, &fetch).await;
     assert_eq!(broker.compact("t", 0).expect("compacted"), 1);
     broker.produce("t", 0, ["x"]).expect("produced");
-    answer(&mut client).await;
+    receive_response(&mut client).await;
     assert_eq!(start.elapsed(), Duration::ZERO);
 }

@@ -1,4 +1,4 @@
-//! The broker from outside: every API over an in-memory pipe, with the protocol crate as the client's codec.
+//! Black-box tests of every API, mostly over in-memory connections, with `kafka-protocol` as the client's codec.
 
 mod api_versions;
 mod classic_group;

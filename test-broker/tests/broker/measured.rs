@@ -1,4 +1,4 @@
-//! What a session does, as it was measured on Apache Kafka 4.4.0; time is paused, so that waits are exact.
+//! Fetch session behaviour as measured on Apache Kafka 4.4.0. Time is paused, so waits are exact.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ struct Session {
 }
 
 impl Session {
-    /// A session over partitions 0 to 2 of a topic with `records` in each, from offset 0; its first answer is taken.
+    /// Opens a session at the end of partitions 0 to 2, which hold `records` records each.
     async fn open(records: usize) -> Self {
         let broker = TestBroker::builder()
             .topic("t", 3)
@@ -54,7 +54,7 @@ impl Session {
         response
     }
 
-    /// The next request, and how long it took.
+    /// Sends the session's next request and measures its duration.
     async fn timed(&mut self, fetch: Fetch) -> (FetchResponse, Duration) {
         let start = Instant::now();
         (self.fetch(fetch).await, start.elapsed())
@@ -74,7 +74,7 @@ fn sizes(response: &FetchResponse) -> Vec<(i32, usize)> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn omitted_means_fetched_again_at_the_cached_offset() {
+async fn an_omitted_partition_is_fetched_again_at_its_cached_offset() {
     let mut session = Session::open(3).await;
     let moved = session.at(1, 0);
     let first = session.fetch(moved).await;
@@ -101,12 +101,12 @@ async fn an_error_inside_a_session_ends_every_wait() {
     }
     let good = session.at(2, 1);
     let (response, took) = session.timed(good.wait(500)).await;
-    assert_eq!(numbers(&response), [2], "named again after the error");
+    assert_eq!(numbers(&response), [2], "listed again after the error");
     assert_eq!(took, Duration::from_millis(500));
 }
 
 #[tokio::test(start_paused = true)]
-async fn tiny_limits_bring_one_batch_over_all_partitions() {
+async fn tiny_limits_return_one_batch_across_all_partitions() {
     for max_bytes in [0, 1] {
         let mut session = Session::open(2).await;
         let all = session
@@ -116,7 +116,7 @@ async fn tiny_limits_bring_one_batch_over_all_partitions() {
         let size = 61 + 12;
         let by_request = session.fetch(all.max_bytes(max_bytes)).await;
         assert_eq!(sizes(&by_request), [(0, size)]);
-        // partition 0 gave data and went to the end
+        // Partition 0 returned data, so it moved to the end of the session.
         let mut tiny = Fetch::new();
         for partition in 0..3 {
             tiny = tiny
@@ -129,7 +129,7 @@ async fn tiny_limits_bring_one_batch_over_all_partitions() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_parked_partition_does_not_end_the_wait() {
+async fn data_in_a_partition_with_limit_0_does_not_end_the_wait() {
     let mut session = Session::open(1).await;
     let parked = session.at(0, 1).partition_max_bytes(0).wait(1000);
     let (response, took) = session.timed(parked).await;
@@ -138,7 +138,7 @@ async fn a_parked_partition_does_not_end_the_wait() {
         (vec![], Duration::from_millis(1000))
     );
 
-    // data that comes while a request waits does not end it, but comes with its answer
+    // Data for a partition with limit 0 does not end the wait, but is included in the response.
     let waiting = session.next(Fetch::new().wait(1500));
     let start = Instant::now();
     session.client.send(&waiting.request(FETCH), FETCH).await;
@@ -149,12 +149,15 @@ async fn a_parked_partition_does_not_end_the_wait() {
         .client
         .receive::<FetchRequest>(FETCH)
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(start.elapsed(), Duration::from_millis(1500));
-    let told = &named(&response)[0];
-    assert_eq!((told.high_watermark, batches(told)), (3, vec![(1, 1)]));
+    let returned = &named(&response)[0];
+    assert_eq!(
+        (returned.high_watermark, batches(returned)),
+        (3, vec![(1, 1)])
+    );
 
-    // the next one comes back at once, until it is named at the new high watermark
+    // Further requests return at once, until the client moves the partition to the new high watermark.
     let (response, took) = session.timed(Fetch::new().wait(1000)).await;
     assert_eq!(
         (batches(&named(&response)[0]), took),
@@ -169,26 +172,26 @@ async fn a_parked_partition_does_not_end_the_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_parked_partition_with_news_uses_up_the_first_batch_rule() {
+async fn data_in_a_partition_with_limit_0_uses_up_the_first_batch_exception() {
     let mut session = Session::open(1).await;
     session
         .broker
         .produce("t", 1, [vec![7; 5000]])
         .expect("produced");
-    session.broker.produce("t", 0, ["news"]).expect("produced");
+    session.broker.produce("t", 0, ["data"]).expect("produced");
     let parked = session.at(0, 1).partition_max_bytes(0);
     let both = parked
         .and(&session.broker, "t", 1, 1)
         .partition_max_bytes(1000);
     let response = session.fetch(both).await;
-    let told = named(&response);
-    assert_eq!(batches(&told[0]), [(1, 1)]);
+    let returned = named(&response);
+    assert_eq!(batches(&returned[0]), [(1, 1)]);
     assert_eq!(
-        (told[1].partition_index, batches(&told[1])),
+        (returned[1].partition_index, batches(&returned[1])),
         (1, vec![]),
         "larger than its own limit"
     );
-    // parked at its new high watermark it gives nothing, and the large batch comes
+    // At its new high watermark, the partition with limit 0 returns nothing, so the large batch is returned.
     let parked = session.at(0, 2).partition_max_bytes(0);
     let response = session.fetch(parked).await;
     assert_eq!(sizes(&response).len(), 1);
@@ -196,20 +199,20 @@ async fn a_parked_partition_with_news_uses_up_the_first_batch_rule() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_high_watermark_is_told_without_records() {
+async fn a_new_high_watermark_is_reported_without_records() {
     let mut session = Session::open(2).await;
-    // partition 0 gives data and goes to the end
+    // Partition 0 returns data and moves to the end of the session.
     let data = session.at(0, 0);
     session.fetch(data).await;
     let quiet = session.at(0, 2);
     assert!(numbers(&session.fetch(quiet).await).is_empty());
-    // partition 1 takes all the room there is, so that of partition 0 nothing can come but its high watermark
-    session.broker.produce("t", 0, ["news"]).expect("produced");
+    // Partition 1 uses the whole size limit, so partition 0 reports only its high watermark.
+    session.broker.produce("t", 0, ["data"]).expect("produced");
     let room_for_one = session.at(1, 0).max_bytes(1);
     let response = session.fetch(room_for_one).await;
     assert_eq!(sizes(&response), [(1, 73), (0, 0)]);
-    let told = &named(&response)[1];
-    assert_eq!((told.error_code, told.high_watermark), (0, 3));
+    let returned = &named(&response)[1];
+    assert_eq!((returned.error_code, returned.high_watermark), (0, 3));
 }
 
 #[tokio::test(start_paused = true)]
@@ -255,7 +258,7 @@ async fn the_final_epoch_takes_no_slot_and_keeps_the_order_of_the_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn b064_in_a_session_partitions_that_gave_data_move_to_the_end() {
+async fn b064_in_a_session_partitions_that_returned_data_move_to_the_end() {
     let mut session = Session::open(2).await;
     let all = session
         .at(0, 0)
@@ -269,7 +272,7 @@ async fn b064_in_a_session_partitions_that_gave_data_move_to_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_reply_that_is_not_read_loses_the_connection() {
+async fn an_unread_response_closes_the_connection_after_the_idle_timeout() {
     let broker = TestBroker::builder()
         .topic("t", 1)
         .connections_max_idle(Duration::from_secs(5))
@@ -286,7 +289,7 @@ async fn a_reply_that_is_not_read_loses_the_connection() {
     assert_eq!(broker.counters().connections_open, 0);
     let cut = client.receive::<FetchRequest>(FETCH).await;
     assert_eq!(
-        cut.expect_err("cut").kind(),
+        cut.expect_err("truncated").kind(),
         std::io::ErrorKind::UnexpectedEof
     );
 }
@@ -294,7 +297,7 @@ async fn a_reply_that_is_not_read_loses_the_connection() {
 #[tokio::test(start_paused = true)]
 async fn min_bytes_is_clamped_to_the_requests_max_bytes() {
     let mut session = Session::open(2).await;
-    // what is there is less than min bytes, but more than max bytes
+    // The available data is less than `min_bytes` but more than `max_bytes`.
     let data = session
         .at(0, 0)
         .min_bytes(1_000_000)
@@ -305,7 +308,7 @@ async fn min_bytes_is_clamped_to_the_requests_max_bytes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lookup_behind_a_long_poll_waits_as_long() {
+async fn list_offsets_waits_for_an_earlier_long_poll_on_its_connection() {
     let mut session = Session::open(1).await;
     let poll = session.next(Fetch::new().wait(2000));
     session.client.send(&poll.request(FETCH), FETCH).await;
@@ -320,7 +323,7 @@ async fn a_lookup_behind_a_long_poll_waits_as_long() {
         .with_topics(vec![topic]);
     let start = Instant::now();
     session.client.send(&lookup, 7).await;
-    // answers come in order
+    // Responses arrive in request order.
     session.client.receive_frame().await.expect("the poll");
     let found = session
         .client

@@ -41,7 +41,7 @@ fn leaders(topic: &MetadataResponseTopic) -> Vec<(i32, i32)> {
 }
 
 #[tokio::test]
-async fn every_version_tells_nodes_topics_and_leaders() {
+async fn every_version_reports_nodes_topics_and_leaders() {
     let broker = TestBroker::builder()
         .nodes(2)
         .rack(2, "far")
@@ -104,13 +104,13 @@ async fn an_unknown_topic_is_created_if_both_sides_allow_it() {
             .start_in_memory()
             .expect("started");
         let mut client = client(&broker, 1);
-        let ask = named(&["new"]).with_allow_auto_topic_creation(client_allows);
-        // it is known from the second request on
+        let request = named(&["new"]).with_allow_auto_topic_creation(client_allows);
+        // An auto-created topic appears only in the second response.
         assert_eq!(
-            names(&client.call(&ask, 9).await),
+            names(&client.call(&request, 9).await),
             [("new".into(), unknown)]
         );
-        let again = client.call(&ask, 9).await;
+        let again = client.call(&request, 9).await;
         let expected = if created { 0 } else { unknown };
         assert_eq!(names(&again), [("new".into(), expected)]);
         assert_eq!(
@@ -127,7 +127,7 @@ async fn an_unknown_topic_is_created_if_both_sides_allow_it() {
 }
 
 #[tokio::test]
-async fn topics_go_by_id_from_version_12_on() {
+async fn topics_can_be_requested_by_id_from_version_12() {
     let broker = TestBroker::builder()
         .topic("t", 1)
         .start_in_memory()
@@ -155,15 +155,15 @@ async fn topics_go_by_id_from_version_12_on() {
         .with_topic_id(id)
         .with_name(Some(topic_name("t")));
     let request = MetadataRequest::default().with_topics(Some(vec![named]));
-    let refused = client.call(&request, 11).await;
+    let rejected = client.call(&request, 11).await;
     assert_eq!(
-        refused.topics[0].error_code,
+        rejected.topics[0].error_code,
         ResponseError::InvalidRequest.code()
     );
 }
 
 #[tokio::test]
-async fn a_partition_without_a_leader_is_told_as_such() {
+async fn a_leaderless_partition_reports_leader_not_available() {
     let broker = TestBroker::builder()
         .topic("t", 2)
         .start_in_memory()
@@ -184,7 +184,10 @@ async fn b032_partitions_can_be_added() {
     let broker = TestBroker::builder().nodes(2).topic("t", 1);
     let broker = broker.start_in_memory().expect("started");
     broker.add_partitions("t", 4).expect("added");
-    assert!(broker.add_partitions("t", 4).is_err(), "it has as many");
+    assert!(
+        broker.add_partitions("t", 4).is_err(),
+        "the count must increase"
+    );
     let response = client(&broker, 1).call(&named(&["t"]), 9).await;
     assert_eq!(
         leaders(&response.topics[0]),

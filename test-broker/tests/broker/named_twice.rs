@@ -1,4 +1,4 @@
-//! What a request names twice, and what it names in two ways, as the comparison with Kafka showed it.
+//! Requests that list a topic or partition twice, or mix names and ids. The expected results were observed on Kafka.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -21,7 +21,7 @@ async fn produce_takes_the_last_data_of_a_partition() {
     let one = BatchBuilder::new().record("a").build();
     let two = BatchBuilder::new().record("b").record("c").build();
     let mut request = produce(&broker, "t", 0, &one, 9);
-    // the partition again, then another of the topic, in entries of their own
+    // Separate topic entries repeat partition 0 and add partition 1.
     for (partition, records) in [(0, &two), (1, &one)] {
         let entry = produce(&broker, "t", partition, records, 9);
         request.topic_data.extend(entry.topic_data);
@@ -29,8 +29,8 @@ async fn produce_takes_the_last_data_of_a_partition() {
     let response = client.call(&request, 9).await;
     assert_eq!(response.responses.len(), 1);
     let partitions = response.responses[0].partition_responses.iter();
-    let answered: Vec<_> = partitions.map(|p| (p.index, p.error_code)).collect();
-    assert_eq!(answered, [(0, 0), (1, 0)]);
+    let results: Vec<_> = partitions.map(|p| (p.index, p.error_code)).collect();
+    assert_eq!(results, [(0, 0), (1, 0)]);
     let end = |partition| {
         broker
             .offsets("t", partition)
@@ -41,45 +41,45 @@ async fn produce_takes_the_last_data_of_a_partition() {
 }
 
 #[tokio::test]
-async fn metadata_tells_a_topic_once_and_no_names_beside_ids() {
+async fn metadata_deduplicates_topics_and_ignores_names_mixed_with_ids() {
     let broker = broker();
     let mut client = client(&broker, 1);
-    let asked = |name: Option<&str>, id| {
+    let requested = |name: Option<&str>, id| {
         MetadataRequestTopic::default()
             .with_name(name.map(topic_name))
             .with_topic_id(id)
     };
     let request = |topics| MetadataRequest::default().with_topics(Some(topics));
-    let by_name = asked(Some("t"), Uuid::nil());
+    let by_name = requested(Some("t"), Uuid::nil());
     let twice = request(vec![by_name.clone(), by_name.clone()]);
     assert_eq!(client.call(&twice, 12).await.topics.len(), 1);
     let id = broker.topic_id("u").expect("there");
     let mixed = client
-        .call(&request(vec![by_name, asked(None, id)]), 12)
+        .call(&request(vec![by_name, requested(None, id)]), 12)
         .await;
-    let told: Vec<_> = mixed.topics.iter().map(|topic| topic.topic_id).collect();
-    assert_eq!(told, [id]);
+    let reported: Vec<_> = mixed.topics.iter().map(|topic| topic.topic_id).collect();
+    assert_eq!(reported, [id]);
 }
 
-/// An answer of version 10 or 11 cannot have a null name.
+/// A response of version 10 or 11 cannot have a null topic name.
 #[tokio::test]
-async fn metadata_refuses_ids_with_an_empty_name() {
+async fn metadata_v10_and_v11_reject_ids_and_return_an_empty_name() {
     let broker = broker();
     let mut client = client(&broker, 1);
-    let asked = MetadataRequestTopic::default()
+    let requested = MetadataRequestTopic::default()
         .with_name(None)
         .with_topic_id(broker.topic_id("t").expect("there"));
-    let request = MetadataRequest::default().with_topics(Some(vec![asked]));
+    let request = MetadataRequest::default().with_topics(Some(vec![requested]));
     for version in [10, 11] {
         let response = client.call(&request, version).await;
-        let refused = &response.topics[0];
-        assert_eq!(refused.error_code, ResponseError::InvalidRequest.code());
-        assert_eq!(refused.name.as_ref().map(|name| name.as_str()), Some(""));
+        let rejected = &response.topics[0];
+        assert_eq!(rejected.error_code, ResponseError::InvalidRequest.code());
+        assert_eq!(rejected.name.as_ref().map(|name| name.as_str()), Some(""));
     }
 }
 
 #[tokio::test]
-async fn delete_topics_refuses_once_what_is_named_twice() {
+async fn delete_topics_returns_one_error_for_a_repeated_topic() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let by_name = |name| DeleteTopicState::default().with_name(Some(topic_name(name)));
@@ -92,7 +92,7 @@ async fn delete_topics_refuses_once_what_is_named_twice() {
 }
 
 #[tokio::test]
-async fn fetch_tells_unknown_ids_before_unknown_partitions() {
+async fn fetch_lists_unknown_ids_before_unknown_partitions() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let fetch = Fetch::new()

@@ -18,7 +18,7 @@ fn broker(replicas: i16) -> TestBroker {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_killed_node_cuts_its_connections_and_loses_its_sessions() {
+async fn a_killed_node_closes_its_connections_and_loses_its_sessions() {
     let broker = broker(1);
     let mut client1 = client(&broker, 1);
     let opened = client1
@@ -39,7 +39,7 @@ async fn a_killed_node_cuts_its_connections_and_loses_its_sessions() {
     broker.kill_node(1).await.expect("killed");
     assert!(
         client1.receive::<FetchRequest>(FETCH).await.is_err(),
-        "cut in the middle of a wait"
+        "the connection closes during the long poll"
     );
     assert!(matches!(
         broker.connect(1),
@@ -71,7 +71,7 @@ async fn a_killed_node_cuts_its_connections_and_loses_its_sessions() {
 }
 
 #[tokio::test]
-async fn a_node_is_told_of_at_its_new_address_and_its_connections_stay() {
+async fn a_new_advertised_address_appears_in_metadata_and_keeps_connections_open() {
     let broker = broker(1);
     let mut client2 = client(&broker, 2);
     broker.advertise(2, "moved", 19092).expect("a node");
@@ -80,9 +80,12 @@ async fn a_node_is_told_of_at_its_new_address_and_its_connections_stay() {
     let metadata = client2
         .call(&MetadataRequest::default().with_topics(None), 9)
         .await;
-    let told = metadata.brokers.iter().find(|told| told.node_id.0 == 2);
-    let told = told.expect("a living node");
-    assert_eq!((told.host.as_str(), told.port), ("moved", 19092));
+    let reported = metadata
+        .brokers
+        .iter()
+        .find(|reported| reported.node_id.0 == 2);
+    let reported = reported.expect("a living node");
+    assert_eq!((reported.host.as_str(), reported.port), ("moved", 19092));
     assert!(matches!(
         broker.advertise(7, "moved", 19092),
         Err(Error::UnknownNode { .. })
@@ -99,7 +102,7 @@ async fn an_in_sync_replica_takes_over() {
         .fetch_one(&Fetch::at(&broker, "t", 0, 0))
         .await;
     assert_eq!(batches(&read), [(0, 0)]);
-    // the one that comes back follows
+    // The restarted node becomes a follower.
     broker.restart_node(1).await.expect("restarted");
     assert_eq!(broker.leader("t", 0).expect("a partition"), (Some(2), 1));
     broker.kill_node(2).await.expect("killed");
@@ -107,7 +110,7 @@ async fn an_in_sync_replica_takes_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frozen_node_answers_when_it_thaws() {
+async fn a_frozen_node_responds_after_it_is_unfrozen() {
     let broker = broker(1);
     broker.produce("t", 0, ["v"]).expect("produced");
     let mut waiting = client(&broker, 1);
@@ -120,42 +123,42 @@ async fn a_frozen_node_answers_when_it_thaws() {
     broker.wait_for_requests(|all| all.len() == 1).await;
     broker.freeze_node(1).expect("frozen");
 
-    let mut asking = client(&broker, 1);
-    asking
+    let mut requesting = client(&broker, 1);
+    requesting
         .send(&Fetch::at(&broker, "t", 0, 0).request(FETCH), FETCH)
         .await;
     let start = Instant::now();
-    for client in [&mut waiting, &mut asking] {
-        let answer = tokio::time::timeout(Duration::from_secs(60), client.receive_frame()).await;
-        assert!(answer.is_err(), "not a word");
+    for client in [&mut waiting, &mut requesting] {
+        let response = tokio::time::timeout(Duration::from_secs(60), client.receive_frame()).await;
+        assert!(response.is_err(), "a frozen node does not respond");
     }
     assert_eq!(start.elapsed(), Duration::from_secs(120));
     assert_eq!(
         broker.leader("t", 0).expect("a partition"),
         (Some(1), 0),
-        "nobody noticed"
+        "a frozen leader does not fail over"
     );
     assert_eq!(
         broker.requests_of(ApiKey::Fetch).len(),
         1,
-        "not even looked at"
+        "a frozen node does not log new requests"
     );
 
     broker.unfreeze_node(1).expect("thawed");
     let late = waiting
         .receive::<FetchRequest>(FETCH)
         .await
-        .expect("an answer");
+        .expect("a response");
     assert_eq!(batches(&named(&late)[0]), []);
-    let answer = asking
+    let response = requesting
         .receive::<FetchRequest>(FETCH)
         .await
-        .expect("an answer");
-    assert_eq!(batches(&named(&answer)[0]), [(0, 0)]);
+        .expect("a response");
+    assert_eq!(batches(&named(&response)[0]), [(0, 0)]);
 }
 
 #[tokio::test]
-async fn b030_a_leader_that_moves_away_knows_where_it_went() {
+async fn b030_a_former_leader_reports_the_new_leader() {
     let broker = broker(1);
     broker.produce("t", 0, ["v"]).expect("produced");
     broker.move_leader("t", 0, 3).expect("moved");
@@ -196,7 +199,7 @@ async fn among_replicas_the_old_leader_becomes_a_follower() {
 }
 
 #[tokio::test]
-async fn without_a_leader_nobody_answers_for_the_partition() {
+async fn no_node_serves_a_leaderless_partition() {
     let broker = broker(3);
     broker.remove_leader("t", 0).expect("removed");
     for node in broker.node_ids() {
@@ -217,7 +220,7 @@ async fn without_a_leader_nobody_answers_for_the_partition() {
 }
 
 #[tokio::test]
-async fn a_shut_down_broker_is_silent_but_can_be_looked_at() {
+async fn shutdown_closes_connections_but_keeps_the_request_log() {
     let broker = broker(1);
     let mut client = client(&broker, 1);
     client.fetch_one(&Fetch::at(&broker, "t", 0, 0)).await;
@@ -228,7 +231,7 @@ async fn a_shut_down_broker_is_silent_but_can_be_looked_at() {
 }
 
 #[tokio::test]
-async fn the_last_handle_stops_the_broker() {
+async fn dropping_the_last_handle_stops_the_broker() {
     let broker = broker(1);
     let mut client = client(&broker, 1);
     drop(broker.clone());

@@ -15,7 +15,7 @@ const MAX_TIMESTAMP: i64 = -3;
 const EARLIEST_LOCAL: i64 = -4;
 const LATEST_TIERED: i64 = -5;
 
-/// Times 2, 4, 6, 8 at offsets 0 to 3 of partition 0, in batches of two.
+/// A broker whose partition 0 has the timestamps 2, 4, 6 and 8 at offsets 0 to 3, in batches of two.
 fn broker() -> TestBroker {
     let broker = TestBroker::builder().nodes(2).topic("t", 2);
     let broker = broker.start_in_memory().expect("started");
@@ -26,7 +26,7 @@ fn broker() -> TestBroker {
     broker
 }
 
-fn ask(partition: i32, timestamp: i64) -> ListOffsetsPartition {
+fn query(partition: i32, timestamp: i64) -> ListOffsetsPartition {
     ListOffsetsPartition::default()
         .with_partition_index(partition)
         .with_current_leader_epoch(-1)
@@ -44,11 +44,11 @@ fn request(partitions: Vec<ListOffsetsPartition>) -> ListOffsetsRequest {
 
 async fn list(
     client: &mut Client,
-    asked: ListOffsetsPartition,
+    requested: ListOffsetsPartition,
     isolation: i8,
     version: i16,
 ) -> ListOffsetsPartitionResponse {
-    let request = request(vec![asked]).with_isolation_level(isolation);
+    let request = request(vec![requested]).with_isolation_level(isolation);
     let response = client.call(&request, version).await;
     response.topics[0].partitions[0].clone()
 }
@@ -59,21 +59,21 @@ fn found(response: &ListOffsetsPartitionResponse) -> (i64, i64, i32) {
 }
 
 #[tokio::test]
-async fn every_version_finds_the_ends() {
+async fn every_version_returns_the_earliest_and_latest_offsets() {
     let broker = broker();
     broker.delete_records("t", 0, 1).expect("deleted");
     let mut client = client(&broker, 1);
     for version in 1..=10 {
         let epoch = if version >= 4 { 0 } else { -1 };
-        let latest = list(&mut client, ask(0, LATEST), 0, version).await;
+        let latest = list(&mut client, query(0, LATEST), 0, version).await;
         assert_eq!(found(&latest), (4, -1, epoch), "version {version}");
-        let earliest = list(&mut client, ask(0, EARLIEST), 0, version).await;
+        let earliest = list(&mut client, query(0, EARLIEST), 0, version).await;
         assert_eq!(found(&earliest), (1, -1, epoch));
     }
 }
 
 #[tokio::test]
-async fn b103_times_are_looked_up_within_batches() {
+async fn b103_timestamps_are_looked_up_within_batches() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for (time, expected) in [
@@ -84,32 +84,32 @@ async fn b103_times_are_looked_up_within_batches() {
         (8, (3, 8, 0)),
         (9, (-1, -1, -1)),
         (MAX_TIMESTAMP, (3, 8, 0)),
-        // without tiered storage
+        // The broker has no tiered storage.
         (EARLIEST_LOCAL, (0, -1, 0)),
         (LATEST_TIERED, (-1, -1, -1)),
     ] {
-        let response = list(&mut client, ask(0, time), 0, 9).await;
+        let response = list(&mut client, query(0, time), 0, 9).await;
         assert_eq!(found(&response), expected, "time {time}");
     }
 }
 
 #[tokio::test]
-async fn special_times_have_a_first_version() {
+async fn special_timestamps_require_a_minimum_version() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for (time, first) in [(MAX_TIMESTAMP, 7), (EARLIEST_LOCAL, 8), (LATEST_TIERED, 9)] {
-        let early = list(&mut client, ask(0, time), 0, first - 1).await;
+        let early = list(&mut client, query(0, time), 0, first - 1).await;
         assert_eq!(
             early.error_code,
             ResponseError::UnsupportedVersion.code(),
             "{time}"
         );
         assert_eq!(
-            list(&mut client, ask(0, time), 0, first).await.error_code,
+            list(&mut client, query(0, time), 0, first).await.error_code,
             0
         );
     }
-    let unknown = list(&mut client, ask(0, -99), 0, 10).await;
+    let unknown = list(&mut client, query(0, -99), 0, 10).await;
     assert_eq!(unknown.error_code, ResponseError::UnsupportedVersion.code());
 }
 
@@ -125,40 +125,40 @@ async fn read_committed_ends_at_the_last_stable_offset() {
     broker.append_raw("t", 0, &open.build()).expect("appended");
     let mut client = client(&broker, 1);
     for (isolation, latest, at_9) in [(0, 5, 4), (1, 4, -1)] {
-        let response = list(&mut client, ask(0, LATEST), isolation, 7).await;
+        let response = list(&mut client, query(0, LATEST), isolation, 7).await;
         assert_eq!(response.offset, latest);
-        let response = list(&mut client, ask(0, 9), isolation, 7).await;
+        let response = list(&mut client, query(0, 9), isolation, 7).await;
         assert_eq!(response.offset, at_9);
     }
 }
 
 #[tokio::test]
-async fn only_the_leader_of_the_right_epoch_answers() {
+async fn list_offsets_requires_the_leader_and_its_current_epoch() {
     let broker = broker();
     broker.bump_leader_epoch("t", 0).expect("bumped");
     let mut client = client(&broker, 1);
-    for (asked, expected) in [
-        (ask(1, LATEST), ResponseError::NotLeaderOrFollower),
-        (ask(2, LATEST), ResponseError::UnknownTopicOrPartition),
+    for (requested, expected) in [
+        (query(1, LATEST), ResponseError::NotLeaderOrFollower),
+        (query(2, LATEST), ResponseError::UnknownTopicOrPartition),
         (
-            ask(0, LATEST).with_current_leader_epoch(0),
+            query(0, LATEST).with_current_leader_epoch(0),
             ResponseError::FencedLeaderEpoch,
         ),
         (
-            ask(0, LATEST).with_current_leader_epoch(2),
+            query(0, LATEST).with_current_leader_epoch(2),
             ResponseError::UnknownLeaderEpoch,
         ),
     ] {
-        let response = list(&mut client, asked, 0, 7).await;
+        let response = list(&mut client, requested, 0, 7).await;
         assert_eq!(response.error_code, expected.code(), "{expected}");
         assert_eq!((response.offset, response.timestamp), (-1, -1));
     }
 }
 
 #[tokio::test]
-async fn a_partition_that_is_named_twice_is_refused() {
+async fn a_partition_listed_twice_is_rejected() {
     let broker = broker();
-    let twice = request(vec![ask(0, LATEST), ask(0, EARLIEST)]);
+    let twice = request(vec![query(0, LATEST), query(0, EARLIEST)]);
     let response = client(&broker, 1).call(&twice, 7).await;
     let codes: Vec<_> = response.topics[0]
         .partitions
@@ -168,9 +168,10 @@ async fn a_partition_that_is_named_twice_is_refused() {
     assert_eq!(codes, [ResponseError::InvalidRequest.code()]);
 }
 
-/// KIP-207: after an election the end is not told before the high watermark has reached where the leader began.
+/// After an election, the latest offset is unavailable until the high watermark reaches the start of the new epoch
+/// (KIP-207).
 #[tokio::test]
-async fn the_end_is_not_available_until_the_high_watermark_has_caught_up() {
+async fn the_latest_offset_is_unavailable_until_the_high_watermark_catches_up() {
     let broker = broker();
     broker.hold_high_watermark("t", 0, true).expect("held");
     let late = ProducerRecord::new("v").timestamp(20);
@@ -182,21 +183,24 @@ async fn the_end_is_not_available_until_the_high_watermark_has_caught_up() {
         (5, ResponseError::OffsetNotAvailable),
     ] {
         for time in [LATEST, 20] {
-            let response = list(&mut client, ask(0, time), 0, version).await;
+            let response = list(&mut client, query(0, time), 0, version).await;
             assert_eq!(
                 response.error_code,
                 expected.code(),
                 "version {version}, time {time}"
             );
         }
-        assert_eq!(found(&list(&mut client, ask(0, 3), 0, version).await).0, 1);
         assert_eq!(
-            found(&list(&mut client, ask(0, EARLIEST), 0, version).await).0,
+            found(&list(&mut client, query(0, 3), 0, version).await).0,
+            1
+        );
+        assert_eq!(
+            found(&list(&mut client, query(0, EARLIEST), 0, version).await).0,
             0
         );
     }
     broker.hold_high_watermark("t", 0, false).expect("released");
-    assert_eq!(found(&list(&mut client, ask(0, LATEST), 0, 7).await).0, 5);
+    assert_eq!(found(&list(&mut client, query(0, LATEST), 0, 7).await).0, 5);
 }
 
 async fn end_of(client: &mut Client, current: i32, epoch: i32, version: i16) -> (i16, i32, i64) {
@@ -207,7 +211,7 @@ async fn end_of(client: &mut Client, current: i32, epoch: i32, version: i16) -> 
     let topic = OffsetForLeaderTopic::default()
         .with_topic(topic_name("t"))
         .with_partitions(vec![partition]);
-    // version 2 has no replica id
+    // Version 2 has no replica id, so the field must keep its default.
     let request = OffsetForLeaderEpochRequest::default()
         .with_replica_id(BrokerId(if version >= 3 { -1 } else { -2 }))
         .with_topics(vec![topic]);
@@ -227,7 +231,7 @@ async fn b113_an_unclean_election_shows_in_the_epochs() {
         assert_eq!(end_of(&mut client, -1, 1, version).await, (0, 1, 5));
         assert_eq!(end_of(&mut client, -1, 2, version).await, (0, -1, -1));
     }
-    // the log loses what was written under epoch 1 and more; the next leader has epoch 2
+    // The truncation removes all of epoch 1 and part of epoch 0. The next leader has epoch 2.
     broker.truncate("t", 0, 2).expect("truncated");
     broker.bump_leader_epoch("t", 0).expect("bumped");
     assert_eq!(end_of(&mut client, 2, 0, 4).await, (0, 0, 2));
@@ -242,9 +246,9 @@ async fn b113_an_unclean_election_shows_in_the_epochs() {
     );
 }
 
-/// As a broker has it, a transaction is open until its marker comes, whatever was deleted of it.
+/// As in Kafka, a transaction stays open until its marker is written, even if its records are deleted.
 #[tokio::test]
-async fn what_is_deleted_of_an_open_transaction_does_not_end_it() {
+async fn deleting_records_of_an_open_transaction_does_not_end_it() {
     let broker = TestBroker::builder().topic("t", 1).start_in_memory();
     let broker = broker.expect("started");
     let open = BatchBuilder::new().producer(7, 0, 0).transactional();

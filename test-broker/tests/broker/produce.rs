@@ -46,7 +46,7 @@ async fn every_version_appends() {
 }
 
 #[tokio::test]
-async fn b076_every_codec_is_stored_as_it_came() {
+async fn b076_batches_of_every_codec_are_stored_unchanged() {
     let broker = broker();
     let mut client = client(&broker, 1);
     for (codec, version, error) in [
@@ -69,14 +69,14 @@ async fn b076_every_codec_is_stored_as_it_came() {
         assert_eq!(only(&response).error_code, error, "{codec}");
         if error == 0 {
             let read = client.fetch_one(&Fetch::at(&broker, "t", 0, offset)).await;
-            // base offset and leader epoch are the broker's, the rest is the producer's
+            // The broker rewrites only the first 16 bytes, which hold the base offset and leader epoch.
             assert_eq!(read.records.expect("records")[16..], sent[16..]);
         }
     }
 }
 
 #[tokio::test]
-async fn errors_stand_at_their_partition() {
+async fn produce_errors_are_reported_per_partition() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let good = batch(&["a"]).build();
@@ -131,7 +131,7 @@ async fn errors_stand_at_their_partition() {
 }
 
 #[tokio::test]
-async fn the_leader_is_told_from_version_10_on() {
+async fn the_current_leader_is_reported_from_version_10() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let good = batch(&["a"]).build();
@@ -149,7 +149,7 @@ async fn the_leader_is_told_from_version_10_on() {
 }
 
 #[tokio::test]
-async fn acks_0_is_not_answered_and_an_error_closes_the_connection() {
+async fn acks_0_gets_no_response_and_an_error_closes_the_connection() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let good = batch(&["a"]).build();
@@ -158,7 +158,7 @@ async fn acks_0_is_not_answered_and_an_error_closes_the_connection() {
             .send(&produce(&broker, "t", 0, &good, 9).with_acks(0), 9)
             .await;
     }
-    // the answer to what follows comes next
+    // The next response belongs to the first request with `acks=1`.
     let response = client
         .call(&produce(&broker, "t", 0, &good, 9).with_acks(1), 9)
         .await;
@@ -170,15 +170,15 @@ async fn acks_0_is_not_answered_and_an_error_closes_the_connection() {
 }
 
 #[tokio::test]
-async fn an_idempotent_producer_may_send_again() {
+async fn retries_of_an_idempotent_producer_are_deduplicated() {
     let broker = broker();
     let mut client = client(&broker, 1);
     let mut ids = Vec::new();
     for version in 0..=5 {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        let given = client.call(&request, version).await;
-        assert_eq!((given.error_code, given.producer_epoch), (0, 0));
-        ids.push(given.producer_id.0);
+        let allocated = client.call(&request, version).await;
+        assert_eq!((allocated.error_code, allocated.producer_epoch), (0, 0));
+        ids.push(allocated.producer_id.0);
     }
     assert_eq!(ids, [0, 1, 2, 3, 4, 5]);
     let send = |sequence| batch(&["a", "b"]).producer(ids[0], 0, sequence).build();
@@ -197,19 +197,19 @@ async fn an_idempotent_producer_may_send_again() {
         broker.offsets("t", 0).expect("a partition").log_end_offset,
         4
     );
-    // KIP-360: who goes on tells both
+    // A producer that resumes must send both its id and its epoch (KIP-360).
     for (id, epoch) in [(ids[0], -1), (-1, 0)] {
         let half = InitProducerIdRequest::default()
             .with_transactional_id(None)
             .with_producer_id(id.into())
             .with_producer_epoch(epoch);
-        let refused = client.call(&half, 4).await;
-        assert_eq!(refused.error_code, ResponseError::InvalidRequest.code());
+        let rejected = client.call(&half, 4).await;
+        assert_eq!(rejected.error_code, ResponseError::InvalidRequest.code());
     }
     let transactional =
         InitProducerIdRequest::default().with_transactional_id(Some(text("tx").into()));
-    let refused = client.call(&transactional, 4).await;
-    assert_eq!(refused.error_code, ResponseError::NotCoordinator.code());
+    let rejected = client.call(&transactional, 4).await;
+    assert_eq!(rejected.error_code, ResponseError::NotCoordinator.code());
 }
 
 #[tokio::test]
@@ -231,7 +231,7 @@ async fn b077_log_append_time_comes_from_the_brokers_clock() {
     assert_eq!(header.max_timestamp(), 123_456);
     assert!(
         record_batch::produced::validate(&records).is_ok(),
-        "its CRC is new"
+        "the CRC is recomputed"
     );
     let large = batch(&["x"; 50]).build();
     let response = client.call(&produce(&broker, "t", 0, &large, 9), 9).await;

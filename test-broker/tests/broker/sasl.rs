@@ -1,5 +1,5 @@
-//! Who a client is, and until when, as a broker sees it; and clients that do not keep to the order of things. The mechanisms are tried with the
-//! consumer, in its own tests.
+//! The broker's SASL states: session lifetimes, failures and out-of-order requests. The consumer's own tests cover the
+//! mechanisms.
 
 use std::time::Duration;
 
@@ -30,51 +30,53 @@ async fn handshake(client: &mut Client, mechanism: &str) -> i16 {
     client.call(&request, 1).await.error_code
 }
 
-async fn say(client: &mut Client, words: &str) -> SaslAuthenticateResponse {
-    let words = Bytes::copy_from_slice(words.as_bytes());
-    let request = SaslAuthenticateRequest::default().with_auth_bytes(words);
+async fn authenticate(client: &mut Client, message: &str) -> SaslAuthenticateResponse {
+    let message = Bytes::copy_from_slice(message.as_bytes());
+    let request = SaslAuthenticateRequest::default().with_auth_bytes(message);
     client.call(&request, 2).await
 }
 
 async fn alice(client: &mut Client) {
     assert_eq!(handshake(client, "PLAIN").await, 0);
-    let answer = say(client, "\0alice\0secret").await;
+    let response = authenticate(client, "\0alice\0secret").await;
     assert_eq!(
-        (answer.error_code, answer.session_lifetime_ms),
+        (response.error_code, response.session_lifetime_ms),
         (0, 10_000),
-        "{answer:?}"
+        "{response:?}"
     );
 }
 
-async fn knows_topics(client: &mut Client) -> bool {
+async fn gets_metadata(client: &mut Client) -> bool {
     let all = MetadataRequest::default().with_topics(None);
     client.send(&all, 9).await;
     client.receive::<MetadataRequest>(9).await.is_ok()
 }
 
 #[tokio::test]
-async fn a_stranger_is_told_versions_and_nothing_else() {
+async fn an_unauthenticated_client_gets_api_versions_but_no_metadata() {
     let broker = broker();
-    let mut stranger = client(&broker, 1);
-    stranger.call(&ApiVersionsRequest::default(), 0).await;
-    assert!(!knows_topics(&mut stranger).await);
+    let mut unauthenticated = client(&broker, 1);
+    unauthenticated
+        .call(&ApiVersionsRequest::default(), 0)
+        .await;
+    assert!(!gets_metadata(&mut unauthenticated).await);
     let mut hasty = client(&broker, 1);
     let request = SaslAuthenticateRequest::default();
     hasty.send(&request, 2).await;
-    let answer = hasty.receive::<SaslAuthenticateRequest>(2).await;
-    assert!(answer.is_err(), "{answer:?}");
+    let response = hasty.receive::<SaslAuthenticateRequest>(2).await;
+    assert!(response.is_err(), "{response:?}");
     let mut known = client(&broker, 1);
     alice(&mut known).await;
-    assert!(knows_topics(&mut known).await);
+    assert!(gets_metadata(&mut known).await);
 }
 
 #[tokio::test]
-async fn who_is_refused_is_told_why_and_closed() {
+async fn failed_authentication_returns_an_error_and_closes_the_connection() {
     let broker = broker();
     let mut wrong = client(&broker, 1);
     assert_eq!(handshake(&mut wrong, "SCRAM-SHA-512").await, 33);
     assert_eq!(wrong.receive_to_end().await, []);
-    for (mechanism, words) in [
+    for (mechanism, message) in [
         ("PLAIN", "\0alice\0guess"),
         ("PLAIN", "\0bob\0secret"),
         ("PLAIN", "alice"),
@@ -83,43 +85,53 @@ async fn who_is_refused_is_told_why_and_closed() {
     ] {
         let mut wrong = client(&broker, 1);
         assert_eq!(handshake(&mut wrong, mechanism).await, 0);
-        assert_eq!(say(&mut wrong, words).await.error_code, 58, "{words}");
+        assert_eq!(
+            authenticate(&mut wrong, message).await.error_code,
+            58,
+            "{message}"
+        );
         assert_eq!(wrong.receive_to_end().await, []);
     }
-    // RFC 7628, section 3.2.3: why, and after a word of the client the refusal
+    // The broker first sends the error details, and fails only after the client acknowledges them (RFC 7628, section
+    // 3.2.3).
     let mut wrong = client(&broker, 1);
     assert_eq!(handshake(&mut wrong, "OAUTHBEARER").await, 0);
-    let why = say(&mut wrong, "n,,\u{1}auth=Bearer t\u{1}\u{1}").await;
+    let why = authenticate(&mut wrong, "n,,\u{1}auth=Bearer t\u{1}\u{1}").await;
     assert_eq!(
         (why.error_code, &why.auth_bytes[..10]),
         (0, &b"{\"status\":"[..])
     );
-    assert_eq!(say(&mut wrong, "\u{1}").await.error_code, 58);
+    assert_eq!(authenticate(&mut wrong, "\u{1}").await.error_code, 58);
     assert_eq!(wrong.receive_to_end().await, []);
 }
 
 #[tokio::test]
-async fn where_nobody_authenticates_a_handshake_is_refused_and_the_connection_goes_on() {
+async fn without_sasl_a_handshake_is_rejected_and_the_connection_stays_open() {
     let broker = TestBroker::builder().topic("t", 1).start_in_memory();
     let broker = broker.expect("started");
     let mut client = client(&broker, 1);
     assert_eq!(handshake(&mut client, "PLAIN").await, 34);
-    assert_eq!(say(&mut client, "\0alice\0secret").await.error_code, 34);
-    assert!(knows_topics(&mut client).await);
+    assert_eq!(
+        authenticate(&mut client, "\0alice\0secret")
+            .await
+            .error_code,
+        34
+    );
+    assert!(gets_metadata(&mut client).await);
 }
 
-/// KIP-368
+/// KIP-368 defines the session lifetime and re-authentication.
 #[tokio::test(start_paused = true)]
-async fn a_client_is_believed_for_a_time_and_may_say_anew_who_it_is_before_and_after() {
+async fn a_session_expires_and_allows_reauthentication_before_and_after_expiry() {
     let broker = broker();
     let mut client = client(&broker, 1);
     alice(&mut client).await;
     tokio::time::sleep(LIFETIME * 9 / 10).await;
-    assert!(knows_topics(&mut client).await);
+    assert!(gets_metadata(&mut client).await);
     alice(&mut client).await;
     tokio::time::sleep(LIFETIME * 3).await;
     alice(&mut client).await;
-    assert!(knows_topics(&mut client).await);
+    assert!(gets_metadata(&mut client).await);
     tokio::time::sleep(LIFETIME).await;
-    assert!(!knows_topics(&mut client).await);
+    assert!(!gets_metadata(&mut client).await);
 }

@@ -1,4 +1,4 @@
-//! The broker as a host of a simulated network, twice with the same seed.
+//! Runs the broker on a simulated network, twice with the same seed.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
@@ -20,7 +20,7 @@ impl Listener for Simulated {
     }
 }
 
-/// What a client saw, with simulated times in ms.
+/// Runs the simulation. Returns each response's simulated time in milliseconds and its number of batches.
 fn run() -> turmoil::Result<Vec<(u128, usize)>> {
     let mut simulation = turmoil::Builder::new()
         .rng_seed(11)
@@ -74,7 +74,7 @@ fn run() -> turmoil::Result<Vec<(u128, usize)>> {
 }
 
 #[test]
-fn a_simulated_network_gives_the_same_run_again() {
+fn a_simulated_run_is_reproducible() {
     let first = run().expect("a run");
     assert_eq!(first.len(), 10);
     assert!(first.iter().all(|(_, batches)| *batches > 0), "{first:?}");

@@ -14,7 +14,7 @@ async fn connect(address: &str) -> Client<TcpStream> {
 }
 
 #[tokio::test]
-async fn every_node_has_a_port_and_says_so() {
+async fn every_node_advertises_its_own_port() {
     let broker = TestBroker::builder().nodes(3).topic("t", 3).start().await;
     let broker = broker.expect("started");
     broker.produce("t", 1, ["v"]).expect("produced");
@@ -22,12 +22,12 @@ async fn every_node_has_a_port_and_says_so() {
     for address in &addresses {
         let all = MetadataRequest::default().with_topics(None);
         let metadata = connect(address).await.call(&all, 9).await;
-        let told: Vec<_> = metadata
+        let reported: Vec<_> = metadata
             .brokers
             .iter()
             .map(|node| format!("{}:{}", node.host.as_str(), node.port))
             .collect();
-        assert_eq!(told, addresses);
+        assert_eq!(reported, addresses);
     }
     let read = connect(&addresses[1])
         .await
@@ -39,7 +39,7 @@ async fn every_node_has_a_port_and_says_so() {
 }
 
 #[tokio::test]
-async fn large_answers_come_in_one_piece() {
+async fn large_responses_arrive_complete() {
     let broker = TestBroker::builder()
         .topic("t", 1)
         .start()
@@ -60,7 +60,7 @@ async fn large_answers_come_in_one_piece() {
 }
 
 #[tokio::test]
-async fn b037_a_killed_node_refuses_and_comes_back_on_its_port() {
+async fn b037_a_killed_node_rejects_connections_and_restarts_on_its_port() {
     let broker = TestBroker::builder().nodes(2).topic("t", 2).start().await;
     let broker = broker.expect("started");
     broker.produce("t", 0, ["kept"]).expect("produced");
@@ -79,7 +79,7 @@ async fn b037_a_killed_node_refuses_and_comes_back_on_its_port() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_named() {
+async fn a_port_in_use_is_reported_with_its_address() {
     let first = TestBroker::builder().start().await.expect("started");
     let port = addresses(&first)[0]
         .rsplit_once(':')

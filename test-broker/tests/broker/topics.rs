@@ -106,7 +106,7 @@ async fn topics_are_deleted_by_id() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused() {
+async fn invalid_topic_definitions_are_rejected() {
     let broker = TestBroker::builder()
         .nodes(2)
         .topic("there", 1)
@@ -177,7 +177,7 @@ async fn what_makes_no_sense_is_refused() {
 }
 
 #[tokio::test]
-async fn an_assignment_is_followed_and_a_validation_creates_nothing() {
+async fn a_replica_assignment_is_honoured_and_validate_only_creates_nothing() {
     let broker = TestBroker::builder()
         .nodes(3)
         .start_in_memory()
@@ -214,7 +214,7 @@ async fn b020_topic_names_may_have_249_characters() {
 }
 
 #[tokio::test]
-async fn the_same_seed_gives_the_same_ids() {
+async fn the_same_seed_generates_the_same_topic_ids() {
     let id = |seed| {
         let broker = TestBroker::builder().seed(seed).topic("t", 1);
         let broker = broker.start_in_memory().expect("started");
@@ -225,7 +225,7 @@ async fn the_same_seed_gives_the_same_ids() {
 }
 
 #[tokio::test]
-async fn mistakes_of_a_test_are_told_apart() {
+async fn control_api_errors_identify_the_invalid_argument() {
     let broker = TestBroker::builder()
         .topic("t", 2)
         .start_in_memory()

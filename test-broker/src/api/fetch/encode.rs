@@ -1,5 +1,5 @@
-//! The Fetch answer as bytes. Written by hand so that batches go from the log to the socket without being copied; held
-//! against the protocol crate in tests.
+//! Encodes Fetch responses. A custom encoder lets batches go from the log to the socket without a copy; tests compare
+//! its output with `kafka-protocol`.
 
 use std::sync::Arc;
 
@@ -14,20 +14,20 @@ use super::{SESSIONS, TOPIC_IDS};
 use crate::cluster::Node;
 use crate::wire::{Payload, PayloadWriter, put_compact, put_varint};
 
-/// Compact lengths and tagged fields from here on (KIP-482).
+/// The first version with compact lengths and tagged fields (KIP-482).
 const FLEXIBLE: i16 = 12;
 
 #[derive(Debug)]
-pub(super) struct FetchAnswer {
+pub(super) struct ResponseData {
     pub(super) error: i16,
     pub(super) session_id: i32,
-    pub(super) partitions: Vec<Named>,
+    pub(super) partitions: Vec<ResponsePartition>,
     pub(super) endpoints: Vec<Endpoint>,
 }
 
-/// A partition that the answer names.
+/// A partition listed in the response.
 #[derive(Debug)]
-pub(super) struct Named {
+pub(super) struct ResponsePartition {
     pub(super) topic: Arc<str>,
     pub(super) topic_id: Uuid,
     pub(super) partition: i32,
@@ -41,7 +41,7 @@ pub(super) struct CurrentLeader {
     pub(super) epoch: i32,
 }
 
-/// Where a node that an answer points to is reached.
+/// The address of a leader that the response refers to (KIP-951).
 #[derive(Debug)]
 pub(super) struct Endpoint {
     node: i32,
@@ -50,18 +50,18 @@ pub(super) struct Endpoint {
     rack: Option<String>,
 }
 
-/// An answer of nothing but an error code.
+/// Encodes a response with only a top-level error code.
 pub(super) fn error_frame(context: &RequestContext, error: i16) -> Payload {
-    let answer = FetchAnswer {
+    let response = ResponseData {
         error,
         session_id: 0,
         partitions: Vec::new(),
         endpoints: Vec::new(),
     };
-    answer.into_frame(context)
+    response.into_frame(context)
 }
 
-impl FetchAnswer {
+impl ResponseData {
     pub(super) fn add_endpoint(&mut self, node: &Node) {
         if self.endpoints.iter().all(|known| known.node != node.id) {
             self.endpoints.push(Endpoint {
@@ -81,13 +81,15 @@ impl FetchAnswer {
             writer: start_frame(context.correlation_id, header),
             version,
         };
-        encoder.answer(&self, context.throttle_ms);
+        encoder.response(&self, context.throttle_ms);
         encoder.writer.into_frame()
     }
 }
 
-/// Neighbours of the same topic share an entry; the order of partitions is kept.
-fn by_topic(partitions: &[Named]) -> impl Iterator<Item = &[Named]> + Clone {
+/// Groups adjacent partitions of the same topic into one entry, preserving the partition order.
+fn by_topic(
+    partitions: &[ResponsePartition],
+) -> impl Iterator<Item = &[ResponsePartition]> + Clone {
     partitions.chunk_by(|a, b| a.topic_id == b.topic_id && a.topic == b.topic)
 }
 
@@ -105,26 +107,26 @@ impl Encoder {
         self.writer.buffer()
     }
 
-    fn answer(&mut self, answer: &FetchAnswer, throttle_ms: i32) {
+    fn response(&mut self, response: &ResponseData, throttle_ms: i32) {
         self.buffer().put_i32(throttle_ms);
         if self.version >= SESSIONS {
-            self.buffer().put_i16(answer.error);
-            self.buffer().put_i32(answer.session_id);
+            self.buffer().put_i16(response.error);
+            self.buffer().put_i32(response.session_id);
         }
-        let topics = by_topic(&answer.partitions);
+        let topics = by_topic(&response.partitions);
         self.array_length(topics.clone().count());
         for topic in topics {
             self.topic(topic);
         }
         if self.is_flexible() {
-            match &answer.endpoints[..] {
+            match &response.endpoints[..] {
                 [] => self.varint(0),
                 endpoints => self.tagged(&[(0, endpoints_tag(endpoints))]),
             }
         }
     }
 
-    fn topic(&mut self, partitions: &[Named]) {
+    fn topic(&mut self, partitions: &[ResponsePartition]) {
         if let Some(first) = partitions.first() {
             match self.version {
                 TOPIC_IDS.. => self.buffer().put_slice(first.topic_id.as_bytes()),
@@ -138,7 +140,7 @@ impl Encoder {
         self.no_tags();
     }
 
-    fn partition(&mut self, named: &Named) {
+    fn partition(&mut self, named: &ResponsePartition) {
         let read = &named.read;
         let buffer = self.writer.buffer();
         buffer.put_i32(named.partition);
@@ -206,7 +208,7 @@ impl Encoder {
         self.bytes_length(length);
     }
 
-    /// The length of an array or of bytes: compact ones are one larger, 0 is null.
+    /// Writes the length of an array or of bytes. The compact form adds 1, because 0 means null.
     fn bytes_length(&mut self, length: usize) {
         match self.is_flexible() {
             true => self.varint(length + 1),

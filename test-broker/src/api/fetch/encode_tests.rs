@@ -27,8 +27,8 @@ fn read(records: Vec<Bytes>) -> PartitionRead {
     }
 }
 
-fn named(topic: &str, id: u128, partition: i32, read: PartitionRead) -> Named {
-    Named {
+fn named(topic: &str, id: u128, partition: i32, read: PartitionRead) -> ResponsePartition {
+    ResponsePartition {
         topic: Arc::from(topic),
         topic_id: Uuid::from_u128(id),
         partition,
@@ -37,8 +37,8 @@ fn named(topic: &str, id: u128, partition: i32, read: PartitionRead) -> Named {
     }
 }
 
-/// One partition of each kind.
-fn answer() -> FetchAnswer {
+/// A response with one partition of each kind.
+fn sample() -> ResponseData {
     let large = Bytes::from(vec![5; 10_000]);
     let mut aborted = read(vec![
         Bytes::from_static(b"abc"),
@@ -72,7 +72,7 @@ fn answer() -> FetchAnswer {
         port: 9000 + node,
         rack: rack.map(str::to_owned),
     };
-    FetchAnswer {
+    ResponseData {
         error: 71,
         session_id: 12345,
         partitions: vec![
@@ -86,9 +86,9 @@ fn answer() -> FetchAnswer {
     }
 }
 
-/// The same answer in the types of the protocol crate.
-fn reference(answer: &FetchAnswer, version: i16) -> FetchResponse {
-    let topics = by_topic(&answer.partitions).map(|partitions| {
+/// The same response in the types of `kafka-protocol`.
+fn reference(sample: &ResponseData, version: i16) -> FetchResponse {
+    let topics = by_topic(&sample.partitions).map(|partitions| {
         let first = &partitions[0];
         let data = partitions.iter().map(|named| partition(named, version));
         let topic = FetchableTopicResponse::default().with_partitions(data.collect());
@@ -97,7 +97,7 @@ fn reference(answer: &FetchAnswer, version: i16) -> FetchResponse {
             _ => topic.with_topic(TopicName(StrBytes::from_string(first.topic.to_string()))),
         }
     });
-    let endpoints = answer.endpoints.iter().map(|endpoint| {
+    let endpoints = sample.endpoints.iter().map(|endpoint| {
         NodeEndpoint::default()
             .with_node_id(BrokerId(endpoint.node))
             .with_host(StrBytes::from_string(endpoint.host.clone()))
@@ -109,8 +109,8 @@ fn reference(answer: &FetchAnswer, version: i16) -> FetchResponse {
         .with_responses(topics.collect());
     let response = match version {
         7.. => response
-            .with_error_code(answer.error)
-            .with_session_id(answer.session_id),
+            .with_error_code(sample.error)
+            .with_session_id(sample.session_id),
         _ => response,
     };
     match version {
@@ -119,7 +119,7 @@ fn reference(answer: &FetchAnswer, version: i16) -> FetchResponse {
     }
 }
 
-fn partition(named: &Named, version: i16) -> PartitionData {
+fn partition(named: &ResponsePartition, version: i16) -> PartitionData {
     let read = &named.read;
     let aborted = read.data.aborted.as_ref().map(|list| {
         let list = list.iter().map(|aborted| {
@@ -158,12 +158,12 @@ fn partition(named: &Named, version: i16) -> PartitionData {
 #[test]
 fn every_version_is_encoded_as_the_protocol_crate_does() {
     for version in 4..=18 {
-        let mut answer = answer();
+        let mut sample = sample();
         if version < 16 {
-            // only from then on does the broker fill it in
-            answer.endpoints.clear();
+            // The broker sends node endpoints only from version 16.
+            sample.endpoints.clear();
         }
-        let reference = reference(&answer, version);
+        let reference = reference(&sample, version);
         let mut expected = BytesMut::new();
         ResponseHeader::default()
             .with_correlation_id(-5)
@@ -182,7 +182,7 @@ fn every_version_is_encoded_as_the_protocol_crate_does() {
             errors: Vec::new(),
             throttle_ms: 77,
         };
-        let frame = answer.into_frame(&context).join();
+        let frame = sample.into_frame(&context).join();
         assert_eq!(frame[..4], (expected.len() as i32).to_be_bytes());
         assert_eq!(frame[4..], expected[..], "version {version}");
     }

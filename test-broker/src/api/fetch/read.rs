@@ -1,11 +1,11 @@
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
-use super::{Asked, FOLLOWER_FETCHING, Fetch, Injected, Standing};
+use super::{FOLLOWER_FETCHING, Fetch, Injected, PartitionStatus, RequestedPartition};
 use crate::cluster::{Cluster, Partition, Topic};
 use crate::log::{EpochEndOffset, ReadData, ReadLimits};
 
-/// What reading one partition brought.
+/// The result of reading one partition.
 #[derive(Clone, Debug)]
 pub(super) struct PartitionRead {
     /// An error code, 0 for none.
@@ -16,9 +16,9 @@ pub(super) struct PartitionRead {
     pub(super) data: ReadData,
     pub(super) preferred_read_replica: Option<i32>,
     pub(super) diverging_epoch: Option<EpochEndOffset>,
-    /// Whether it has to be told at once.
+    /// Whether this result must be returned without waiting for data.
     pub(super) urgent: bool,
-    /// Bytes of the log before the offset asked for.
+    /// The byte position of the fetch offset in the log.
     pub(super) position: u64,
 }
 
@@ -37,7 +37,8 @@ impl PartitionRead {
         }
     }
 
-    /// An error that keeps a real broker from reading: it tells an empty list of aborted transactions then, and not none.
+    /// An error found before the log is read. Kafka then returns an empty list of aborted transactions rather than
+    /// null.
     pub(super) fn unread(error: i16) -> Self {
         let mut read = Self::failed(error);
         read.urgent = false;
@@ -45,7 +46,7 @@ impl PartitionRead {
         read
     }
 
-    /// Nothing but the offsets of the partition, as `node` knows them.
+    /// A result without records, with the partition's offsets as `node` sees them.
     fn empty(partition: &Partition, node: i32) -> Self {
         use crate::log::Isolation::{ReadCommitted, ReadUncommitted};
 
@@ -61,26 +62,26 @@ impl PartitionRead {
     }
 }
 
-/// What is left of the limits of a request.
-struct Room {
-    /// Below 0 only if the request says so.
+/// The part of a request's size limit that earlier partitions have not used.
+struct RemainingLimits {
+    /// The remaining bytes; negative only if the request's limit is.
     bytes: i64,
-    /// No partition gave anything yet, so that the next batch comes whole, whatever the limits (KIP-74).
+    /// Whether no partition has returned records yet, so that the next batch may exceed the limits (KIP-74).
     at_least_one: bool,
 }
 
 impl Fetch {
     /// Reads all partitions, in order.
     pub(super) fn read(&self, cluster: &Cluster) -> Vec<PartitionRead> {
-        let mut room = Room {
+        let mut remaining = RemainingLimits {
             bytes: i64::from(self.max_bytes),
             at_least_one: true,
         };
         let mut reads = Vec::with_capacity(self.partitions.len());
-        for asked in &self.partitions {
-            let read = self.read_one(cluster, asked, &room);
-            room.at_least_one &= read.data.size == 0;
-            room.bytes = room
+        for requested in &self.partitions {
+            let read = self.read_one(cluster, requested, &remaining);
+            remaining.at_least_one &= read.data.size == 0;
+            remaining.bytes = remaining
                 .bytes
                 .saturating_sub_unsigned(read.data.size as u64)
                 .max(0);
@@ -89,28 +90,35 @@ impl Fetch {
         reads
     }
 
-    fn read_one(&self, cluster: &Cluster, asked: &Asked, room: &Room) -> PartitionRead {
+    fn read_one(
+        &self,
+        cluster: &Cluster,
+        requested: &RequestedPartition,
+        remaining: &RemainingLimits,
+    ) -> PartitionRead {
         let unknown = ResponseError::UnknownTopicOrPartition.code();
-        let records = match &asked.standing {
-            Standing::Failed(error) => return PartitionRead::unread(*error),
-            Standing::Injected(Injected::Error(error)) => return PartitionRead::failed(*error),
-            Standing::Injected(Injected::Records(records)) => Some(records),
-            Standing::Readable(_) => None,
+        let records = match &requested.status {
+            PartitionStatus::Failed(error) => return PartitionRead::unread(*error),
+            PartitionStatus::Injected(Injected::Error(error)) => {
+                return PartitionRead::failed(*error);
+            }
+            PartitionStatus::Injected(Injected::Records(records)) => Some(records),
+            PartitionStatus::Readable(_) => None,
         };
-        let Some((topic, partition)) = asked.find(cluster) else {
-            // deleted while the request waited
+        let Some((topic, partition)) = requested.find(cluster) else {
+            // The topic was deleted while the request waited.
             return PartitionRead::failed(unknown);
         };
         match records {
-            Some(records) => self.give(partition, records),
+            Some(records) => self.injected_read(partition, records),
             None => self
-                .read_log(cluster, topic, partition, asked, room)
+                .read_log(cluster, topic, partition, requested, remaining)
                 .unwrap_or_else(|error| PartitionRead::failed(error.code())),
         }
     }
 
-    /// The bytes that a test wants to be given.
-    fn give(&self, partition: &Partition, records: &Bytes) -> PartitionRead {
+    /// Returns injected bytes as the partition's records.
+    fn injected_read(&self, partition: &Partition, records: &Bytes) -> PartitionRead {
         let mut read = PartitionRead::empty(partition, self.context.node);
         read.urgent = true;
         read.data.size = records.len();
@@ -123,17 +131,17 @@ impl Fetch {
         cluster: &Cluster,
         topic: &Topic,
         partition: &Partition,
-        asked: &Asked,
-        room: &Room,
+        requested: &RequestedPartition,
+        remaining: &RemainingLimits,
     ) -> Result<PartitionRead, ResponseError> {
         let node = self.context.node;
         if !partition.is_hosted_by(node) {
             return Err(ResponseError::NotLeaderOrFollower);
         }
-        if !asked.key.topic_id.is_nil() && asked.key.topic_id != topic.id {
+        if !requested.key.topic_id.is_nil() && requested.key.topic_id != topic.id {
             return Err(ResponseError::InconsistentTopicId);
         }
-        let parameters = &asked.parameters;
+        let parameters = &requested.parameters;
         let leader_only = self.context.version < FOLLOWER_FETCHING;
         partition.check_access(node, parameters.current_leader_epoch, leader_only)?;
 
@@ -144,15 +152,15 @@ impl Fetch {
             read.urgent = true;
             return Ok(read);
         }
-        read.diverging_epoch = diverging_epoch(partition, asked)?;
+        read.diverging_epoch = diverging_epoch(partition, requested)?;
         if read.diverging_epoch.is_some() {
             read.urgent = true;
             return Ok(read);
         }
-        let max_bytes = i64::from(parameters.max_bytes).min(room.bytes);
+        let max_bytes = i64::from(parameters.max_bytes).min(remaining.bytes);
         let limits = ReadLimits {
             max_bytes: usize::try_from(max_bytes).unwrap_or(0),
-            at_least_one: room.at_least_one,
+            at_least_one: remaining.at_least_one,
             isolation: self.isolation,
             replica_end: partition.replica_end(node),
         };
@@ -160,14 +168,14 @@ impl Fetch {
         let data = log.read(offset, limits);
         read.data = data.map_err(|_| ResponseError::OffsetOutOfRange)?;
         if max_bytes < 0 && offset < log.end_for(self.isolation, limits.replica_end) {
-            // a negative limit is found out when there is something to read
+            // A negative limit fails only when there is data to read.
             return Err(ResponseError::UnknownServerError);
         }
         read.position = log.position_of(offset);
         Ok(read)
     }
 
-    /// An in-sync follower in the client's rack that has the offset (KIP-392); only the leader tells.
+    /// An in-sync follower in the client's rack that has the offset (KIP-392). Only the leader suggests one.
     fn preferred_read_replica(
         &self,
         cluster: &Cluster,
@@ -175,8 +183,8 @@ impl Fetch {
         offset: i64,
     ) -> Option<i32> {
         let node = self.context.node;
-        let asked = cluster.settings.rack_aware && !self.rack.is_empty();
-        if !asked || partition.leader != Some(node) {
+        let enabled = cluster.settings.rack_aware && !self.rack.is_empty();
+        if !enabled || partition.leader != Some(node) {
             return None;
         }
         let is_near = |id: &i32| {
@@ -194,19 +202,19 @@ impl Fetch {
     }
 }
 
-impl Asked {
+impl RequestedPartition {
     pub(super) fn find<'a>(&self, cluster: &'a Cluster) -> Option<(&'a Topic, &'a Partition)> {
         let topic = cluster.topics.get(self.key.topic.as_deref()?)?;
         Some((topic, topic.partition(self.key.partition)?))
     }
 }
 
-/// Where the log departs from what the client last fetched, if it does (KIP-595).
+/// The epoch and offset at which the log diverges from the client's last fetched epoch, if it does (KIP-595).
 pub(super) fn diverging_epoch(
     partition: &Partition,
-    asked: &Asked,
+    requested: &RequestedPartition,
 ) -> Result<Option<EpochEndOffset>, ResponseError> {
-    let parameters = &asked.parameters;
+    let parameters = &requested.parameters;
     if parameters.last_fetched_epoch == -1 {
         return Ok(None);
     }

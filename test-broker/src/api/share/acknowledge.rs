@@ -26,7 +26,7 @@ pub(in crate::api) fn handle(
         close_if_final(cluster, context.node, request);
         Ok(results)
     });
-    Step::Answer(response::encode(
+    Step::Respond(response::encode(
         API,
         cluster,
         context,

@@ -19,7 +19,7 @@ pub(crate) struct DelayedShareFetch {
     context: RequestContext,
     session: SessionKey,
     options: ShareFetchOptions,
-    /// In the order in which they are read.
+    /// The partitions in read order.
     partitions: Vec<PartitionId>,
     /// The results of the acknowledgements, and the partitions that cannot be read.
     results: Results,
@@ -37,7 +37,7 @@ pub(in crate::api) fn handle(
     let partitions = match update_session(cluster, context, request, &options) {
         Ok(partitions) => partitions,
         Err(error) => {
-            return Step::Answer(response::encode(
+            return Step::Respond(response::encode(
                 API,
                 cluster,
                 context,
@@ -61,7 +61,7 @@ pub(in crate::api) fn handle(
     }
     match fetch.waits_until(cluster, context.now) {
         Some(_) => Step::WaitForShare(Box::new(fetch)),
-        None => Step::Answer(fetch.respond(cluster, context.now)),
+        None => Step::Respond(fetch.respond(cluster, context.now)),
     }
 }
 

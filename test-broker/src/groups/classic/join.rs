@@ -7,16 +7,17 @@ use kafka_protocol::messages::JoinGroupResponse;
 use kafka_protocol::protocol::StrBytes;
 use tokio::sync::oneshot;
 
-use super::{ClassicGroup, Member, State, Timer, join_refused};
+use super::{ClassicGroup, Member, State, Timer, join_error};
 
-/// Since then a new member is told its id first, so that one that gives up waiting leaves no trace (KIP-394).
+/// The first version in which a new member must obtain its id before joining, so that an abandoned join leaves no
+/// member behind (KIP-394).
 const MEMBER_ID_REQUIRED: i16 = 4;
-/// Since then the leader can be told to leave the assignment as it is (KIP-814).
+/// The first version in which the response can make the leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT: i16 = 9;
 /// How long a new member may wait for its first rebalance.
 const NEW_MEMBER_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// A JoinGroup, and who waits for its answer.
+/// A JoinGroup request and the channel for its response.
 #[derive(Debug)]
 pub(crate) struct Joining<'a> {
     pub(crate) version: i16,
@@ -29,22 +30,23 @@ pub(crate) struct Joining<'a> {
     pub(crate) rebalance_timeout: Duration,
     pub(crate) protocol_type: StrBytes,
     pub(crate) protocols: Vec<(StrBytes, Bytes)>,
-    pub(crate) answer: oneshot::Sender<JoinGroupResponse>,
+    pub(crate) responder: oneshot::Sender<JoinGroupResponse>,
 }
 
 impl Joining<'_> {
-    fn answer(self, answer: JoinGroupResponse) {
-        // who is gone does not hear it
-        let _ = self.answer.send(answer);
+    fn respond(self, response: JoinGroupResponse) {
+        // The send fails harmlessly if nothing waits for the response.
+        let _ = self.responder.send(response);
     }
 }
 
 impl ClassicGroup {
-    /// Lets a member in, or back in. It is answered when the rebalance that this brings about lets it, or at once.
+    /// Adds or rejoins a member. The response is sent at once, or when the resulting rebalance completes its join
+    /// phase.
     pub(crate) fn join(&mut self, joining: Joining<'_>, now: Duration, initial_delay: Duration) {
         if !self.supports(&joining) {
             let id = joining.member.to_owned();
-            return joining.answer(join_refused(&id, ResponseError::InconsistentGroupProtocol));
+            return joining.respond(join_error(&id, ResponseError::InconsistentGroupProtocol));
         }
         match joining.member {
             "" => self.join_new(joining, now, initial_delay),
@@ -52,7 +54,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether there would be a protocol that all members know.
+    /// Whether the joining member offers a protocol that all current members support.
     fn supports(&self, joining: &Joining<'_>) -> bool {
         if self.state == State::Empty {
             return !joining.protocol_type.is_empty() && !joining.protocols.is_empty();
@@ -74,7 +76,7 @@ impl ClassicGroup {
                 self.pending.insert(Arc::clone(&id));
                 let session = Timer::Session(Arc::clone(&id));
                 self.timers.set(session, now, joining.session_timeout);
-                joining.answer(join_refused(&id, ResponseError::MemberIdRequired));
+                joining.respond(join_error(&id, ResponseError::MemberIdRequired));
             }
             _ => {
                 let id = Arc::clone(&joining.new_id);
@@ -87,14 +89,14 @@ impl ClassicGroup {
         let id = joining.member;
         if self.pending.contains(id) {
             if joining.instance.is_some() {
-                // Kafka runs into an exception: an id that was given out is never a static member's
-                return joining.answer(join_refused("", ResponseError::UnknownServerError));
+                // Kafka throws an exception here, because a pending member id never belongs to a static member.
+                return joining.respond(join_error("", ResponseError::UnknownServerError));
             }
             return self.add(Arc::from(id), joining, now, initial_delay);
         }
         if let Err(error) = self.check_member(id, joining.instance) {
             let id = id.to_owned();
-            return joining.answer(join_refused(&id, error));
+            return joining.respond(join_error(&id, error));
         }
         let same = self
             .member(id)
@@ -102,16 +104,16 @@ impl ClassicGroup {
         match self.state {
             State::Empty => {
                 let id = id.to_owned();
-                joining.answer(join_refused(&id, ResponseError::UnknownMemberId));
+                joining.respond(join_error(&id, ResponseError::UnknownMemberId));
             }
-            // it did not hear the answer of this generation
+            // The member missed this generation's response, so it is sent again.
             State::CompletingRebalance if same => {
-                let answer = self.joined(id);
-                joining.answer(answer);
+                let response = self.joined(id);
+                joining.respond(response);
             }
             State::Stable if same && !self.is_leader(id) => {
-                let answer = self.joined(id);
-                joining.answer(answer);
+                let response = self.joined(id);
+                joining.respond(response);
             }
             _ => {
                 self.update(joining);
@@ -120,15 +122,15 @@ impl ClassicGroup {
         }
     }
 
-    /// A member that is known joins again.
+    /// Updates an existing member from its new JoinGroup.
     fn update(&mut self, joining: Joining<'_>) {
         let id = joining.member;
         if let Some(member) = self.member_mut(id) {
             member.protocols = joining.protocols;
             member.rebalance_timeout = joining.rebalance_timeout;
             member.session_timeout = joining.session_timeout;
-            // the one that waited is answered no more, as in Kafka, where it is forgotten
-            member.joining = Some(joining.answer);
+            // As in Kafka, an earlier pending JoinGroup is dropped without a response.
+            member.joining = Some(joining.responder);
         }
     }
 
@@ -148,15 +150,15 @@ impl ClassicGroup {
             protocols: joining.protocols,
             assignment: Bytes::new(),
             is_new: true,
-            joining: Some(joining.answer),
+            joining: Some(joining.responder),
             syncing: None,
         });
-        // it sends no heartbeats yet; one that is still there when this runs out will ask again
+        // A new member sends no heartbeats yet. If its client is still alive when this timer expires, it will rejoin.
         self.timers.set(Timer::Session(id), now, NEW_MEMBER_TIMEOUT);
         self.rebalance_or_complete(now, initial_delay);
     }
 
-    /// A static member is back under a new id, and takes the place of the old one (KIP-345).
+    /// Replaces a static member with its restarted instance, which has a new member id (KIP-345).
     fn replace(&mut self, old: &str, joining: Joining<'_>, now: Duration, initial_delay: Duration) {
         let old_leader = self.leader.clone();
         let id = Arc::clone(&joining.new_id);
@@ -169,30 +171,30 @@ impl ClassicGroup {
         }
         let version = joining.version;
         if let Some(member) = self.member_mut(old) {
-            member.refuse(old, ResponseError::FencedInstanceId);
+            member.fail_pending(old, ResponseError::FencedInstanceId);
             member.id = Arc::clone(&id);
             member.client_id = joining.client_id;
             member.protocols = joining.protocols;
             member.rebalance_timeout = joining.rebalance_timeout;
             member.session_timeout = joining.session_timeout;
-            member.joining = Some(joining.answer);
+            member.joining = Some(joining.responder);
         }
         self.keep_alive(&id, now);
         if self.state != State::Stable || self.select_protocol() != self.protocol {
             return self.rebalance_or_complete(now, initial_delay);
         }
         self.log();
-        let mut answer = self.joined(&id);
+        let mut response = self.joined(&id);
         if version >= SKIP_ASSIGNMENT {
-            answer.skip_assignment = self.is_leader(&id);
+            response.skip_assignment = self.is_leader(&id);
         } else {
-            // named as the leader, it would assign anew; so it is told the id that was the leader's
-            answer.members.clear();
+            // A member that saw itself as leader would reassign, so the response carries the previous leader id.
+            response.members.clear();
             let leader = old_leader.as_deref().unwrap_or_default();
-            answer.leader = StrBytes::from_string(leader.to_owned());
+            response.leader = StrBytes::from_string(leader.to_owned());
         }
         if let Some(member) = self.member_mut(&id) {
-            member.answer_join(answer);
+            member.respond_to_join(response);
         }
     }
 }

@@ -6,7 +6,8 @@ use kafka_protocol::ResponseError;
 use super::ClassicGroup;
 
 impl ClassicGroup {
-    /// Takes members out, each named by its id, or by its instance id alone (KIP-345). What became of each, in order.
+    /// Removes members, each identified by member id or by instance id alone (KIP-345). Returns one result per member,
+    /// in order.
     pub(crate) fn leave(
         &mut self,
         members: &[(&str, Option<&str>)],
@@ -14,7 +15,7 @@ impl ClassicGroup {
         initial_delay: Duration,
     ) -> Vec<Result<(), ResponseError>> {
         let left = members.iter();
-        let left = left.map(|(id, instance)| self.let_go(id, *instance));
+        let left = left.map(|(id, instance)| self.remove_leaving(id, *instance));
         let left: Vec<_> = left.collect();
         if left.iter().any(Result::is_ok) {
             self.after_removal(now, initial_delay);
@@ -22,7 +23,7 @@ impl ClassicGroup {
         left
     }
 
-    fn let_go(&mut self, id: &str, instance: Option<&str>) -> Result<(), ResponseError> {
+    fn remove_leaving(&mut self, id: &str, instance: Option<&str>) -> Result<(), ResponseError> {
         let id: Arc<str> = match (id, instance) {
             ("", None) => return Err(ResponseError::UnknownMemberId),
             ("", Some(instance)) => {
@@ -37,7 +38,7 @@ impl ClassicGroup {
             }
         };
         if let Some(member) = self.member_mut(&id) {
-            member.refuse("", ResponseError::UnknownMemberId);
+            member.fail_pending("", ResponseError::UnknownMemberId);
         }
         self.remove(&id);
         Ok(())

@@ -16,18 +16,18 @@ pub(crate) struct Member {
     pub(crate) client_id: String,
     pub(super) rebalance_timeout: Duration,
     pub(super) session_timeout: Duration,
-    /// The protocols that it could use, the best first, each with its metadata.
+    /// The supported protocols and their metadata, in order of preference.
     pub(crate) protocols: Vec<(StrBytes, Bytes)>,
     pub(crate) assignment: Bytes,
-    /// It joins for the first time: what it waits with does not keep it alive.
+    /// Whether this is the member's first join, during which a pending request does not keep its session alive.
     pub(super) is_new: bool,
     pub(super) joining: Option<oneshot::Sender<JoinGroupResponse>>,
     pub(super) syncing: Option<oneshot::Sender<SyncGroupResponse>>,
 }
 
 impl Member {
-    /// As it stands in the log of groups, where nobody waits.
-    pub(super) fn at_rest(&self) -> Self {
+    /// A copy of the member as persisted in `__consumer_offsets`, without pending requests.
+    pub(super) fn persisted(&self) -> Self {
         Self {
             id: Arc::clone(&self.id),
             instance: self.instance.clone(),
@@ -42,7 +42,7 @@ impl Member {
         }
     }
 
-    /// Whether its session goes on although it sends no heartbeats.
+    /// Whether a pending JoinGroup or SyncGroup keeps the session alive without heartbeats.
     pub(super) fn waits(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
@@ -53,7 +53,7 @@ impl Member {
             .any(|(own, _)| own.as_str() == protocol)
     }
 
-    /// What it says of itself under a protocol.
+    /// The metadata that the member sent for a protocol.
     pub(crate) fn metadata(&self, protocol: &str) -> Bytes {
         let mut protocols = self.protocols.iter();
         let found = protocols.find(|(own, _)| own.as_str() == protocol);
@@ -62,26 +62,26 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// Answers the JoinGroup that waits, if one does. Who is gone does not hear it.
-    pub(super) fn answer_join(&mut self, answer: JoinGroupResponse) {
+    /// Completes the pending JoinGroup, if there is one.
+    pub(super) fn respond_to_join(&mut self, response: JoinGroupResponse) {
         if let Some(waiting) = self.joining.take() {
-            let _ = waiting.send(answer);
+            let _ = waiting.send(response);
         }
     }
 
-    /// Answers the SyncGroup that waits; whether one did.
-    pub(super) fn answer_sync(&mut self, answer: SyncGroupResponse) -> bool {
+    /// Completes the pending SyncGroup. Returns whether there was one.
+    pub(super) fn respond_to_sync(&mut self, response: SyncGroupResponse) -> bool {
         let waiting = self.syncing.take();
         let did = waiting.is_some();
         if let Some(waiting) = waiting {
-            let _ = waiting.send(answer);
+            let _ = waiting.send(response);
         }
         did
     }
 
-    /// Answers whatever waits with an error.
-    pub(super) fn refuse(&mut self, member_id: &str, error: ResponseError) {
-        self.answer_join(super::join_refused(member_id, error));
-        self.answer_sync(super::sync_refused(error));
+    /// Fails the member's pending JoinGroup and SyncGroup.
+    pub(super) fn fail_pending(&mut self, member_id: &str, error: ResponseError) {
+        self.respond_to_join(super::join_error(member_id, error));
+        self.respond_to_sync(super::sync_error(error));
     }
 }

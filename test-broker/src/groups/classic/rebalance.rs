@@ -7,7 +7,7 @@ use kafka_protocol::messages::JoinGroupResponse;
 use kafka_protocol::messages::join_group_response::JoinGroupResponseMember;
 use kafka_protocol::protocol::StrBytes;
 
-use super::{ClassicGroup, State, Timer, sync_refused};
+use super::{ClassicGroup, State, Timer, sync_error};
 
 impl ClassicGroup {
     /// The largest rebalance timeout of the members.
@@ -20,7 +20,8 @@ impl ClassicGroup {
         self.pending.is_empty() && self.members.iter().all(|member| member.joining.is_some())
     }
 
-    /// Somebody joined or changed: begins a rebalance, or ends the one under way if all are there.
+    /// Handles a new or changed member: starts a rebalance, or completes the current join phase if all members have
+    /// joined.
     pub(super) fn rebalance_or_complete(&mut self, now: Duration, initial_delay: Duration) {
         match self.state {
             State::PreparingRebalance => self.complete_join_if_all_joined(now),
@@ -28,7 +29,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Somebody is gone.
+    /// Starts a rebalance after a member's removal, or completes the join phase if only that member was missing.
     pub(super) fn after_removal(&mut self, now: Duration, initial_delay: Duration) {
         match self.state {
             State::Stable | State::CompletingRebalance => {
@@ -44,13 +45,13 @@ impl ClassicGroup {
             for member in &mut self.members {
                 member.assignment = Bytes::new();
             }
-            self.answer_syncs(Some(ResponseError::RebalanceInProgress), now);
+            self.respond_to_syncs(Some(ResponseError::RebalanceInProgress), now);
         }
         self.timers.cancel(&Timer::Sync);
         self.is_initial = self.state == State::Empty;
         self.state = State::PreparingRebalance;
         if self.is_initial {
-            // more time for more members to come
+            // The first rebalance is delayed so that more members can join (KIP-134).
             self.joined_meanwhile = false;
             self.initial_left = self.rebalance_timeout().saturating_sub(initial_delay);
             match initial_delay.is_zero() {
@@ -71,7 +72,7 @@ impl ClassicGroup {
         }
     }
 
-    pub(super) fn join_timer_ran_out(&mut self, now: Duration, initial_delay: Duration) {
+    pub(super) fn join_timer_expired(&mut self, now: Duration, initial_delay: Duration) {
         if self.is_initial && self.joined_meanwhile && !self.initial_left.is_zero() {
             self.joined_meanwhile = false;
             let delay = initial_delay.min(self.initial_left);
@@ -82,7 +83,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the phase in which members join. Dynamic ones that did not are out.
+    /// Ends the join phase and removes the dynamic members that did not rejoin.
     fn complete_join(&mut self, now: Duration) {
         self.timers.cancel(&Timer::Join);
         let late = self.members.iter();
@@ -92,7 +93,7 @@ impl ClassicGroup {
             self.remove(&member);
         }
         if !self.members.is_empty() && !self.elect_leader() {
-            // only static members, and none is back
+            // Only static members remain and none has rejoined, so the group keeps waiting.
             let timeout = self.rebalance_timeout();
             self.timers.set(Timer::Join, now, timeout);
             return;
@@ -111,9 +112,9 @@ impl ClassicGroup {
         self.state = State::CompletingRebalance;
         let ids: Vec<Arc<str>> = self.members.iter().map(|m| Arc::clone(&m.id)).collect();
         for id in ids {
-            let answer = self.joined(&id);
+            let response = self.joined(&id);
             if let Some(member) = self.member_mut(&id) {
-                member.answer_join(answer);
+                member.respond_to_join(response);
                 member.is_new = false;
             }
             self.keep_alive(&id, now);
@@ -123,7 +124,7 @@ impl ClassicGroup {
         self.timers.set(Timer::Sync, now, timeout);
     }
 
-    /// Makes sure that the leader is one who joined; whether there is one.
+    /// Ensures that the leader is a member that has rejoined. Returns `false` if none has.
     fn elect_leader(&mut self) -> bool {
         let has_joined = |id: &str| self.member(id).is_some_and(|m| m.joining.is_some());
         if self.leader.as_deref().is_some_and(has_joined) {
@@ -140,7 +141,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The answer to a JoinGroup in the current generation. Only the leader is told the members.
+    /// The JoinGroup response for the current generation. Only the leader receives the member list.
     pub(super) fn joined(&self, id: &str) -> JoinGroupResponse {
         let text = |value: &str| StrBytes::from_string(value.to_owned());
         let members = match self.is_leader(id) {
@@ -168,8 +169,8 @@ impl ClassicGroup {
         members.collect()
     }
 
-    /// The leader did not assign in time, or others did not ask for what they got: they are out.
-    pub(super) fn sync_timer_ran_out(&mut self, now: Duration, initial_delay: Duration) {
+    /// Removes the members, leader or not, that sent no SyncGroup in time, and starts a rebalance.
+    pub(super) fn sync_timer_expired(&mut self, now: Duration, initial_delay: Duration) {
         if self.to_sync.is_empty() {
             return;
         }
@@ -179,21 +180,21 @@ impl ClassicGroup {
         self.prepare_rebalance(now, initial_delay);
     }
 
-    /// Answers the SyncGroups that wait, and begins those members' sessions anew.
-    pub(super) fn answer_syncs(&mut self, error: Option<ResponseError>, now: Duration) {
-        let mut answered = Vec::new();
+    /// Completes the pending SyncGroup requests and restarts those members' session timers.
+    pub(super) fn respond_to_syncs(&mut self, error: Option<ResponseError>, now: Duration) {
+        let mut responded = Vec::new();
         for member in &mut self.members {
-            let answer = match error {
-                Some(error) => sync_refused(error),
+            let response = match error {
+                Some(error) => sync_error(error),
                 None => {
                     super::sync::synced(&self.protocol_type, &self.protocol, &member.assignment)
                 }
             };
-            if member.answer_sync(answer) {
-                answered.push(Arc::clone(&member.id));
+            if member.respond_to_sync(response) {
+                responded.push(Arc::clone(&member.id));
             }
         }
-        for id in answered {
+        for id in responded {
             self.keep_alive(&id, now);
         }
     }

@@ -9,22 +9,22 @@ use tokio::sync::oneshot;
 
 use super::{Caller, ClassicGroup, State, Timer};
 
-/// A SyncGroup, and who waits for its answer.
+/// A SyncGroup request and the channel for its response.
 #[derive(Debug)]
 pub(crate) struct Syncing<'a> {
     pub(crate) caller: Caller<'a>,
     pub(crate) protocol_type: Option<&'a str>,
     pub(crate) protocol: Option<&'a str>,
-    /// What the leader assigns, by member.
+    /// The leader's assignments, by member id.
     pub(crate) assignments: HashMap<&'a str, Bytes>,
-    pub(crate) answer: oneshot::Sender<SyncGroupResponse>,
+    pub(crate) responder: oneshot::Sender<SyncGroupResponse>,
 }
 
 impl ClassicGroup {
-    /// Gives a member what it is assigned, as soon as the leader has said what that is.
+    /// Sends a member its assignment as soon as the leader has provided it.
     ///
     /// # Errors
-    /// Who may not is told by an error, and nobody waits then.
+    /// Fails at once for a wrong member, generation or protocol, or while members are joining.
     pub(crate) fn sync(
         &mut self,
         syncing: Syncing<'_>,
@@ -32,8 +32,9 @@ impl ClassicGroup {
     ) -> Result<(), ResponseError> {
         let caller = syncing.caller;
         self.check_caller(caller)?;
-        let differs = |asked: Option<&str>, own: &Option<StrBytes>| {
-            asked.is_some_and(|asked| own.as_ref().map(|own| own.as_str()) != Some(asked))
+        let differs = |requested: Option<&str>, own: &Option<StrBytes>| {
+            requested
+                .is_some_and(|requested| own.as_ref().map(|own| own.as_str()) != Some(requested))
         };
         if differs(syncing.protocol_type, &self.protocol_type)
             || differs(syncing.protocol, &self.protocol)
@@ -55,10 +56,10 @@ impl ClassicGroup {
             self.log();
         }
         if let Some(member) = self.member_mut(caller.member) {
-            member.syncing = Some(syncing.answer);
+            member.syncing = Some(syncing.responder);
         }
         if self.state == State::Stable {
-            self.answer_syncs(None, now);
+            self.respond_to_syncs(None, now);
         }
         if self.to_sync.is_empty() {
             self.timers.cancel(&Timer::Sync);

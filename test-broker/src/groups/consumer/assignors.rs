@@ -1,4 +1,4 @@
-//! What each member of a group is to have (KIP-848).
+//! The server-side assignors, which compute a group's target assignment (KIP-848).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,11 +13,11 @@ pub(super) struct Candidate {
     pub(super) id: Arc<str>,
     pub(super) instance: Option<Arc<str>>,
     pub(super) topics: BTreeSet<Uuid>,
-    /// What it was to have until now.
-    pub(super) had: BTreeSet<PartitionId>,
+    /// The member's previous target assignment.
+    pub(super) previous: BTreeSet<PartitionId>,
 }
 
-/// Partitions by member.
+/// The target assignment: each member's partitions.
 pub(super) type Target = BTreeMap<Arc<str>, BTreeSet<PartitionId>>;
 
 /// The assignors that the broker has, the default one first.
@@ -43,8 +43,7 @@ impl Assignor {
         }
     }
 
-    /// Assigns every partition of the topics, which come with their numbers of partitions, to a member that is
-    /// subscribed to it.
+    /// Assigns every partition to a member that subscribes to its topic. `topics` holds the partition counts.
     pub(super) fn assign(self, members: &[Candidate], topics: &BTreeMap<Uuid, i32>) -> Target {
         match self {
             Self::Uniform => uniform(members, topics),
@@ -53,14 +52,14 @@ impl Assignor {
     }
 }
 
-/// As many partitions for each member as can be, and as few moves as can be.
+/// Balances the partition counts while moving as few partitions as possible.
 fn uniform(members: &[Candidate], topics: &BTreeMap<Uuid, i32>) -> Target {
     let exists =
         |(topic, partition): &PartitionId| topics.get(topic).is_some_and(|count| partition < count);
     let mut taken = BTreeSet::new();
     let mut shares: Vec<Vec<PartitionId>> = Vec::new();
     for member in members {
-        let kept = member.had.iter().copied();
+        let kept = member.previous.iter().copied();
         let kept = kept.filter(|own| member.topics.contains(&own.0) && exists(own));
         shares.push(kept.filter(|own| taken.insert(*own)).collect());
     }
@@ -69,7 +68,7 @@ fn uniform(members: &[Candidate], topics: &BTreeMap<Uuid, i32>) -> Target {
     for free in all.filter(|partition| !taken.contains(partition)) {
         let subscribed = members.iter().zip(&mut shares);
         let subscribed = subscribed.filter(|(member, _)| member.topics.contains(&free.0));
-        // the first of those with the fewest
+        // The first member with the fewest partitions gets the free one.
         if let Some((_, share)) = subscribed.min_by_key(|(_, share)| share.len()) {
             share.push(free);
         }
@@ -81,7 +80,7 @@ fn uniform(members: &[Candidate], topics: &BTreeMap<Uuid, i32>) -> Target {
         .collect()
 }
 
-/// Moves partitions from members with more to subscribed members with at least two fewer, until there are none.
+/// Moves partitions to subscribed members that have at least two fewer, until no such move remains.
 fn level(members: &[Candidate], shares: &mut [Vec<PartitionId>]) {
     loop {
         let mut order: Vec<usize> = (0..shares.len()).collect();
@@ -97,7 +96,7 @@ fn level(members: &[Candidate], shares: &mut [Vec<PartitionId>]) {
                     continue;
                 };
                 let share = shares.get(*from).map(Vec::as_slice).unwrap_or_default();
-                // the last one, so that those that were there longest stay
+                // The most recently added partition moves, so that long-held ones stay.
                 let Some(at) = share.iter().rposition(|own| member.topics.contains(&own.0)) else {
                     continue;
                 };
@@ -115,8 +114,8 @@ fn level(members: &[Candidate], shares: &mut [Vec<PartitionId>]) {
     }
 }
 
-/// Of each topic a run of partitions for each member, so that partitions of the same number of different topics come
-/// together. Static members are ordered by their instance ids, before the others, which are ordered by their ids.
+/// Assigns each member a contiguous range of each topic, which keeps equally numbered partitions together. Static
+/// members come first, sorted by instance id; the others are sorted by member id.
 fn range(members: &[Candidate], topics: &BTreeMap<Uuid, i32>) -> Target {
     let mut ordered: Vec<&Candidate> = members.iter().collect();
     ordered.sort_by_key(|member| {
@@ -158,7 +157,7 @@ mod tests {
             id: Arc::from(id),
             instance: None,
             topics: topics.iter().copied().collect(),
-            had: BTreeSet::new(),
+            previous: BTreeSet::new(),
         }
     }
 
@@ -167,27 +166,27 @@ mod tests {
     }
 
     #[test]
-    fn uniform_gives_each_as_many_and_moves_as_few_as_can_be() {
+    fn uniform_balances_partitions_with_minimal_movement() {
         let topics = BTreeMap::from([(A, 5), (B, 4)]);
         let mut members = vec![member("1", &[A, B]), member("2", &[A, B])];
         let first = Assignor::Uniform.assign(&members, &topics);
         assert_eq!(sizes(&first), [5, 4]);
         for member in &mut members {
-            member.had.clone_from(&first[&member.id]);
+            member.previous.clone_from(&first[&member.id]);
         }
         members.push(member("3", &[A, B]));
         let second = Assignor::Uniform.assign(&members, &topics);
         assert_eq!(sizes(&second), [3, 3, 3]);
         for old in &members[..2] {
             assert!(
-                second[&old.id].is_subset(&old.had),
-                "nothing goes from old to old"
+                second[&old.id].is_subset(&old.previous),
+                "no partition moves between existing members"
             );
         }
     }
 
     #[test]
-    fn b150_uniform_gives_partitions_to_subscribed_members_only() {
+    fn b150_uniform_assigns_partitions_to_subscribed_members_only() {
         let topics = BTreeMap::from([(A, 6), (B, 2)]);
         let members = [member("1", &[A]), member("2", &[A, B]), member("3", &[B])];
         let target = Assignor::Uniform.assign(&members, &topics);
@@ -200,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn b150_range_gives_runs_by_the_order_of_ids() {
+    fn b150_range_assigns_contiguous_ranges_with_static_members_first() {
         let topics = BTreeMap::from([(A, 3), (B, 3)]);
         let mut fixed = member("z", &[A, B]);
         fixed.instance = Some(Arc::from("instance"));

@@ -5,12 +5,12 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 
 use super::member::{Member, MemberState};
-use super::{Assignor, ConsumerGroup, LEAVE_STATIC, Timer, compile, fitting};
+use super::{Assignor, ConsumerGroup, LEAVE_STATIC, Timer, compile, matching_topics};
 use crate::cluster::{PartitionId, Topics};
 
-/// A heartbeat; what is `None` has not changed.
+/// The fields of a ConsumerGroupHeartbeat request. `None` means unchanged.
 #[derive(Clone, Debug)]
-pub(crate) struct Beat<'a> {
+pub(crate) struct HeartbeatFields<'a> {
     pub(crate) member: &'a str,
     pub(crate) epoch: i32,
     pub(crate) instance: Option<&'a str>,
@@ -23,23 +23,23 @@ pub(crate) struct Beat<'a> {
     pub(crate) owned: Option<BTreeSet<PartitionId>>,
 }
 
-/// What the member is told.
+/// The member epoch and assignment for a heartbeat response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Beaten {
+pub(crate) struct HeartbeatResult {
     pub(crate) epoch: i32,
-    /// What it has now; `None` if that has not changed since it was told.
+    /// The member's current assignment; `None` if unchanged since the last response.
     pub(crate) assignment: Option<Vec<PartitionId>>,
 }
 
-/// As what a member is let in.
+/// How the sender of a heartbeat relates to the current members.
 enum Admission {
     Known,
     New,
-    /// A static member that was away under this id.
+    /// A static member that replaces its departed instance, which had this member id.
     InPlaceOf(Arc<str>),
 }
 
-impl Beat<'_> {
+impl HeartbeatFields<'_> {
     pub(crate) fn joins(&self) -> bool {
         self.epoch == 0
     }
@@ -49,7 +49,7 @@ impl Beat<'_> {
         regex.map_or(Ok(()), |regex| compile(regex).map(drop))
     }
 
-    /// Whether it says everything, as a member does that does not know what became of its last one.
+    /// Whether the heartbeat carries all fields, as it does when the member is unsure whether its last one arrived.
     fn is_full(&self) -> bool {
         self.rebalance_timeout.is_some()
             && (self.topics.is_some() || self.regex.is_some())
@@ -58,22 +58,22 @@ impl Beat<'_> {
 }
 
 impl ConsumerGroup {
-    /// Lets a member join, stay or leave, and tells it its next step towards what it is to have.
+    /// Lets a member join, stay or leave, and returns its next step towards the target assignment.
     pub(crate) fn heartbeat(
         &mut self,
-        beat: &Beat<'_>,
+        heartbeat: &HeartbeatFields<'_>,
         topics: &Topics,
         now: Duration,
-    ) -> Result<Beaten, ResponseError> {
-        if beat.epoch < 0 {
-            return self.leave(beat.member, beat.instance, beat.epoch);
+    ) -> Result<HeartbeatResult, ResponseError> {
+        if heartbeat.epoch < 0 {
+            return self.leave(heartbeat.member, heartbeat.instance, heartbeat.epoch);
         }
-        let admission = self.admission(beat)?;
-        beat.check_regex()?;
-        self.admit(beat, admission);
-        let changed = self.update(beat, topics);
+        let admission = self.admission(heartbeat)?;
+        heartbeat.check_regex()?;
+        self.admit(heartbeat, admission);
+        let changed = self.update(heartbeat, topics);
         let metadata = self.metadata(topics);
-        // if somebody left, the epoch was raised for the topics too that went with it
+        // If a member has left, that epoch increment already covers the topics that only it subscribed to.
         let was_raised = self.epoch > self.target_epoch;
         if changed || (metadata != self.known && !was_raised) {
             self.epoch = self.epoch.saturating_add(1);
@@ -82,50 +82,52 @@ impl ConsumerGroup {
         if self.epoch > self.target_epoch {
             self.assign(topics);
         }
-        let beaten = self
-            .reconcile(beat, now)
+        let result = self
+            .reconcile(heartbeat, now)
             .ok_or(ResponseError::UnknownMemberId)?;
-        let session = Timer::Session(Arc::from(beat.member));
+        let session = Timer::Session(Arc::from(heartbeat.member));
         self.timers.set(session, now, self.session_timeout);
-        Ok(beaten)
+        Ok(result)
     }
 
-    /// Checks who the member is.
-    fn admission(&self, beat: &Beat<'_>) -> Result<Admission, ResponseError> {
-        if let Some(instance) = beat.instance {
+    /// Validates the member id, instance id and epoch.
+    fn admission(&self, heartbeat: &HeartbeatFields<'_>) -> Result<Admission, ResponseError> {
+        if let Some(instance) = heartbeat.instance {
             match self.of_instance(instance) {
-                None if beat.joins() => {}
+                None if heartbeat.joins() => {}
                 None => return Err(ResponseError::UnknownMemberId),
-                Some(holder) if beat.joins() => {
+                Some(holder) if heartbeat.joins() => {
                     return match holder.epoch {
                         LEAVE_STATIC => Ok(Admission::InPlaceOf(Arc::clone(&holder.id))),
                         _ => Err(ResponseError::UnreleasedInstanceId),
                     };
                 }
-                Some(holder) if *holder.id != *beat.member => {
+                Some(holder) if *holder.id != *heartbeat.member => {
                     return Err(ResponseError::FencedInstanceId);
                 }
                 Some(_) => {}
             }
         }
-        match self.member(beat.member) {
-            // it has lost everything, whatever it had
-            Some(_) if beat.joins() => Ok(Admission::Known),
-            Some(member) => check_epoch(member, beat).map(|()| Admission::Known),
-            None if beat.joins() => Ok(Admission::New),
+        match self.member(heartbeat.member) {
+            // A member that rejoins has lost all its partitions, so its epoch is not checked.
+            Some(_) if heartbeat.joins() => Ok(Admission::Known),
+            Some(member) => check_epoch(member, heartbeat).map(|()| Admission::Known),
+            None if heartbeat.joins() => Ok(Admission::New),
             None => Err(ResponseError::UnknownMemberId),
         }
     }
 
-    fn admit(&mut self, beat: &Beat<'_>, admission: Admission) {
+    fn admit(&mut self, heartbeat: &HeartbeatFields<'_>, admission: Admission) {
         match admission {
             Admission::Known => {}
-            Admission::New => self.members.push(Member::new(beat.member, beat.instance)),
-            Admission::InPlaceOf(old) => self.replace(&old, beat.member),
+            Admission::New => self
+                .members
+                .push(Member::new(heartbeat.member, heartbeat.instance)),
+            Admission::InPlaceOf(old) => self.replace(&old, heartbeat.member),
         }
     }
 
-    /// A static member is back under another id, with what it had.
+    /// Transfers a static member's partitions to its new member id.
     fn replace(&mut self, old: &str, new: &str) {
         let id: Arc<str> = Arc::from(new);
         self.timers.cancel(&Timer::Session(Arc::from(old)));
@@ -138,98 +140,110 @@ impl ConsumerGroup {
             member.epoch = 0;
             member.previous_epoch = 0;
             member.state = MemberState::Stable;
-            // it may commit from its first epoch on what it had under the old id
+            // The inherited partitions can be committed from the member's first epoch.
             member.assigned.values_mut().for_each(|since| *since = 0);
         }
     }
 
-    /// Takes over what the member says of itself; whether that changes what the group is to be assigned. Who subscribes
-    /// to nothing changes nothing, as one that joins.
-    fn update(&mut self, beat: &Beat<'_>, topics: &Topics) -> bool {
-        let Some(member) = self.member_mut(beat.member) else {
+    /// Applies the heartbeat's fields to the member. Returns whether the target assignment must be recomputed, which a
+    /// join with an empty subscription does not require.
+    fn update(&mut self, heartbeat: &HeartbeatFields<'_>, topics: &Topics) -> bool {
+        let Some(member) = self.member_mut(heartbeat.member) else {
             return false;
         };
-        beat.client_id.clone_into(&mut member.client_id);
-        if let Some(timeout) = beat.rebalance_timeout {
+        heartbeat.client_id.clone_into(&mut member.client_id);
+        if let Some(timeout) = heartbeat.rebalance_timeout {
             member.rebalance_timeout = timeout;
         }
-        if let Some(rack) = beat.rack {
+        if let Some(rack) = heartbeat.rack {
             member.rack = Some(rack.to_owned());
         }
         let mut changed = false;
-        if let Some(names) = &beat.topics {
+        if let Some(names) = &heartbeat.topics {
             changed |= member.topics != *names;
             member.topics.clone_from(names);
         }
-        if let Some(regex) = beat.regex {
-            changed |=
-                member.regex != regex && fitting(&member.regex, topics) != fitting(regex, topics);
+        if let Some(regex) = heartbeat.regex {
+            changed |= member.regex != regex
+                && matching_topics(&member.regex, topics) != matching_topics(regex, topics);
             regex.clone_into(&mut member.regex);
         }
         let mut new_assignor = false;
-        if let Some(assignor) = beat.assignor {
+        if let Some(assignor) = heartbeat.assignor {
             new_assignor = member.assignor.as_deref() != Some(assignor);
             member.assignor = Some(assignor.to_owned());
         }
         changed || (new_assignor && self.assignor() != self.used_assignor)
     }
 
-    /// Takes the member's next step.
-    fn reconcile(&mut self, beat: &Beat<'_>, now: Duration) -> Option<Beaten> {
-        let at = self.members.iter().position(|m| *m.id == *beat.member)?;
+    /// Moves the member one step towards its target assignment.
+    fn reconcile(
+        &mut self,
+        heartbeat: &HeartbeatFields<'_>,
+        now: Duration,
+    ) -> Option<HeartbeatResult> {
+        let at = self
+            .members
+            .iter()
+            .position(|m| *m.id == *heartbeat.member)?;
         let mut member = self.members.get(at)?.clone();
         let before = member.assigned.clone();
-        let target = self.target.get(beat.member).cloned().unwrap_or_default();
+        let target = self
+            .target
+            .get(heartbeat.member)
+            .cloned()
+            .unwrap_or_default();
         let mut others = self.members.clone();
         others.remove(at);
         let revoking = member.to_revoke.clone();
         member.reconcile(
             self.target_epoch,
             &target,
-            beat.owned.as_ref(),
+            heartbeat.owned.as_ref(),
             |partition| !others.iter().any(|other| other.holds(partition)),
         );
         let timer = Timer::Rebalance(Arc::clone(&member.id));
         match member.state {
             MemberState::UnrevokedPartitions if member.to_revoke == revoking => {}
-            // as often as it is asked to give something up it has all of its time
+            // Each new revocation gets the full rebalance timeout.
             MemberState::UnrevokedPartitions => {
                 self.timers.set(timer, now, member.rebalance_timeout);
             }
             _ => self.timers.cancel(&timer),
         }
-        let told = beat.joins() || beat.is_full() || before.keys().ne(member.assigned.keys());
-        let beaten = Beaten {
+        let sends_assignment =
+            heartbeat.joins() || heartbeat.is_full() || before.keys().ne(member.assigned.keys());
+        let result = HeartbeatResult {
             epoch: member.epoch,
-            assignment: told.then(|| member.assigned.keys().copied().collect()),
+            assignment: sends_assignment.then(|| member.assigned.keys().copied().collect()),
         };
         *self.members.get_mut(at)? = member;
-        Some(beaten)
+        Some(result)
     }
 
-    /// The assignor that most members ask for; the default one if none does.
+    /// The assignor that most members request; `uniform` by default and on a tie.
     pub(crate) fn assignor(&self) -> Assignor {
-        let asked = |assignor: Assignor| {
+        let votes = |assignor: Assignor| {
             let members = self.members.iter();
             let own = members.filter(|m| m.assignor.as_deref() == Some(assignor.name()));
             own.count()
         };
-        match asked(Assignor::Range) > asked(Assignor::Uniform) {
+        match votes(Assignor::Range) > votes(Assignor::Uniform) {
             true => Assignor::Range,
             false => Assignor::Uniform,
         }
     }
 }
 
-/// Whether the member may go on from its epoch: the current one, or the one before if the answer was lost.
-fn check_epoch(member: &Member, beat: &Beat<'_>) -> Result<(), ResponseError> {
+/// Accepts the current member epoch, or the previous one if the last response may have been lost.
+fn check_epoch(member: &Member, heartbeat: &HeartbeatFields<'_>) -> Result<(), ResponseError> {
     let is_subset = |owned: &BTreeSet<PartitionId>| {
         let mut owned = owned.iter();
         owned.all(|own| member.assigned.contains_key(own))
     };
-    let lost_answer =
-        beat.epoch == member.previous_epoch && beat.owned.as_ref().is_some_and(is_subset);
-    match beat.epoch == member.epoch || (beat.epoch < member.epoch && lost_answer) {
+    let lost_response =
+        heartbeat.epoch == member.previous_epoch && heartbeat.owned.as_ref().is_some_and(is_subset);
+    match heartbeat.epoch == member.epoch || (heartbeat.epoch < member.epoch && lost_response) {
         true => Ok(()),
         false => Err(ResponseError::FencedMemberEpoch),
     }

@@ -2,20 +2,20 @@ use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::{Beaten, ConsumerGroup, Timer};
+use super::{ConsumerGroup, HeartbeatResult, Timer};
 
-/// Epochs that are none.
+/// The member epochs that mean leaving: permanently, or temporarily for a static member.
 pub(crate) const LEAVE: i32 = -1;
 pub(crate) const LEAVE_STATIC: i32 = -2;
 
 impl ConsumerGroup {
-    /// Takes a member out that says so itself, or keeps a static member's place until its session runs out.
+    /// Removes a leaving member. With epoch -2, a static member keeps its assignment until its session expires.
     pub(super) fn leave(
         &mut self,
         member: &str,
         instance: Option<&str>,
         epoch: i32,
-    ) -> Result<Beaten, ResponseError> {
+    ) -> Result<HeartbeatResult, ResponseError> {
         let id = self.find(member, instance)?;
         if epoch == LEAVE_STATIC {
             self.timers.cancel(&Timer::Rebalance(Arc::clone(&id)));
@@ -26,14 +26,14 @@ impl ConsumerGroup {
         } else {
             self.fence(&id);
         }
-        Ok(Beaten {
+        Ok(HeartbeatResult {
             epoch,
             assignment: None,
         })
     }
 
-    /// Takes members out that a LeaveGroup names, as administrators send it, each by its id or by its instance id alone. What
-    /// became of each, in order.
+    /// Removes the members in an administrator's LeaveGroup, each identified by member id or by instance id alone.
+    /// Returns one result per member, in order.
     pub(crate) fn remove(
         &mut self,
         members: &[(&str, Option<&str>)],
@@ -54,7 +54,7 @@ impl ConsumerGroup {
         found.into_iter().map(|found| found.map(drop)).collect()
     }
 
-    /// The id of a member that is known, and holds its instance id if it says one.
+    /// Returns a member's id after checking that it exists and owns the instance id, if one is sent.
     fn find(&self, id: &str, instance: Option<&str>) -> Result<Arc<str>, ResponseError> {
         let found = match instance {
             None => self.member(id),

@@ -7,17 +7,17 @@ use crate::cluster::PartitionId;
 /// Partitions, each with the member epoch at which the member got it (KIP-1251).
 pub(crate) type Owned = BTreeMap<PartitionId, i32>;
 
-/// Where a member stands on its way to its target (KIP-848).
+/// A member's progress towards its target assignment (KIP-848).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemberState {
     Stable,
-    /// It has been asked to give partitions up and has not said that it did.
+    /// The member must revoke partitions and has not acknowledged that yet.
     UnrevokedPartitions,
-    /// Others have not given up yet what it is to have.
+    /// Other members still hold partitions of this member's target.
     UnreleasedPartitions,
 }
 
-/// A member of a group of KIP-848.
+/// A member of a KIP-848 group.
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
@@ -29,7 +29,7 @@ pub(crate) struct Member {
     pub(super) previous_epoch: i32,
     pub(super) state: MemberState,
     pub(crate) topics: BTreeSet<String>,
-    /// Empty for none.
+    /// The subscribed pattern; empty for none.
     pub(crate) regex: String,
     pub(super) assignor: Option<String>,
     pub(crate) assigned: Owned,
@@ -55,24 +55,24 @@ impl Member {
         }
     }
 
-    /// What it has, and what it has not given up yet.
+    /// The assigned partitions and those whose revocation is pending.
     pub(crate) fn held(&self) -> impl Iterator<Item = &PartitionId> {
         self.assigned.keys().chain(self.to_revoke.keys())
     }
 
-    /// Whether nobody else may have a partition yet.
+    /// Whether the partition is assigned or pending revocation, so that no other member may get it.
     pub(super) fn holds(&self, partition: &PartitionId) -> bool {
         self.assigned.contains_key(partition) || self.to_revoke.contains_key(partition)
     }
 
-    /// The epoch at which it got a partition that it still holds.
+    /// The member epoch at which a partition that is still held was assigned.
     pub(super) fn epoch_of(&self, partition: &PartitionId) -> Option<i32> {
         let held = self.assigned.get(partition);
         held.or_else(|| self.to_revoke.get(partition)).copied()
     }
 
-    /// Takes the next step towards the target, of which `free` is what no other member holds. `owned` is what the member
-    /// says it owns; `None` if it did not say.
+    /// Takes the next step towards the target. `is_free` returns whether no other member holds a partition. `owned` is
+    /// the heartbeat's list of owned partitions, if it had one.
     pub(super) fn reconcile(
         &mut self,
         target_epoch: i32,

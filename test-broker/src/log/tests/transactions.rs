@@ -10,7 +10,9 @@ pub(super) fn end(base: i64, producer: i64, commit: bool) -> BatchBuilder {
 
 fn aborted(log: &PartitionLog, offset: i64, limits: ReadLimits) -> Vec<(i64, i64)> {
     let data = log.read(offset, limits).expect("in range");
-    let listed = data.aborted.expect("read_committed lists");
+    let listed = data
+        .aborted
+        .expect("read_committed lists aborted transactions");
     listed
         .iter()
         .map(|aborted| (aborted.producer_id, aborted.first_offset))
@@ -65,7 +67,7 @@ fn the_range_of_aborted_transactions_ends_at_an_index_entry() {
         max_bytes: 1,
         ..COMMITTED
     };
-    // the index has entries for offsets 3 and 7, each more than 4096 bytes after the one before; 3 bounds the first read
+    // The index has entries at offsets 3 and 7, more than 4096 bytes apart. The entry at 3 bounds the first read.
     assert_eq!(aborted(&log, 0, first_only), [(1, 0), (2, 2)]);
     assert_eq!(aborted(&log, 0, COMMITTED).len(), 4);
 }

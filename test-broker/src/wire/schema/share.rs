@@ -6,7 +6,7 @@ use super::{
     BOOLEAN, INT8, INT32, INT64, Layout, Malformed, Reader, Shape, UUID, field, layout, list, since,
 };
 
-// group, member, epoch, rack, topics
+// The fields are: group, member, epoch, rack, topics.
 pub(super) static HEARTBEAT: Layout = layout(
     0,
     &[
@@ -18,13 +18,14 @@ pub(super) static HEARTBEAT: Layout = layout(
     ],
 );
 
-// first offset, last offset, types
+// The fields are: first offset, last offset, types.
 const BATCHES: Shape = list(&[field(INT64), field(INT64), field(Shape::ArrayOf(&INT8))]);
 
-// id, partitions {index, acknowledgement batches}
+// The fields are: id, partitions {index, acknowledgement batches}.
 const TOPICS: Shape = list(&[field(UUID), field(list(&[field(INT32), field(BATCHES)]))]);
 
-// group, member, epoch, max wait, min and max bytes, max records, batch size, acquire mode, renewal, topics, forgotten topics
+// The fields are: group, member, epoch, max wait, min and max bytes, max records, batch size, acquire mode, renewal,
+// topics, forgotten topics.
 pub(super) static FETCH: Layout = layout(
     0,
     &[
@@ -43,7 +44,7 @@ pub(super) static FETCH: Layout = layout(
     ],
 );
 
-// group, member, epoch, renewal, topics
+// The fields are: group, member, epoch, renewal, topics.
 pub(super) static ACKNOWLEDGE: Layout = layout(
     0,
     &[

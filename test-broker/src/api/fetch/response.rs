@@ -1,21 +1,22 @@
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::ApiKey;
 
-use super::encode::{CurrentLeader, FetchAnswer, Named};
+use super::encode::{CurrentLeader, ResponseData, ResponsePartition};
 use super::read::PartitionRead;
-use super::{Asked, Fetch, LEADER_HINTS, Standing};
+use super::{Fetch, LEADER_HINTS, PartitionStatus, RequestedPartition};
 use crate::cluster::Cluster;
 use crate::session_cache::Outcome;
 use crate::wire::Payload;
 
 impl Fetch {
-    /// Makes the answer of what was read: which partitions are named, and what the session remembers.
-    pub(super) fn answer(self, cluster: &mut Cluster, reads: Vec<PartitionRead>) -> Payload {
-        // what could not be read at all comes last, ids of no topic before topics and partitions that there are not
-        let mut all: Vec<(&Asked, PartitionRead)> = self.partitions.iter().zip(reads).collect();
-        all.sort_by_key(|(asked, _)| match asked.standing {
-            Standing::Failed(_) if asked.key.topic.is_some() => 2,
-            Standing::Failed(_) => 1,
+    /// Builds the response from the reads and updates the session, which decides which partitions are listed.
+    pub(super) fn respond(self, cluster: &mut Cluster, reads: Vec<PartitionRead>) -> Payload {
+        // As in Kafka, unreadable partitions come last: first unknown topic ids, then unknown topics and partitions.
+        let mut all: Vec<(&RequestedPartition, PartitionRead)> =
+            self.partitions.iter().zip(reads).collect();
+        all.sort_by_key(|(requested, _)| match requested.status {
+            PartitionStatus::Failed(_) if requested.key.topic.is_some() => 2,
+            PartitionStatus::Failed(_) => 1,
             _ => 0,
         });
 
@@ -24,67 +25,71 @@ impl Fetch {
             return super::encode::error_frame(&self.context, 0);
         };
         let session = if throttled {
-            node.sessions.answer_throttled(&self.session)
+            node.sessions.respond_throttled(&self.session)
         } else {
             let outcomes: Vec<Outcome> = all
                 .iter()
-                .map(|(asked, read)| read.outcome(asked))
+                .map(|(requested, read)| read.outcome(requested))
                 .collect();
             node.sessions
-                .answer(&self.session, &outcomes, self.context.now)
+                .respond(&self.session, &outcomes, self.context.now)
         };
         let named = all
             .into_iter()
             .zip(session.named)
             .filter_map(|(partition, named)| named.then_some(partition));
-        let mut answer = FetchAnswer {
+        let mut response = ResponseData {
             error: session.error.map_or(0, |error| error.code()),
             session_id: session.session_id,
             partitions: Vec::new(),
             endpoints: Vec::new(),
         };
-        for (asked, read) in named {
-            let named = self.name(cluster, &mut answer, asked, read);
-            answer.partitions.push(named);
+        for (requested, read) in named {
+            let named = self.name(cluster, &mut response, requested, read);
+            response.partitions.push(named);
         }
-        self.count(cluster, &answer);
-        answer.into_frame(&self.context)
+        self.count(cluster, &response);
+        response.into_frame(&self.context)
     }
 
     fn name(
         &self,
         cluster: &mut Cluster,
-        answer: &mut FetchAnswer,
-        asked: &Asked,
+        response: &mut ResponseData,
+        requested: &RequestedPartition,
         mut read: PartitionRead,
-    ) -> Named {
+    ) -> ResponsePartition {
         let node = self.context.node;
-        let topic = asked.key.topic.clone().unwrap_or_default();
+        let topic = requested.key.topic.clone().unwrap_or_default();
         if !read.data.records.is_empty() {
             let records = &mut read.data.records;
-            cluster
-                .faults
-                .flip_records(node, ApiKey::Fetch, &topic, asked.key.partition, records);
+            cluster.faults.flip_records(
+                node,
+                ApiKey::Fetch,
+                &topic,
+                requested.key.partition,
+                records,
+            );
         }
-        let current_leader = self.current_leader(cluster, asked, read.error);
+        let current_leader = self.current_leader(cluster, requested, read.error);
         let leader = current_leader.and_then(|leader| cluster.nodes.get(&leader.id));
         if let Some(leader) = leader.filter(|leader| leader.alive) {
-            answer.add_endpoint(leader);
+            response.add_endpoint(leader);
         }
-        Named {
+        ResponsePartition {
             topic,
-            topic_id: asked.key.topic_id,
-            partition: asked.key.partition,
+            topic_id: requested.key.topic_id,
+            partition: requested.key.partition,
             read,
             current_leader,
         }
     }
 
-    /// Who leads, where this node does not (KIP-951).
+    /// The current leader and epoch, for the errors that carry them (KIP-951).
     fn current_leader(
         &self,
         cluster: &Cluster,
-        asked: &Asked,
+        requested: &RequestedPartition,
         error: i16,
     ) -> Option<CurrentLeader> {
         let moved = [
@@ -94,15 +99,15 @@ impl Fetch {
         if self.context.version < LEADER_HINTS || !moved.contains(&error) {
             return None;
         }
-        let (_, partition) = asked.find(cluster)?;
+        let (_, partition) = requested.find(cluster)?;
         Some(CurrentLeader {
             id: partition.leader.unwrap_or(-1),
             epoch: partition.leader_epoch,
         })
     }
 
-    fn count(&self, cluster: &mut Cluster, answer: &FetchAnswer) {
-        let bytes: usize = answer
+    fn count(&self, cluster: &mut Cluster, response: &ResponseData) {
+        let bytes: usize = response
             .partitions
             .iter()
             .map(|named| named.read.data.size)
@@ -116,9 +121,9 @@ impl Fetch {
 }
 
 impl PartitionRead {
-    fn outcome(&self, asked: &Asked) -> Outcome {
+    fn outcome(&self, requested: &RequestedPartition) -> Outcome {
         Outcome {
-            key: asked.key.clone(),
+            key: requested.key.clone(),
             has_records: self.data.size > 0,
             high_watermark: self.high_watermark,
             log_start_offset: self.log_start_offset,
