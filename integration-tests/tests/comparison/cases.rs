@@ -1,4 +1,4 @@
-//! The cases, by subject.
+//! The comparison cases, grouped into subjects. Each subject runs as one test.
 
 mod api_versions;
 mod deletion;
@@ -37,7 +37,7 @@ use crate::subject;
 
 pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
     vec![
-        // the longest ones first
+        // The slowest subjects come first, to shorten the run.
         subject(totals, "session_cache", Small, session_cache::run),
         subject(totals, "group_timeouts", Two, groups::timeouts::run),
         subject(totals, "consumer_walks", Two, groups::consumer_walks::run),
@@ -52,7 +52,7 @@ pub(crate) fn all(totals: &Arc<Mutex<Totals>>) -> Vec<Trial> {
             share::acknowledgements::run,
         ),
         subject(totals, "share_members", Two, share::members::run),
-        // slow: starts and restarts a broker of its own
+        // This subject is ignored by default, because it starts and restarts its own broker.
         subject(
             totals,
             "share_disruptions",

@@ -7,19 +7,20 @@ use anyhow::Result;
 use integration_tests::kafka::Cluster;
 use test_broker::{SessionCacheConfig, TestBroker};
 
-/// The node on which batches of transactions are taken as they come, without a coordinator that knows of them.
+/// The node that accepts transactional batches without verifying them with a coordinator.
 pub(crate) const TRANSACTIONS: i32 = 2;
 /// Slots of the session cache of [`SMALL`]: two in each of the eight shards.
 pub(crate) const SLOTS: usize = 16;
 /// `connections.max.idle.ms` of [`SMALL`].
 pub(crate) const MAX_IDLE: Duration = Duration::from_secs(2);
 
-/// The racks of the two nodes, and what has leaders send consumers to the follower in theirs (KIP-392).
+/// The racks of the two nodes. With `RACK_AWARE`, a leader directs consumers to the follower in their rack (KIP-392).
 const RACKS: [(i32, &str); 2] = [(1, "a"), (2, "b")];
 const RACK_AWARE: &str = "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-/// What makes coordinators of KIP-848 assign at once, as the test broker's do, and keeps the two protocols apart.
-/// An odd number of partitions, since of an even one all groups may have other coordinators than in the test broker, which has 50.
+/// Settings that make Kafka's coordinators assign at once, as the test broker does, and that forbid mixing the group
+/// protocols. The offsets topic has an odd partition count: with an even one, every group might have a different
+/// coordinator than in the test broker, which has 50 partitions.
 const GROUPS: [(&str, &str); 7] = [
     ("offsets.topic.num.partitions", "5"),
     ("group.consumer.assignment.interval.ms", "0"),
@@ -30,7 +31,7 @@ const GROUPS: [(&str, &str); 7] = [
     ("group.coordinator.append.linger.ms", "0"),
 ];
 
-/// Two nodes. Starts with the first subject that needs it and ends with the process; each subject has topics of its own.
+/// A cluster of two nodes. It starts on first use and ends with the process; each subject uses its own topics.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     let mut kafka = Cluster::builder().nodes(2).short_share_timeouts();
     for (node, rack) in RACKS {
@@ -51,8 +52,8 @@ pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
         .unwrap_or_else(|error| panic!("{error}"))
 });
 
-/// One node that has few slots for sessions, is impatient, and the only one to which a topic can come that nobody assigned. Only one subject
-/// may open sessions on it.
+/// A single node with few session slots and a short idle timeout. An automatically created topic can only be placed on
+/// that node, so its metadata is predictable. Only one subject may open sessions on it.
 static SMALL: LazyLock<Cluster> = LazyLock::new(|| {
     Cluster::builder()
         .property("auto.create.topics.enable", "true")
@@ -71,7 +72,7 @@ static DISRUPTED: LazyLock<Cluster> = LazyLock::new(|| {
     kafka.start().unwrap_or_else(|error| panic!("{error}"))
 });
 
-/// Which clusters a subject runs on. Kafka's are shared, the test broker's are the subject's own.
+/// The clusters that a subject runs on. Subjects share Kafka's clusters, but each has its own test broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Clusters {
     Two,

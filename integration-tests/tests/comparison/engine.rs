@@ -1,4 +1,4 @@
-//! Sends the same request to both brokers and says what is different about the answers.
+//! Sends the same request to Kafka and to the test broker, and reports the differences between the responses.
 
 mod compared;
 mod connection;
@@ -13,7 +13,7 @@ mod setup;
 mod side;
 
 pub(crate) use compared::Compared;
-pub(crate) use connection::{Connection, Reply};
+pub(crate) use connection::{Connection, Received};
 pub(crate) use fields::Fields;
 pub(crate) use known::{ABSENT, Known};
 pub(crate) use names::Names;

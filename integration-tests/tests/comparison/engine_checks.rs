@@ -1,4 +1,4 @@
-//! The engine itself: a comparison that overlooks something looks like one that finds nothing.
+//! Tests the comparison engine itself, because an engine that misses differences would pass every case.
 
 use std::ops::RangeInclusive;
 
@@ -15,7 +15,7 @@ use crate::engine::{ABSENT, Compared, Fields, Known, Names, Report};
 use crate::requests::topic_name;
 
 const ANY: RangeInclusive<i16> = 0..=20;
-/// Where a batch has the CRC, the largest timestamp, and its first record.
+/// This constant and the next two are byte positions in a batch.
 const CRC: usize = 17;
 const MAX_TIMESTAMP: usize = 35;
 const RECORD: usize = 61;
@@ -48,7 +48,7 @@ pub(crate) fn run() -> Result<()> {
     known_differences_have_to_occur()
 }
 
-fn answer(records: Bytes) -> FetchResponse {
+fn response(records: Bytes) -> FetchResponse {
     let aborted = AbortedTransaction::default()
         .with_producer_id(ProducerId(9))
         .with_first_offset(4);
@@ -57,7 +57,7 @@ fn answer(records: Bytes) -> FetchResponse {
         .with_aborted_transactions(Some(vec![aborted]))
         .with_records(Some(records));
     let topic = FetchableTopicResponse::default()
-        // text that looks like the form in which fields are read
+        // This name imitates the `Debug` syntax that the engine parses.
         .with_topic(topic_name("a{[(\n}: \"b\","))
         .with_topic_id(Uuid::from_u128(u128::MAX))
         .with_partitions(vec![partition]);
@@ -66,11 +66,11 @@ fn answer(records: Bytes) -> FetchResponse {
         .with_responses(vec![topic])
 }
 
-fn fields(answer: &FetchResponse, names: &Names) -> Fields {
-    FetchRequest::fields(answer, names).map(|path, value| names.normal(path, value))
+fn fields(response: &FetchResponse, names: &Names) -> Fields {
+    FetchRequest::fields(response, names).map(|path, value| names.normal(path, value))
 }
 
-/// The paths in which two answers differ.
+/// Returns the paths in which two responses differ.
 fn differing(real: &FetchResponse, ours: &FetchResponse) -> Vec<String> {
     let names = Names::default();
     let differences = fields(real, &names).differences(&fields(ours, &names));
@@ -80,9 +80,9 @@ fn differing(real: &FetchResponse, ours: &FetchResponse) -> Vec<String> {
         .collect()
 }
 
-/// Changes one field of an answer, and expects that it is found out.
+/// Changes one field of a response, and checks that exactly this difference is found.
 fn expect(path: &str, change: impl FnOnce(&mut FetchResponse, &mut PartitionData)) -> Result<()> {
-    let real = answer(Bytes::new());
+    let real = response(Bytes::new());
     let mut ours = real.clone();
     let mut partition = ours.responses[0].partitions[0].clone();
     change(&mut ours, &mut partition);
@@ -93,14 +93,14 @@ fn expect(path: &str, change: impl FnOnce(&mut FetchResponse, &mut PartitionData
 }
 
 fn every_field_counts() -> Result<()> {
-    let same = answer(Bytes::new());
+    let same = response(Bytes::new());
     ensure!(
         differing(&same, &same).is_empty(),
-        "an answer differs from itself"
+        "a response differs from itself"
     );
-    expect("error_code", |answer, _| answer.error_code = 1)?;
-    expect("responses[0].topic", |answer, _| {
-        answer.responses[0].topic = topic_name("a{[(\n}: \"c\",");
+    expect("error_code", |response, _| response.error_code = 1)?;
+    expect("responses[0].topic", |response, _| {
+        response.responses[0].topic = topic_name("a{[(\n}: \"c\",");
     })?;
     let partition = "responses[0].partitions[0]";
     expect(&format!("{partition}.high_watermark"), |_, partition| {
@@ -114,8 +114,8 @@ fn every_field_counts() -> Result<()> {
             .flatten()
             .for_each(|a| a.first_offset += 1);
     })?;
-    // no list is not an empty one, and an empty one not none at all
-    let mut none = answer(Bytes::new());
+    // A null list must differ from an empty one, and so must null records.
+    let mut none = response(Bytes::new());
     none.responses[0].partitions[0].aborted_transactions = None;
     let mut empty = none.clone();
     empty.responses[0].partitions[0].aborted_transactions = Some(Vec::new());
@@ -129,17 +129,17 @@ fn every_field_counts() -> Result<()> {
         !differing(&none, &null_records).is_empty(),
         "null records are alike"
     );
-    // a partition more, on either side
-    let mut more = answer(Bytes::new());
+    // An extra partition must be found on either side.
+    let mut more = response(Bytes::new());
     let again = more.responses[0].partitions[0].clone();
     more.responses[0].partitions.push(again);
     ensure!(
         !differing(&same, &more).is_empty(),
-        "a partition more is not found"
+        "an extra partition is overlooked"
     );
     ensure!(
         !differing(&more, &same).is_empty(),
-        "a partition less is not found"
+        "a missing partition is overlooked"
     );
     Ok(())
 }
@@ -152,10 +152,10 @@ fn names_take_the_place_of_ids() -> Result<()> {
         names.set_session("s", session);
     }
     let side = |topic, session| {
-        let mut answer = answer(Bytes::new());
-        answer.responses[0].topic_id = topic;
-        answer.session_id = session;
-        answer
+        let mut response = response(Bytes::new());
+        response.responses[0].topic_id = topic;
+        response.session_id = session;
+        response
     };
     let real_fields = fields(&side(ids[0], 11), &real);
     let right = real_fields.differences(&fields(&side(ids[1], 22), &ours));
@@ -177,7 +177,7 @@ fn records_are_compared_byte_by_byte() -> Result<()> {
         Bytes::from(bytes)
     };
     let differ = |real: &Bytes, ours: &Bytes| {
-        !differing(&answer(real.clone()), &answer(ours.clone())).is_empty()
+        !differing(&response(real.clone()), &response(ours.clone())).is_empty()
     };
     let batch = BatchBuilder::new().record("value");
     let by_producer = batch.build();
@@ -193,7 +193,7 @@ fn records_are_compared_byte_by_byte() -> Result<()> {
         "a byte of a cut batch is overlooked"
     );
     ensure!(differ(&by_producer, &cut), "a cut is overlooked");
-    // the broker's clock is in these bytes, and in no others
+    // With log append time, the broker's clock affects only the CRC and the largest timestamp.
     let by_broker = batch.log_append_time(5).build();
     for (at, counts) in [(CRC, false), (MAX_TIMESTAMP, true), (RECORD, true)] {
         let found = differ(&by_broker, &changed(&by_broker, at));

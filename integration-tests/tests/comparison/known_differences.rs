@@ -1,10 +1,10 @@
-//! What differs between the test broker and Apache Kafka 4.4.0, and why that may be.
+//! The known differences between the test broker and Apache Kafka 4.4.0, with their reasons.
 
 use crate::engine::{ABSENT, Known};
 
 const ANY: std::ops::RangeInclusive<i16> = i16::MIN..=i16::MAX;
 
-/// Each has to occur; whatever else differs is a failure.
+/// Each of these differences must occur, and any other difference is a failure.
 pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
     Known {
         subject: "share_acquisition",
@@ -58,7 +58,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "supported_features*",
         real: "*",
         ours: "*",
-        reason: "features are a cluster's own business",
+        reason: "feature levels are specific to a cluster",
     },
     Known {
         subject: "api_versions",
@@ -67,7 +67,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "finalized_features*",
         real: "*",
         ours: "*",
-        reason: "features are a cluster's own business",
+        reason: "feature levels are specific to a cluster",
     },
     Known {
         subject: "produce",
@@ -76,7 +76,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "responses[0].partition_responses[0].*",
         real: "0",
         ours: "*",
-        reason: "Kafka numbers the records anew, which no producer makes it do; the test broker refuses them",
+        reason: "Kafka renumbers the records, which no real producer needs; the test broker rejects them",
     },
     Known {
         subject: "produce",
@@ -103,7 +103,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "*",
         real: "*",
         ours: "*",
-        reason: "Kafka runs into an exception and answers UNKNOWN_SERVER_ERROR, the test broker INVALID_REQUEST",
+        reason: "Kafka throws an exception and returns UNKNOWN_SERVER_ERROR, the test broker INVALID_REQUEST",
     },
     Known {
         subject: "nodes",
@@ -130,7 +130,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "*",
         real: "*",
         ours: "*",
-        reason: "no transactions: the test broker has no coordinators of them",
+        reason: "the test broker has no transaction coordinator",
     },
     Known {
         subject: "consumer_groups",
@@ -139,7 +139,7 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "groups[0].error_code",
         real: "-1",
         ours: "25",
-        reason: "Kafka runs into an exception and answers UNKNOWN_SERVER_ERROR, the test broker UNKNOWN_MEMBER_ID",
+        reason: "Kafka throws an exception and returns UNKNOWN_SERVER_ERROR, the test broker UNKNOWN_MEMBER_ID",
     },
     Known {
         subject: "consumer_subscriptions",
@@ -157,6 +157,6 @@ pub(crate) const KNOWN_DIFFERENCES: [Known; 17] = [
         field: "*",
         real: "*",
         ours: "*",
-        reason: "no share groups: the test broker has no coordinators of them",
+        reason: "the test broker has no share coordinator",
     },
 ];

@@ -1,7 +1,8 @@
-//! The test broker held against Apache Kafka, request by request.
+//! Compares the test broker with Apache Kafka, request by request.
 //!
-//! Each subject sends its requests to both and compares every field of the answers. What is known to differ stands in
-//! `known_differences.rs`; a subject fails for anything else, and also if a known difference does not occur any more.
+//! A subject is a set of related cases. It sends its requests to both brokers and compares every field of the
+//! responses. It fails on any difference that `known_differences.rs` does not list, and also if a listed difference no
+//! longer occurs.
 
 mod cases;
 mod clusters;
@@ -38,7 +39,7 @@ fn main() -> ExitCode {
     conclusion.exit_code()
 }
 
-/// A test of the cases of one subject.
+/// Wraps the cases of one subject in a test.
 fn subject<F>(
     totals: &Arc<Mutex<Totals>>,
     name: &'static str,
@@ -61,7 +62,7 @@ where
         let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
         totals.merge(pair.report().totals());
         drop(totals);
-        // what was found tells more than why it could not go on
+        // A difference is reported in preference to the error that stopped the subject, because it explains more.
         let verdict = pair.report().verdict();
         verdict
             .and(outcome)

@@ -1,4 +1,4 @@
-//! Requests in few words.
+//! Concise builders for the cases' requests.
 
 mod committed;
 mod consumer_groups;
@@ -13,7 +13,7 @@ mod transactions;
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 
-pub(crate) use committed::{asked_group, commit, fetch_committed, fetch_committed_as};
+pub(crate) use committed::{commit, fetch_committed, fetch_committed_as, requested_group};
 pub(crate) use consumer_groups::{beat, full_beat, owned};
 pub(crate) use fetch::{AT_ONCE_MS, Fetch};
 pub(crate) use groups::{

@@ -1,4 +1,4 @@
-//! ApiVersions, and versions that no broker has.
+//! ApiVersions, and requests with unsupported versions.
 
 use anyhow::Result;
 use bytes::BytesMut;
@@ -10,7 +10,7 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::Message;
 
 use super::versions;
-use crate::engine::{Compared, Pair, Reply, Side};
+use crate::engine::{Compared, Pair, Received, Side};
 use crate::requests::text;
 
 /// Names and versions of client software (KIP-511).
@@ -61,7 +61,7 @@ fn request(version: i16, name: &str, software_version: &str) -> ApiVersionsReque
         .with_client_software_version(text(software_version))
 }
 
-/// Versions around those that there are.
+/// Sends one version below the supported range, and one far above it.
 async fn outside<R: Compared + Message + Default>(pair: &mut Pair) -> Result<()> {
     for version in [R::VERSIONS.min - 1, FAR_ABOVE] {
         unknown_version::<R>(pair, version).await?;
@@ -69,7 +69,8 @@ async fn outside<R: Compared + Message + Default>(pair: &mut Pair) -> Result<()>
     Ok(())
 }
 
-/// A request that is a proper one but for the version that it says. An answer can only be in the layout of version 0.
+/// Sends a valid request whose header names an unsupported version. Any response is decoded with the API's lowest
+/// version.
 async fn unknown_version<R: Compared + Message + Default>(
     pair: &mut Pair,
     version: i16,
@@ -77,17 +78,17 @@ async fn unknown_version<R: Compared + Message + Default>(
     let known = R::VERSIONS.max;
     let mut body = BytesMut::new();
     R::default().encode(&mut body, known)?;
-    let real = ask_as::<R>(&pair.real, version, &body).await?;
-    let ours = ask_as::<R>(&pair.ours, version, &body).await?;
+    let real = call_as::<R>(&pair.real, version, &body).await?;
+    let ours = call_as::<R>(&pair.ours, version, &body).await?;
     pair.judge::<R>("unknown version", version, None, real, ours)?;
     Ok(())
 }
 
-async fn ask_as<R: Compared + Message>(
+async fn call_as<R: Compared + Message>(
     side: &Side,
     version: i16,
     body: &[u8],
-) -> Result<Reply<R::Response>> {
+) -> Result<Received<R::Response>> {
     let mut connection = side.connect(1).await?;
     let header = R::header_version(R::VERSIONS.max);
     connection.send_as(R::KEY, version, header, body).await?;

@@ -1,4 +1,4 @@
-//! Topics that are deleted, and created again under the same name: another id (KIP-516), another log.
+//! Topics that are deleted and recreated under the same name, with a new id (KIP-516) and a new log.
 
 use anyhow::Result;
 use kafka_protocol::messages::delete_topics_request::DeleteTopicState;
@@ -14,37 +14,37 @@ use crate::requests::{
     Fetch, ListOffsets, Produce, metadata, metadata_of, offset_for_leader_epoch, topic_name,
 };
 
-const STAYS: &str = "deletion-stays";
-const GOES: &str = "deletion-goes";
-/// The name by which the cases call the topic that was deleted, when there is another one of its name.
+const KEPT: &str = "deletion-stays";
+const DELETED: &str = "deletion-goes";
+/// The alias of the deleted topic once its name has been reused.
 const FORMER: &str = "deletion-former";
 const WAIT_MS: i32 = 80;
 const WITH_TOPIC_IDS: i16 = 13;
-/// Versions of Fetch: by name without and with epochs, by id.
+/// The Fetch versions to test: topics by name, without and with leader epochs, and topics by id.
 const SESSIONS: [i16; 5] = [7, 11, 12, 13, 18];
-/// The version of DeleteTopics from which on topics may go by id.
+/// The first version of DeleteTopics that accepts topic ids.
 const DELETE_BY_ID: i16 = 6;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
-    pair.create(STAYS, &[&[1]]).await?;
-    pair.create(GOES, &[&[1], &[1]]).await?;
+    pair.create(KEPT, &[&[1]]).await?;
+    pair.create(DELETED, &[&[1], &[1]]).await?;
     let two = pair.batch(&["a", "b"]).build();
-    pair.append(STAYS, 0, &two).await?;
-    pair.append(GOES, 0, &two).await?;
+    pair.append(KEPT, 0, &two).await?;
+    pair.append(DELETED, 0, &two).await?;
     for version in SESSIONS {
-        let both = Fetch::of([(GOES, 0, 2), (STAYS, 0, 2)]);
+        let both = Fetch::of([(DELETED, 0, 2), (KEPT, 0, 2)]);
         pair.open_session(&session(version), version, &both.wait(WAIT_MS))
             .await?;
     }
 
     delete(pair).await?;
-    gone(pair).await?;
+    while_deleted(pair).await?;
 
     for side in [&mut pair.real, &mut pair.ours] {
-        side.names.rename_topic(GOES, FORMER);
+        side.names.rename_topic(DELETED, FORMER);
     }
-    pair.create(GOES, &[&[1]]).await?;
-    again(pair).await?;
+    pair.create(DELETED, &[&[1]]).await?;
+    after_recreation(pair).await?;
     delete_by_id(pair).await
 }
 
@@ -55,13 +55,13 @@ fn session(version: i16) -> String {
 async fn delete(pair: &mut Pair) -> Result<()> {
     let request = DeleteTopicsRequest::default()
         .with_timeout_ms(10_000)
-        .with_topic_names(vec![topic_name(GOES)]);
+        .with_topic_names(vec![topic_name(DELETED)]);
     pair.compare("delete", 4, |_| request.clone()).await?;
-    pair.wait_until_gone(GOES).await
+    pair.wait_until_gone(DELETED).await
 }
 
-/// While there is no topic of the name.
-async fn gone(pair: &mut Pair) -> Result<()> {
+/// Compares requests while the topic is deleted.
+async fn while_deleted(pair: &mut Pair) -> Result<()> {
     for version in SESSIONS {
         for epoch in 1..=2 {
             let next = Fetch::next(&session(version), epoch).wait(WAIT_MS);
@@ -74,45 +74,45 @@ async fn gone(pair: &mut Pair) -> Result<()> {
         }
     }
     for version in versions::<FetchRequest>() {
-        let alone = Fetch::of([(GOES, 0, 2)]);
+        let alone = Fetch::of([(DELETED, 0, 2)]);
         pair.fetch("deleted", version, &alone).await?;
-        let with_another = Fetch::of([(GOES, 0, 2), (STAYS, 0, 2)]).wait(WAIT_MS);
+        let with_another = Fetch::of([(DELETED, 0, 2), (KEPT, 0, 2)]).wait(WAIT_MS);
         pair.fetch("deleted, and an idle one", version, &with_another)
             .await?;
     }
     let batch = pair.batch(&["a"]).build();
     for version in versions::<ProduceRequest>() {
-        let produce = Produce::to(GOES, 0, &batch);
+        let produce = Produce::to(DELETED, 0, &batch);
         pair.produce("to a deleted topic", version, &produce)
             .await?;
     }
-    let list = ListOffsets::of(GOES, 0, -1);
+    let list = ListOffsets::of(DELETED, 0, -1);
     pair.compare("of a deleted topic", 7, |_| list.request(7))
         .await?;
     pair.compare("of a deleted topic", 4, |_| {
-        offset_for_leader_epoch(GOES, 0, (-1, 0), 4)
+        offset_for_leader_epoch(DELETED, 0, (-1, 0), 4)
     })
     .await?;
     pair.compare("of a deleted topic", 12, |_| {
-        metadata_of(&[GOES]).with_allow_auto_topic_creation(false)
+        metadata_of(&[DELETED]).with_allow_auto_topic_creation(false)
     })
     .await?;
-    by_id(pair, "a deleted topic by id", GOES).await
+    by_id(pair, "a deleted topic by id", DELETED).await
 }
 
 async fn by_id(pair: &mut Pair, case: &str, topic: &str) -> Result<()> {
     for version in 12..=13 {
         pair.compare::<MetadataRequest>(case, version, |names| {
-            let asked = MetadataRequestTopic::default().with_name(None);
-            metadata(vec![asked.with_topic_id(names.topic(topic))])
+            let requested = MetadataRequestTopic::default().with_name(None);
+            metadata(vec![requested.with_topic_id(names.topic(topic))])
         })
         .await?;
     }
     Ok(())
 }
 
-/// When there is another topic of the name.
-async fn again(pair: &mut Pair) -> Result<()> {
+/// Compares requests after the topic has been recreated.
+async fn after_recreation(pair: &mut Pair) -> Result<()> {
     for version in SESSIONS {
         for epoch in 3..=4 {
             let next = Fetch::next(&session(version), epoch);
@@ -125,14 +125,14 @@ async fn again(pair: &mut Pair) -> Result<()> {
         }
     }
     let batch = pair.batch(&["a"]).build();
-    pair.append(GOES, 0, &batch).await?;
+    pair.append(DELETED, 0, &batch).await?;
     for version in SESSIONS {
         let session = session(version);
         let rows = [
             ("another has data", Fetch::next(&session, 5)),
             (
                 "another from its beginning",
-                Fetch::of([(GOES, 0, 0)]).in_session(&session, 6),
+                Fetch::of([(DELETED, 0, 0)]).in_session(&session, 6),
             ),
             (
                 "the former one again",
@@ -141,7 +141,7 @@ async fn again(pair: &mut Pair) -> Result<()> {
             (
                 "both forgotten",
                 Fetch::next(&session, 8)
-                    .forget(GOES, 0)
+                    .forget(DELETED, 0)
                     .forget(FORMER, 0)
                     .wait(WAIT_MS),
             ),
@@ -157,7 +157,7 @@ async fn again(pair: &mut Pair) -> Result<()> {
     for version in WITH_TOPIC_IDS..=18 {
         pair.fetch("the former one", version, &Fetch::of([(FORMER, 0, 0)]))
             .await?;
-        let both = Fetch::of([(FORMER, 0, 0), (GOES, 0, 0)]);
+        let both = Fetch::of([(FORMER, 0, 0), (DELETED, 0, 0)]);
         pair.fetch("the former one and another", version, &both)
             .await?;
     }
@@ -165,25 +165,31 @@ async fn again(pair: &mut Pair) -> Result<()> {
     pair.produce("to the former one", WITH_TOPIC_IDS, &produce)
         .await?;
     by_id(pair, "the former one by id", FORMER).await?;
-    by_id(pair, "another by id", GOES).await
+    by_id(pair, "another by id", DELETED).await
 }
 
 async fn delete_by_id(pair: &mut Pair) -> Result<()> {
-    type Asked = fn(&Names) -> Vec<DeleteTopicState>;
-    let rows: [(&str, Asked); 5] = [
+    type Topics = fn(&Names) -> Vec<DeleteTopicState>;
+    let rows: [(&str, Topics); 5] = [
         ("delete one that is there twice", |_| {
-            vec![by(Some(GOES), Uuid::nil()), by(Some(GOES), Uuid::nil())]
+            vec![
+                by(Some(DELETED), Uuid::nil()),
+                by(Some(DELETED), Uuid::nil()),
+            ]
         }),
         ("delete the former one", |names| {
             vec![by(None, names.topic(FORMER))]
         }),
         ("delete the same one by name and by id", |names| {
-            vec![by(Some(GOES), Uuid::nil()), by(None, names.topic(GOES))]
+            vec![
+                by(Some(DELETED), Uuid::nil()),
+                by(None, names.topic(DELETED)),
+            ]
         }),
         ("delete one by its name and its id", |names| {
-            vec![by(Some(GOES), names.topic(GOES))]
+            vec![by(Some(DELETED), names.topic(DELETED))]
         }),
-        ("delete by id", |names| vec![by(None, names.topic(GOES))]),
+        ("delete by id", |names| vec![by(None, names.topic(DELETED))]),
     ];
     for (case, topics) in rows {
         pair.compare::<DeleteTopicsRequest>(case, DELETE_BY_ID, |names| {
@@ -193,7 +199,7 @@ async fn delete_by_id(pair: &mut Pair) -> Result<()> {
         })
         .await?;
     }
-    pair.wait_until_gone(GOES).await
+    pair.wait_until_gone(DELETED).await
 }
 
 fn by(name: Option<&str>, id: Uuid) -> DeleteTopicState {

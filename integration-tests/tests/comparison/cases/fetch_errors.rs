@@ -1,4 +1,4 @@
-//! Fetch outside of sessions, of what is not there.
+//! Sessionless fetches of missing topics, partitions and offsets, and with invalid parameters.
 
 use anyhow::Result;
 use kafka_protocol::messages::FetchRequest;
@@ -9,7 +9,7 @@ use crate::requests::Fetch;
 
 const A: &str = "errors-a";
 const UNKNOWN: &str = "errors-unknown";
-/// Where the log begins and ends.
+/// The log start offset; `END` is the log end offset.
 const START: i64 = 2;
 const END: i64 = 6;
 
@@ -51,11 +51,11 @@ fn rows() -> Vec<(&'static str, Fetch)> {
     vec![
         ("before the beginning", Fetch::of([(A, 0, START - 1)])),
         ("at the beginning", Fetch::of([(A, 0, START)])),
-        ("behind the end", Fetch::of([(A, 0, END + 1)])),
-        ("far behind the end", Fetch::of([(A, 0, i64::MAX)])),
+        ("beyond the end", Fetch::of([(A, 0, END + 1)])),
+        ("far beyond the end", Fetch::of([(A, 0, i64::MAX)])),
         ("negative offset", Fetch::of([(A, 0, -1)])),
         (
-            "behind the end, and data",
+            "beyond the end, and data",
             Fetch::of([(A, 0, START), (A, 1, 1)]),
         ),
         ("unknown topic", Fetch::of([(UNKNOWN, 0, 0)])),

@@ -1,4 +1,4 @@
-//! Fetch: how many bytes come, and when they are enough (KIP-74).
+//! Fetch size limits: how many bytes a response holds, and when it has enough to return (KIP-74).
 
 use anyhow::Result;
 
@@ -7,9 +7,9 @@ use crate::requests::Fetch;
 
 const A: &str = "limits-a";
 const B: &str = "limits-b";
-/// Where partition 0 of [`A`] ends.
+/// The end offset of partition 0 of [`A`].
 const END: i64 = 12;
-/// Bytes of a batch of one record with a value of one letter.
+/// The size of a batch that holds one record with a one-byte value.
 const BATCH: i32 = 69;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
@@ -40,7 +40,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Limits around the sizes of batches.
+/// Returns fetches whose limits lie at and around batch boundaries.
 fn edges() -> Vec<(String, Fetch)> {
     let all = Fetch::of([(A, 0, 0), (A, 1, 0), (A, 2, 0)]);
     let first_is_empty = Fetch::of([(A, 0, END), (A, 1, 0), (A, 2, 0)]);
@@ -72,7 +72,7 @@ fn edges() -> Vec<(String, Fetch)> {
     rows
 }
 
-/// `fetch.min.bytes`, also where it cannot be reached.
+/// Returns fetches that vary `fetch.min.bytes`, including values that cannot be reached.
 fn minimum() -> Vec<(String, Fetch)> {
     let idle = Fetch::of([(A, 0, END)]);
     let all = Fetch::of([(A, 0, 0), (A, 1, 0)]);
@@ -123,7 +123,7 @@ fn minimum() -> Vec<(String, Fetch)> {
     .to_vec()
 }
 
-/// The order in which partitions are named.
+/// Returns fetches that vary the order of the partitions.
 fn order() -> Vec<(String, Fetch)> {
     [
         (

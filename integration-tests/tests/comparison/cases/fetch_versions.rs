@@ -1,4 +1,4 @@
-//! Fetch in every version, of what is there.
+//! Fetches of existing records, in every version.
 
 use anyhow::Result;
 use kafka_protocol::messages::FetchRequest;

@@ -1,4 +1,4 @@
-//! Groups: who coordinates them, who is in them, and what they have committed.
+//! Groups: coordinators, membership and committed offsets.
 
 pub(super) mod classic;
 pub(super) mod classic_errors;
@@ -32,10 +32,12 @@ use crate::requests::{
     full_beat, heartbeat, join, leave, owned, sync,
 };
 
-/// A script of several APIs goes by steps: each API has the version of the step's number, or that of its own that is next to it.
+/// The steps of a scenario that uses several APIs. In step `n`, each API uses version `n`, or its nearest supported
+/// version.
 const STEPS: RangeInclusive<i16> = 0..=9;
-/// Since then a member is told its id before it may join (KIP-394), and since then there are static ones (KIP-345).
+/// The first JoinGroup version in which a new member must obtain its id before it joins (KIP-394).
 const MEMBER_ID_REQUIRED: i16 = 4;
+/// The first JoinGroup version with static members (KIP-345).
 const STATIC_MEMBERS: i16 = 5;
 
 fn version_at<R: Request + Message>(step: i16) -> i16 {
@@ -50,7 +52,7 @@ struct Classic {
 }
 
 impl Classic {
-    /// A group that nobody used yet, whose members consume a topic.
+    /// Chooses an unused group id, for members that consume `topic`.
     async fn new(pair: &mut Pair, name: &str, topic: &str, step: i16) -> Result<Self> {
         Ok(Self {
             id: pair.group(name).await?,
@@ -59,8 +61,8 @@ impl Classic {
         })
     }
 
-    /// A group that has committed an offset too. Kafka shows others only once it has written something else of the same partition of
-    /// `__consumer_offsets`.
+    /// Creates a group that has a committed offset. Kafka shows a group without one only after another write to its
+    /// partition of `__consumer_offsets`.
     async fn with_offsets(pair: &mut Pair, name: &str, topic: &str, step: i16) -> Result<Self> {
         let group = Self::new(pair, name, topic, step).await?;
         group.commit(pair, "at first", "", -1, 0).await?;
@@ -75,7 +77,7 @@ impl Classic {
         join(self.step, &self.id, &self.topic, member)
     }
 
-    /// A new member joins and is let in, with two requests where it is told its id first; the generation.
+    /// Joins a new member, with a second request in the versions that require a member id. Returns the generation.
     async fn enter(&self, pair: &mut Pair, member: &str) -> Result<i32> {
         let new = |names: &Names| self.join_request(names, "");
         let generation = pair.join("a new member", self.step, member, new).await?;
@@ -85,13 +87,13 @@ impl Classic {
         }
     }
 
-    /// A member that has an id joins; the generation.
+    /// Joins a member that already has an id. Returns the generation.
     async fn join(&self, pair: &mut Pair, case: &str, member: &str) -> Result<i32> {
         let again = |names: &Names| self.join_request(names, member);
         pair.join(case, self.step, member, again).await
     }
 
-    /// A member syncs, and assigns as many partitions as are given, each to a member.
+    /// Sends a SyncGroup request that assigns partition `i` to the member `assigned[i]`.
     async fn sync(
         &self,
         pair: &mut Pair,
@@ -164,8 +166,8 @@ impl Classic {
 
     async fn fetch_committed(&self, pair: &mut Pair, case: &str) -> Result<()> {
         let version = version_at::<OffsetFetchRequest>(self.step);
-        let asked: [(&str, &[i32]); 1] = [(&self.topic, &[0, 1])];
-        let request = |_: &Names| fetch_committed(version, &self.id, Some(&asked));
+        let requested: [(&str, &[i32]); 1] = [(&self.topic, &[0, 1])];
+        let request = |_: &Names| fetch_committed(version, &self.id, Some(&requested));
         pair.compare(case, version, request).await.map(drop)
     }
 
@@ -176,7 +178,7 @@ impl Classic {
     }
 }
 
-/// A group of KIP-848, and the version in which its members send heartbeats.
+/// A KIP-848 group, and the version of its members' heartbeats.
 struct Consumers {
     id: String,
     topic: String,
@@ -192,7 +194,7 @@ impl Consumers {
         })
     }
 
-    /// A member that says everything, as when it joins with epoch 0; its next epoch.
+    /// Sends a heartbeat with all fields set, as on a join with epoch 0. Returns the member's next epoch.
     async fn full(
         &self,
         pair: &mut Pair,
@@ -211,13 +213,13 @@ impl Consumers {
         self.send(pair, case, request).await
     }
 
-    /// A member joins that consumes the group's topic; its epoch.
+    /// Joins a member that subscribes to the group's topic. Returns its epoch.
     async fn join(&self, pair: &mut Pair, case: &str, member: &str) -> Result<i32> {
         self.full(pair, case, (member, 0), &[&self.topic], &[])
             .await
     }
 
-    /// A member for which nothing has changed, or that says what it owns of the group's topic; its next epoch.
+    /// Sends a heartbeat that reports no change, or only the owned partitions. Returns the member's next epoch.
     async fn beat(
         &self,
         pair: &mut Pair,
@@ -235,15 +237,15 @@ impl Consumers {
         self.send(pair, case, request).await
     }
 
-    /// Sends a heartbeat; the member's next epoch.
+    /// Sends a heartbeat, and returns the member's next epoch.
     async fn send(
         &self,
         pair: &mut Pair,
         case: &str,
         make: impl Fn(&Names) -> ConsumerGroupHeartbeatRequest,
     ) -> Result<i32> {
-        let answers = pair.compare(case, self.version, make).await?;
-        Ok(answers.real.map_or(0, |answer| answer.member_epoch))
+        let responses = pair.compare(case, self.version, make).await?;
+        Ok(responses.real.map_or(0, |response| response.member_epoch))
     }
 
     async fn describe(&self, pair: &mut Pair, case: &str) -> Result<()> {
@@ -251,7 +253,7 @@ impl Consumers {
         pair.compare(case, self.version, request).await.map(drop)
     }
 
-    /// Commits an offset of a partition, as a member of an epoch.
+    /// Commits an offset of a partition with the given member id and epoch.
     async fn commit(
         &self,
         pair: &mut Pair,

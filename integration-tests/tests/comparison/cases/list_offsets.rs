@@ -1,4 +1,4 @@
-//! ListOffsets: places in a log, and times.
+//! ListOffsets, by timestamp and for special offsets such as earliest and latest.
 
 use std::time::Duration;
 
@@ -13,7 +13,8 @@ use crate::clusters::KAFKA;
 use crate::engine::Pair;
 use crate::requests::ListOffsets;
 
-/// Partition 0 has times in order, 1 out of order, 2 is empty, 3 begins later.
+/// Partition 0 has ascending timestamps, partition 1 has unordered ones, partition 2 is empty, and partition 3 starts
+/// at [`START`].
 const T: &str = "list";
 const APPEND_TIME: &str = "list-append-time";
 const START: i64 = 3;
@@ -46,16 +47,16 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     }
     pair.append(APPEND_TIME, 0, &batch(&[1, 2, 3], plain))
         .await?;
-    // at another time by the broker's clock
+    // The sleep gives the next batch a later log append time.
     sleep(Duration::from_millis(20)).await;
     pair.append(APPEND_TIME, 0, &batch(&[3, 2, 1], zstd))
         .await?;
     KAFKA.delete_records(T, 3, START)?;
     pair.broker.delete_records(T, 3, START)?;
     for version in versions::<ListOffsetsRequest>() {
-        places(pair, version).await?;
+        special_offsets(pair, version).await?;
         times(pair, version).await?;
-        refused(pair, version).await?;
+        rejected(pair, version).await?;
     }
     Ok(())
 }
@@ -66,8 +67,8 @@ async fn list(pair: &mut Pair, case: String, version: i16, list: &ListOffsets) -
         .map(drop)
 }
 
-/// The negative times, each of which has a meaning, or none in this version.
-async fn places(pair: &mut Pair, version: i16) -> Result<()> {
+/// Lists the negative timestamps, each of which names a special offset or is invalid in this version.
+async fn special_offsets(pair: &mut Pair, version: i16) -> Result<()> {
     for (topic, partition) in [(T, 0), (T, 1), (T, 2), (T, 3), (APPEND_TIME, 0)] {
         for place in [-1, -2, -3, -4, -5, -6, -7, i64::MIN] {
             for isolation in [0, 1] {
@@ -93,7 +94,7 @@ async fn times(pair: &mut Pair, version: i16) -> Result<()> {
             )
             .await?;
         }
-        for (case, timestamp) in [("1970", 0), ("the end of time", i64::MAX)] {
+        for (case, timestamp) in [("1970", 0), ("the largest timestamp", i64::MAX)] {
             let request = ListOffsets::of(T, partition, timestamp);
             list(pair, format!("{T}-{partition}, {case}"), version, &request).await?;
         }
@@ -102,7 +103,7 @@ async fn times(pair: &mut Pair, version: i16) -> Result<()> {
     list(pair, "log append time".to_owned(), version, &request).await
 }
 
-async fn refused(pair: &mut Pair, version: i16) -> Result<()> {
+async fn rejected(pair: &mut Pair, version: i16) -> Result<()> {
     for (case, request) in [
         ("unknown topic", ListOffsets::of("list-unknown", 0, -1)),
         ("unknown partition", ListOffsets::of(T, 9, -1)),

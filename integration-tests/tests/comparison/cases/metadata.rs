@@ -12,7 +12,7 @@ use crate::requests::{metadata, metadata_of, topic_name};
 const A: &str = "metadata-a";
 const B: &str = "metadata-b";
 const MISSING: &str = "metadata-missing";
-/// Until then a request always allows that topics are created.
+/// The first version that can forbid automatic topic creation.
 const MAY_FORBID_CREATION: i16 = 4;
 const OPERATIONS: i16 = 8;
 const NO_CLUSTER_OPERATIONS: i16 = 11;
@@ -30,7 +30,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// A request of a version that says all that it can.
+/// Sets every flag that this version of the request supports.
 pub(super) fn complete(request: MetadataRequest, version: i16) -> MetadataRequest {
     let mut request = request.with_allow_auto_topic_creation(true);
     request.include_topic_authorized_operations = version >= OPERATIONS;
@@ -51,7 +51,7 @@ async fn by_name(pair: &mut Pair, version: i16) -> Result<()> {
         }
     }
     if version > 0 {
-        // what null is to later ones is an empty list to version 0, and there are topics of other subjects
+        // Version 0 reads an empty list as all topics, which would include those of other subjects.
         pair.compare("no topics", version, |_| metadata_of(&[]))
             .await?;
     }
@@ -90,18 +90,30 @@ async fn by_name(pair: &mut Pair, version: i16) -> Result<()> {
 }
 
 async fn by_id(pair: &mut Pair, version: i16) -> Result<()> {
-    type Asked = fn(&Names) -> Vec<MetadataRequestTopic>;
-    let rows: [(&str, Asked); 6] = [
-        ("by id", |names| vec![asked(None, names.topic(A))]),
+    type Topics = fn(&Names) -> Vec<MetadataRequestTopic>;
+    let rows: [(&str, Topics); 6] = [
+        ("by id", |names| vec![topic_entry(None, names.topic(A))]),
         ("two by id", |names| {
-            vec![asked(None, names.topic(A)), asked(None, names.topic(B))]
+            vec![
+                topic_entry(None, names.topic(A)),
+                topic_entry(None, names.topic(B)),
+            ]
         }),
-        ("unknown id", |_| vec![asked(None, Uuid::from_u128(5))]),
+        ("unknown id", |_| {
+            vec![topic_entry(None, Uuid::from_u128(5))]
+        }),
         ("unknown id and a known one", |names| {
-            vec![asked(None, Uuid::from_u128(5)), asked(None, names.topic(A))]
+            vec![
+                topic_entry(None, Uuid::from_u128(5)),
+                topic_entry(None, names.topic(A)),
+            ]
         }),
-        ("id and name", |names| vec![asked(Some(A), names.topic(A))]),
-        ("neither id nor name", |_| vec![asked(None, Uuid::nil())]),
+        ("id and name", |names| {
+            vec![topic_entry(Some(A), names.topic(A))]
+        }),
+        ("neither id nor name", |_| {
+            vec![topic_entry(None, Uuid::nil())]
+        }),
     ];
     for (case, topics) in rows {
         pair.compare::<MetadataRequest>(case, version, |names| {
@@ -112,8 +124,8 @@ async fn by_id(pair: &mut Pair, version: i16) -> Result<()> {
     }
     let mixed = |names: &Names| {
         metadata(vec![
-            asked(Some(A), Uuid::nil()),
-            asked(None, names.topic(B)),
+            topic_entry(Some(A), Uuid::nil()),
+            topic_entry(None, names.topic(B)),
         ])
     };
     pair.compare::<MetadataRequest>("one by name, one by id", version, mixed)
@@ -121,7 +133,7 @@ async fn by_id(pair: &mut Pair, version: i16) -> Result<()> {
     Ok(())
 }
 
-fn asked(name: Option<&str>, id: Uuid) -> MetadataRequestTopic {
+fn topic_entry(name: Option<&str>, id: Uuid) -> MetadataRequestTopic {
     MetadataRequestTopic::default()
         .with_name(name.map(topic_name))
         .with_topic_id(id)

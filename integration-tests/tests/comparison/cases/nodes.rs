@@ -1,4 +1,4 @@
-//! Nodes that do not lead what they are asked for: followers (KIP-392), others, and hints at the leader (KIP-951).
+//! Requests to nodes that are not the leader: followers (KIP-392), nodes without a replica, and leader hints (KIP-951).
 
 use anyhow::Result;
 use kafka_protocol::messages::{
@@ -10,9 +10,9 @@ use super::versions;
 use crate::engine::Pair;
 use crate::requests::{Fetch, ListOffsets, Produce, metadata_of, offset_for_leader_epoch};
 
-/// Partition 0 on node 1 alone, 1 on node 2 alone.
+/// Partition 0 is only on node 1, and partition 1 only on node 2.
 const ALONE: &str = "nodes-alone";
-/// On both nodes.
+/// This topic is replicated on both nodes.
 const BOTH: &str = "nodes-both";
 const END: i64 = 4;
 
@@ -27,15 +27,15 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     }
     pair.wait_for_high_watermark(2, BOTH, 0, END).await?;
     produce(pair).await?;
-    ask(pair, "first leaders").await?;
+    compare_reads(pair, "first leaders").await?;
     move_leader(pair, BOTH, 2).await?;
     pair.wait_for_high_watermark(1, BOTH, 0, END).await?;
-    ask(pair, "after an election").await?;
+    compare_reads(pair, "after an election").await?;
     move_leader(pair, ALONE, 2).await?;
-    ask(pair, "after a reassignment").await
+    compare_reads(pair, "after a reassignment").await
 }
 
-/// Batches that are empty, so that nothing is appended where they get to a leader.
+/// Produces empty batches, so that a request that reaches the leader appends nothing.
 async fn produce(pair: &mut Pair) -> Result<()> {
     let empty = pair.batch(&[]).build();
     for version in versions::<ProduceRequest>() {
@@ -57,7 +57,7 @@ async fn produce(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-async fn ask(pair: &mut Pair, when: &str) -> Result<()> {
+async fn compare_reads(pair: &mut Pair, when: &str) -> Result<()> {
     for node in [1, 2] {
         for version in versions::<FetchRequest>() {
             for (case, fetch) in fetches(version) {

@@ -1,4 +1,4 @@
-//! Produce: what is taken, what is refused, and idempotent producers (KIP-98).
+//! Produce: accepted and rejected batches, and idempotent producers (KIP-98).
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -14,14 +14,14 @@ use crate::engine::{Pair, Side};
 use crate::requests::{ListOffsets, Produce};
 
 const GOOD: &str = "produce-good";
-const REFUSED: &str = "produce-refused";
+const REJECTED: &str = "produce-rejected";
 const SEQUENCES: &str = "produce-sequences";
 const APPEND_TIME: &str = "produce-append-time";
 const NUMBERS_AND_TIMES: &str = "produce-numbers-and-times";
 const SMALL: &str = "produce-small";
 const UNKNOWN: &str = "produce-unknown";
 
-/// Where a batch has its magic and its records.
+/// The position of a batch's magic byte. Its records start at `RECORDS`.
 const MAGIC: usize = 16;
 const RECORDS: usize = 61;
 
@@ -36,7 +36,7 @@ const CODECS: [Compression; 5] = [
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     await_coordinator().await?;
     pair.create(GOOD, &[&[1], &[1]]).await?;
-    pair.create(REFUSED, &[&[1]]).await?;
+    pair.create(REJECTED, &[&[1]]).await?;
     pair.create(SEQUENCES, &[&[1], &[1]]).await?;
     let append_time = [("message.timestamp.type", "LogAppendTime")];
     pair.create_with(APPEND_TIME, &[&[1]], &append_time).await?;
@@ -44,9 +44,9 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     pair.create_with(SMALL, &[&[1]], &[("max.message.bytes", "100")])
         .await?;
     for version in versions::<ProduceRequest>() {
-        taken(pair, version).await?;
-        refused(pair, version).await?;
-        nowhere(pair, version).await?;
+        accepted(pair, version).await?;
+        rejected(pair, version).await?;
+        missing_partitions(pair, version).await?;
         acks(pair, version).await?;
         transactional(pair, version).await?;
     }
@@ -54,7 +54,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     numbering_and_times(pair).await
 }
 
-async fn taken(pair: &mut Pair, version: i16) -> Result<()> {
+async fn accepted(pair: &mut Pair, version: i16) -> Result<()> {
     let batch = |codec| pair.batch(&["a", "b", "c"]).compression(codec).build();
     let rows = CODECS.map(|codec| (codec, batch(codec)));
     let plain = batch(Compression::None);
@@ -73,7 +73,7 @@ async fn taken(pair: &mut Pair, version: i16) -> Result<()> {
         .await
 }
 
-/// Batches that no broker appends.
+/// Returns invalid batches, which a broker must reject.
 fn wrong_batches(pair: &Pair) -> Result<Vec<(&'static str, Bytes)>> {
     let good = pair.batch(&["a", "b"]).build();
     let one = || pair.batch(&["a"]);
@@ -139,9 +139,9 @@ fn wrong_batches(pair: &Pair) -> Result<Vec<(&'static str, Bytes)>> {
     ])
 }
 
-async fn refused(pair: &mut Pair, version: i16) -> Result<()> {
+async fn rejected(pair: &mut Pair, version: i16) -> Result<()> {
     for (case, batch) in wrong_batches(pair)? {
-        pair.produce(case, version, &Produce::to(REFUSED, 0, &batch))
+        pair.produce(case, version, &Produce::to(REJECTED, 0, &batch))
             .await?;
     }
     let small = pair.batch(&[&"x".repeat(100)]).build();
@@ -150,8 +150,8 @@ async fn refused(pair: &mut Pair, version: i16) -> Result<()> {
         .await
 }
 
-/// Topics and partitions that there are not.
-async fn nowhere(pair: &mut Pair, version: i16) -> Result<()> {
+/// Produces to missing topics and partitions, and names partitions twice.
+async fn missing_partitions(pair: &mut Pair, version: i16) -> Result<()> {
     let good = pair.batch(&["a"]).build();
     let two = pair.batch(&["a", "b"]).build();
     let rows = [
@@ -169,13 +169,13 @@ async fn nowhere(pair: &mut Pair, version: i16) -> Result<()> {
         (
             "topics alternating",
             Produce::to(GOOD, 0, &good)
-                .and(REFUSED, 9, &good)
+                .and(REJECTED, 9, &good)
                 .and(GOOD, 1, &two),
         ),
         (
             "topics alternating, the same partition twice",
             Produce::to(GOOD, 0, &good)
-                .and(REFUSED, 9, &good)
+                .and(REJECTED, 9, &good)
                 .and(GOOD, 0, &two),
         ),
     ];
@@ -192,7 +192,7 @@ async fn acks(pair: &mut Pair, version: i16) -> Result<()> {
         pair.produce(format!("acks {acks}"), version, &produce)
             .await?;
     }
-    // without an answer: what the connection's next request tells
+    // With acks=0 there is no response, so the next request shows whether the broker closed the connection.
     let rows = [
         ("after acks 0", Produce::to(GOOD, 0, &good)),
         (
@@ -206,8 +206,8 @@ async fn acks(pair: &mut Pair, version: i16) -> Result<()> {
     ];
     for (case, produce) in rows {
         let produce = produce.acks(0);
-        let real = answers_after(&pair.real, &produce, version).await?;
-        let ours = answers_after(&pair.ours, &produce, version).await?;
+        let real = responds_after(&pair.real, &produce, version).await?;
+        let ours = responds_after(&pair.ours, &produce, version).await?;
         pair.compare_fact::<ProduceRequest>(case, version, real, ours);
         let end = ListOffsets::of(GOOD, 0, -1);
         pair.compare(format!("{case} v{version}"), 7, |_| end.request(7))
@@ -216,17 +216,18 @@ async fn acks(pair: &mut Pair, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// Whether the connection's next request is answered.
-async fn answers_after(side: &Side, produce: &Produce, version: i16) -> Result<bool> {
+/// Produces with acks=0, and returns whether the next request on the connection receives a response.
+async fn responds_after(side: &Side, produce: &Produce, version: i16) -> Result<bool> {
     let mut connection = side.connect(1).await?;
     connection
-        .send_unanswered(&produce.request(version, &side.names), version)
+        .send_without_response(&produce.request(version, &side.names), version)
         .await?;
-    let reply = connection.ask(&ApiVersionsRequest::default(), 0).await?;
-    Ok(reply.answer.is_ok())
+    let received = connection.call(&ApiVersionsRequest::default(), 0).await?;
+    Ok(received.response.is_ok())
 }
 
-/// A cluster makes the topic of its coordinators with the first transaction, and answers otherwise before.
+/// Runs one transaction, because Kafka creates its transaction state topic on first use and responds differently until
+/// then.
 async fn await_coordinator() -> Result<()> {
     const TOPIC: &str = "produce-coordinator";
     let transactions = Transactions {
@@ -247,18 +248,18 @@ async fn await_coordinator() -> Result<()> {
     Ok(())
 }
 
-/// Data of a transaction of which no coordinator knows.
+/// Produces transactional data that no transaction coordinator knows about.
 async fn transactional(pair: &mut Pair, version: i16) -> Result<()> {
     let in_transaction = pair.batch(&["a"]).producer(9, 0, 0).transactional().build();
     let plain = pair.batch(&["a"]).build();
     let rows = [
         (
             "transaction without an id",
-            Produce::to(REFUSED, 0, &in_transaction),
+            Produce::to(REJECTED, 0, &in_transaction),
         ),
         (
             "transaction of an unknown id",
-            Produce::to(REFUSED, 0, &in_transaction).transactional_id("unknown"),
+            Produce::to(REJECTED, 0, &in_transaction).transactional_id("unknown"),
         ),
         (
             "no transaction, but an id",
@@ -272,7 +273,7 @@ async fn transactional(pair: &mut Pair, version: i16) -> Result<()> {
 }
 
 async fn sequences(pair: &mut Pair) -> Result<()> {
-    // producer epoch, first sequence of two records
+    // Each row has the producer epoch and the first sequence number of a batch of two records.
     let rows = [
         ("first", 0, 0),
         ("second", 0, 2),
@@ -299,7 +300,7 @@ async fn sequences(pair: &mut Pair) -> Result<()> {
             .producer(4242, epoch, sequence)
             .build();
         for version in [3, 9, 13] {
-            // the second and third time it is the one before again
+            // The second and third versions resend the same batch.
             let produce = Produce::to(SEQUENCES, 0, &batch);
             pair.produce(format!("sequence: {case}"), version, &produce)
                 .await?;
@@ -307,11 +308,11 @@ async fn sequences(pair: &mut Pair) -> Result<()> {
     }
     let rows = [
         ("a producer that is not known begins in the middle", 7, 100),
-        ("goes on", 7, 102),
+        ("continues", 7, 102),
         ("the last sequence", 8, i32::MAX - 1),
         ("wraps", 8, 0),
         ("wraps within the batch", 9, i32::MAX),
-        ("goes on behind that", 9, 1),
+        ("continues after the wrap", 9, 1),
     ];
     for (case, producer, sequence) in rows {
         let batch = pair
@@ -325,7 +326,8 @@ async fn sequences(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// What Kafka puts right or refuses and the test broker does not, on partitions of their own.
+/// Produces batches that Kafka may correct or reject where the test broker does not. They use separate partitions,
+/// since the logs may diverge.
 async fn numbering_and_times(pair: &mut Pair) -> Result<()> {
     const HOUR_MS: i64 = 60 * 60 * 1000;
     const DAY_MS: i64 = 24 * HOUR_MS;

@@ -7,15 +7,15 @@ use super::versions;
 use crate::engine::Pair;
 use crate::requests::text;
 
-/// Until then a request has no id and epoch of its own.
-const GOES_ON: i16 = 3;
+/// The first version in which a request carries the producer's current id and epoch.
+const EPOCH_BUMP: i16 = 3;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     pair.wait_for_producer_ids(1).await?;
     let new = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(1_000);
-    let going_on = |id, epoch| {
+    let existing = |id, epoch| {
         let request = new.clone().with_producer_id(ProducerId(id));
         request.with_producer_epoch(epoch)
     };
@@ -37,11 +37,15 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
                 .with_transactional_id(Some(TransactionalId(text("")))),
             0,
         ),
-        ("goes on", going_on(1_000, 0), GOES_ON),
-        ("goes on, largest epoch", going_on(1_000, i16::MAX), GOES_ON),
-        ("id without an epoch", going_on(1_000, -1), GOES_ON),
-        ("epoch without an id", going_on(-1, 0), GOES_ON),
-        ("negative id", going_on(-2, -2), GOES_ON),
+        ("existing producer", existing(1_000, 0), EPOCH_BUMP),
+        (
+            "existing producer, largest epoch",
+            existing(1_000, i16::MAX),
+            EPOCH_BUMP,
+        ),
+        ("id without an epoch", existing(1_000, -1), EPOCH_BUMP),
+        ("epoch without an id", existing(-1, 0), EPOCH_BUMP),
+        ("negative id", existing(-2, -2), EPOCH_BUMP),
     ];
     for version in versions::<InitProducerIdRequest>() {
         for (case, request, since) in &rows {

@@ -1,4 +1,4 @@
-//! Consumers in the rack of a follower (KIP-392): where the leader sends them, and what the follower gives them.
+//! Fetching from followers (KIP-392): the preferred read replica that the leader returns, and the follower's responses.
 
 use std::time::Duration;
 
@@ -9,12 +9,12 @@ use tokio::time::sleep;
 use crate::engine::Pair;
 use crate::requests::Fetch;
 
-/// On both nodes; node 1 leads partition 0 and node 2 partition 1.
+/// This topic is replicated on both nodes. Node 1 leads partition 0, and node 2 leads partition 1.
 const T: &str = "replicas";
 const END: i64 = 4;
 const RACKS: [&str; 4] = ["", "a", "b", "c"];
 const WAIT_MS: i32 = 80;
-/// Until a follower has what was produced, which it learns within half a second.
+/// A wait that only new records end. A follower learns of them within half a second.
 const UNTIL_WOKEN_MS: i32 = 30_000;
 const TO_BE_WAITING: Duration = Duration::from_millis(200);
 
@@ -45,10 +45,10 @@ async fn hints(pair: &mut Pair) -> Result<()> {
                 let both = Fetch::of([(T, 0, 0), (T, 1, 0)]).rack(rack);
                 let case = format!("both of node {node}, rack {rack:?}");
                 pair.fetch_at(node, case, version, &both).await?;
-                // without a hint there is nothing at the end but a wait
-                let is_sent_away = (node, rack) == (1, "b");
+                // Without a preferred read replica, a fetch at the log end waits until its deadline.
+                let is_redirected = (node, rack) == (1, "b");
                 let at_end = Fetch::of([(T, 0, END)]).rack(rack);
-                let at_end = if is_sent_away {
+                let at_end = if is_redirected {
                     at_end
                 } else {
                     at_end.wait(WAIT_MS)
@@ -61,20 +61,20 @@ async fn hints(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// A hint is given again with each request.
+/// The leader repeats the preferred read replica in every response of a session.
 async fn sessions(pair: &mut Pair) -> Result<()> {
     for version in [11, 12, 13, 18] {
         let open = Fetch::of([(T, 0, 0), (T, 1, 0)]).rack("b");
         pair.open_session("hints", version, &open).await?;
         let rows = [
             ("all omitted", Fetch::next("hints", 1).rack("b")),
-            ("in no rack any more", Fetch::next("hints", 2)),
+            ("rack removed", Fetch::next("hints", 2)),
             (
                 "in the rack again, at its end",
                 Fetch::of([(T, 0, END)]).in_session("hints", 3).rack("b"),
             ),
             (
-                "sent away and forgotten",
+                "redirected and forgotten",
                 Fetch::next("hints", 4).rack("b").forget(T, 0),
             ),
         ];
@@ -85,7 +85,7 @@ async fn sessions(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// At a follower a fetch is woken by what the follower comes to know.
+/// A fetch at a follower returns when the follower learns the new high watermark.
 async fn waits(pair: &mut Pair) -> Result<()> {
     let one = pair.batch(&["a"]).build();
     for (index, version) in (0..).zip([11, 13, 18]) {

@@ -1,6 +1,7 @@
-//! A session cache with two slots in each of its eight shards: who gets a slot and who loses it (KIP-227, KAFKA-9401).
+//! Slot allocation and eviction in a fetch session cache with two slots in each of its eight shards (KIP-227,
+//! KAFKA-9401).
 //!
-//! That a session may be evicted by any other after two minutes cannot be seen within a test; the test broker's own tests have it.
+//! Eviction of a session after two minutes takes too long for this suite. The test broker's own tests cover it.
 
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use crate::requests::Fetch;
 
 const T: &str = "cache";
 const VERSION: i16 = 17;
-/// Bytes of an answer that no socket buffer holds.
+/// A response size that exceeds any socket buffer.
 const LARGE: i32 = 40 << 20;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
@@ -25,16 +26,17 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     }
     slots(pair).await?;
     followers(pair).await?;
-    an_answer_nobody_reads(pair).await
+    unread_response(pair).await
 }
 
-/// The first so many partitions, with data.
+/// Returns a fetch of the first `partitions` partitions, all of which have data.
 fn wide(partitions: usize) -> Fetch {
     let all = [(T, 0, 0), (T, 1, 0), (T, 2, 0), (T, 3, 0)];
     Fetch::of(all.into_iter().take(partitions))
 }
 
-/// Sessions 0 to 7 have one partition, 8 to 15 two; each pair of them shares a shard.
+/// Fills the cache. Sessions 0 to 7 have one partition and sessions 8 to 15 have two; each shard holds one of each
+/// kind.
 async fn slots(pair: &mut Pair) -> Result<()> {
     pair.fetch("without a session, no slot is taken", VERSION, &wide(1))
         .await?;
@@ -61,7 +63,7 @@ async fn slots(pair: &mut Pair) -> Result<()> {
             pair.fetch(case, VERSION, &full).await?;
         }
     }
-    // sessions are given out to the shards in turn, also those that are refused
+    // The broker assigns new sessions to the shards round-robin, and a rejected session also takes a turn.
     pair.fetch("session 3 ends", VERSION, &wide(1).in_session("s3", -1))
         .await?;
     for number in 0..9 {
@@ -77,14 +79,14 @@ async fn slots(pair: &mut Pair) -> Result<()> {
         pair.open_session(&format!("after s5, {number}"), VERSION, &wide(1))
             .await?;
     }
-    // one that begins anew may have to do without: its old slot is free, but it is another shard's turn
-    pair.open_session("anew", VERSION, &wide(1).in_session("s0", 0))
+    // A recreated session may get no slot: its old slot is free, but it is another shard's turn.
+    pair.open_session("recreated", VERSION, &wide(1).in_session("s0", 0))
         .await?;
     pair.fetch("session 0 is gone", VERSION, &Fetch::next("s0", 2))
         .await
 }
 
-/// Followers displace consumers at once, the smallest session first.
+/// Followers' sessions evict consumers' sessions at once, the smallest first.
 async fn followers(pair: &mut Pair) -> Result<()> {
     for number in 0..10 {
         let follower = Fetch::of([]).replica(2);
@@ -108,8 +110,8 @@ async fn followers(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// A connection on which an answer is not read for `connections.max.idle.ms` is closed.
-async fn an_answer_nobody_reads(pair: &mut Pair) -> Result<()> {
+/// The broker closes a connection whose response is not read within `connections.max.idle.ms`.
+async fn unread_response(pair: &mut Pair) -> Result<()> {
     const LARGE_TOPIC: &str = "cache-large";
     pair.create(LARGE_TOPIC, &[&[1]]).await?;
     let batch = pair.batch(&[&"x".repeat(1_000_000)]).build();
@@ -117,11 +119,11 @@ async fn an_answer_nobody_reads(pair: &mut Pair) -> Result<()> {
         pair.append(LARGE_TOPIC, 0, &batch).await?;
     }
     let (real, ours) = tokio::try_join!(
-        comes_whole_when_read_late(&pair.real, LARGE_TOPIC),
-        comes_whole_when_read_late(&pair.ours, LARGE_TOPIC)
+        is_complete_when_read_late(&pair.real, LARGE_TOPIC),
+        is_complete_when_read_late(&pair.ours, LARGE_TOPIC)
     )?;
     pair.compare_fact::<FetchRequest>(
-        "an answer that nobody reads comes whole",
+        "a response that is read late is complete",
         VERSION,
         real,
         ours,
@@ -129,7 +131,7 @@ async fn an_answer_nobody_reads(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-async fn comes_whole_when_read_late(side: &Side, topic: &str) -> Result<bool> {
+async fn is_complete_when_read_late(side: &Side, topic: &str) -> Result<bool> {
     let mut connection = side.connect(1).await?;
     let fetch = Fetch::of([(topic, 0, 0)])
         .max_bytes(LARGE)
@@ -138,6 +140,6 @@ async fn comes_whole_when_read_late(side: &Side, topic: &str) -> Result<bool> {
         .send(&fetch.request(VERSION, &side.names), VERSION)
         .await?;
     sleep(MAX_IDLE * 3 + Duration::from_secs(1)).await;
-    let reply = connection.receive::<FetchRequest>(VERSION).await?;
-    Ok(reply.answer.is_ok())
+    let received = connection.receive::<FetchRequest>(VERSION).await?;
+    Ok(received.response.is_ok())
 }

@@ -1,4 +1,5 @@
-//! Partitions in error inside a session: named at once, named again once they are well, and what they do to the others.
+//! Partition errors within a fetch session: when they are reported, how they clear, and how they affect other
+//! partitions.
 
 use anyhow::Result;
 
@@ -11,22 +12,22 @@ const UNKNOWN: &str = "session-errors-unknown";
 const WAIT_MS: i32 = 80;
 const VERSIONS: [i16; 5] = [7, 9, 12, 13, 18];
 
-/// An error that a partition comes to have in a session.
+/// A partition error to provoke within a session.
 struct Row {
     case: &'static str,
     wrong: Fetch,
-    /// What makes it go.
+    /// The request that clears the error.
     remedy: Remedy,
-    /// The first version that can have it.
+    /// The first Fetch version in which the error can occur.
     since: i16,
-    /// Whether the error lets the request wait for other partitions.
+    /// Whether the broker still waits for other partitions despite the error.
     waits: bool,
 }
 
 #[derive(Clone, Copy)]
 enum Remedy {
-    /// Partition 1 of [`A`] at its end.
-    Ask,
+    /// Fetches partition 1 of [`A`] at its end.
+    FetchAtEnd,
     Forget(&'static str, i32),
 }
 
@@ -49,13 +50,13 @@ fn rows() -> Vec<Row> {
     let row = |case, since, wrong: Fetch| Row {
         case,
         wrong,
-        remedy: Remedy::Ask,
+        remedy: Remedy::FetchAtEnd,
         since,
         waits: false,
     };
     let at = |offset| Fetch::of([(A, 1, offset)]);
     vec![
-        row("behind the end", 7, at(99)),
+        row("beyond the end", 7, at(99)),
         row("negative offset", 7, at(-1)),
         row("leader epoch too large", 9, at(2).leader_epoch(5)),
         row(
@@ -81,7 +82,7 @@ fn rows() -> Vec<Row> {
     ]
 }
 
-/// A session of an idle partition and one that has data, in which the error comes and goes.
+/// Provokes and clears the error in a session that also has idle partitions and one with data.
 async fn one(pair: &mut Pair, version: i16, row: &Row) -> Result<()> {
     let session = "errors";
     let next = |epoch| Fetch::next(session, epoch);
@@ -90,7 +91,7 @@ async fn one(pair: &mut Pair, version: i16, row: &Row) -> Result<()> {
     };
     let wait = if row.waits { WAIT_MS } else { AT_ONCE_MS };
     let healed = match row.remedy {
-        Remedy::Ask => at(A, 1, 2, 6),
+        Remedy::FetchAtEnd => at(A, 1, 2, 6),
         Remedy::Forget(topic, partition) => next(6).forget(topic, partition),
     };
     let idle = Fetch::of([(A, 0, 2), (A, 1, 2)]).wait(WAIT_MS);
@@ -108,7 +109,7 @@ async fn one(pair: &mut Pair, version: i16, row: &Row) -> Result<()> {
         pair.fetch(format!("{}: {step}", row.case), version, &fetch)
             .await?;
     }
-    // alone, there is nothing that could be waited for
+    // A session with only the failing partition has nothing to wait for.
     pair.open_session("begins so", version, &row.wrong).await?;
     let case = format!("{}: a session that began so", row.case);
     pair.fetch(case, version, &Fetch::next("begins so", 1))

@@ -1,4 +1,5 @@
-//! What a session does as a client meets it: what was measured once, held against the broker again.
+//! Fetch session behaviour that was measured on Kafka from a client's point of view, compared here with the test
+//! broker.
 
 use std::time::Duration;
 
@@ -6,14 +7,14 @@ use anyhow::Result;
 use kafka_protocol::messages::{FetchRequest, ListOffsetsRequest};
 use tokio::time::sleep;
 
-use crate::engine::{Pair, Reply, Side};
+use crate::engine::{Pair, Received, Side};
 use crate::requests::{Fetch, ListOffsets};
 
 const VERSION: i16 = 17;
 const WAIT_MS: i32 = 150;
-/// A wait that something is produced into.
+/// A wait that is long enough for the case to act while it lasts.
 const LONG_WAIT_MS: i32 = 800;
-/// A wait that nothing but an event ends.
+/// A wait so long that only an event ends it.
 const UNTIL_WOKEN_MS: i32 = 30_000;
 const TO_BE_WAITING: Duration = Duration::from_millis(200);
 
@@ -23,15 +24,15 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     tiny_limits_bring_one_batch(pair).await?;
     parked_is_quiet(pair).await?;
     parked_uses_up_the_first_batch_rule(pair).await?;
-    a_high_watermark_is_told_without_records(pair).await?;
+    a_high_watermark_is_reported_without_records(pair).await?;
     forgetting_all_ends_the_session(pair).await?;
-    who_gave_data_goes_to_the_end(pair).await?;
+    a_partition_with_data_moves_to_the_end(pair).await?;
     requests_of_a_connection_wait_for_each_other(pair).await?;
     requests_of_a_session_race(pair).await?;
     a_session_is_closed_during_a_wait(pair).await
 }
 
-/// A topic of three partitions on node 1, each with so many batches of one record with 1,000 bytes.
+/// Creates a topic with three partitions on node 1. Each has `batches` batches of one 1,000-byte record.
 async fn filled(pair: &mut Pair, topic: &str, batches: usize) -> Result<()> {
     pair.create(topic, &[&[1], &[1], &[1]]).await?;
     let one = pair.batch(&[&"x".repeat(1_000)]).build();
@@ -75,7 +76,7 @@ async fn an_error_ends_every_wait(pair: &mut Pair) -> Result<()> {
         .await?;
     }
     let good = Fetch::of([(T, 2, 1)]).in_session(T, 6);
-    pair.fetch("not any more", VERSION, &good.wait(WAIT_MS))
+    pair.fetch("back in range", VERSION, &good.wait(WAIT_MS))
         .await
 }
 
@@ -172,7 +173,7 @@ async fn parked_uses_up_the_first_batch_rule(pair: &mut Pair) -> Result<()> {
         &small,
     )
     .await?;
-    // the parked one gave data and is behind now
+    // The partition with limit 0 returned data, so the broker has moved it to the end of the session's order.
     pair.fetch("and in the other order", VERSION, &Fetch::next(T, 3))
         .await?;
     let park = Fetch::of([(T, 0, 3)])
@@ -181,24 +182,25 @@ async fn parked_uses_up_the_first_batch_rule(pair: &mut Pair) -> Result<()> {
     pair.fetch("parked at its end again", VERSION, &park).await
 }
 
-async fn a_high_watermark_is_told_without_records(pair: &mut Pair) -> Result<()> {
+async fn a_high_watermark_is_reported_without_records(pair: &mut Pair) -> Result<()> {
     const T: &str = "measured-watermark";
     filled(pair, T, 1).await?;
     let both = Fetch::of([(T, 0, 0), (T, 1, 1)]);
     pair.open_session(T, VERSION, &both).await?;
     let one = pair.batch(&["a"]).build();
     pair.append(T, 1, &one).await?;
-    // partition 0 has data and takes all that may come
+    // Partition 0 has data and uses up the response's byte limit.
     let next = Fetch::of([(T, 1, 1)])
         .partition_max_bytes(0)
         .in_session(T, 1)
         .max_bytes(1);
-    pair.fetch("told without records", VERSION, &next).await?;
+    pair.fetch("reported without records", VERSION, &next)
+        .await?;
     let at_end = Fetch::of([(T, 1, 2)])
         .partition_max_bytes(0)
         .in_session(T, 2)
         .max_bytes(1);
-    pair.fetch("told once", VERSION, &at_end).await
+    pair.fetch("reported once", VERSION, &at_end).await
 }
 
 async fn forgetting_all_ends_the_session(pair: &mut Pair) -> Result<()> {
@@ -208,11 +210,11 @@ async fn forgetting_all_ends_the_session(pair: &mut Pair) -> Result<()> {
         .await?;
     let forget = Fetch::next(T, 1).forget(T, 0).forget(T, 1);
     pair.fetch("all forgotten", VERSION, &forget).await?;
-    pair.fetch("there is no session any more", VERSION, &Fetch::next(T, 2))
+    pair.fetch("the session has ended", VERSION, &Fetch::next(T, 2))
         .await
 }
 
-async fn who_gave_data_goes_to_the_end(pair: &mut Pair) -> Result<()> {
+async fn a_partition_with_data_moves_to_the_end(pair: &mut Pair) -> Result<()> {
     const T: &str = "measured-order";
     filled(pair, T, 2).await?;
     let all = Fetch::of([(T, 2, 0), (T, 0, 0), (T, 1, 0)]);
@@ -247,12 +249,12 @@ async fn requests_of_a_connection_wait_for_each_other(pair: &mut Pair) -> Result
     Ok(())
 }
 
-type ReplyOf<R> = Reply<<R as kafka_protocol::protocol::Request>::Response>;
+type ReceivedFor<R> = Received<<R as kafka_protocol::protocol::Request>::Response>;
 
 async fn fetch_and_list(
     side: &Side,
     topic: &str,
-) -> Result<(ReplyOf<FetchRequest>, ReplyOf<ListOffsetsRequest>)> {
+) -> Result<(ReceivedFor<FetchRequest>, ReceivedFor<ListOffsetsRequest>)> {
     let mut connection = side.connect(1).await?;
     let fetch = Fetch::of([(topic, 0, 1)]).wait(LONG_WAIT_MS);
     let fetch = fetch.request(VERSION, &side.names);
@@ -264,7 +266,7 @@ async fn fetch_and_list(
     Ok((fetched, connection.receive::<ListOffsetsRequest>(7).await?))
 }
 
-/// While one request of a session waits, the next one comes over another connection.
+/// A session's next request arrives on another connection while the previous one still waits.
 async fn requests_of_a_session_race(pair: &mut Pair) -> Result<()> {
     const T: &str = "measured-race";
     filled(pair, T, 1).await?;

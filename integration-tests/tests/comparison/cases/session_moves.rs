@@ -1,4 +1,4 @@
-//! Leaders that move while a session has their partitions, and while it waits for them.
+//! Leader changes of a partition that is in a fetch session, or that a fetch is waiting for.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::engine::Pair;
 use crate::requests::{Fetch, Produce};
 
 const WAIT_MS: i32 = 80;
-/// Longer than any move takes.
+/// A wait that outlasts any leader change.
 const VERY_LONG_WAIT_MS: i32 = 30_000;
 const TO_BE_WAITING: Duration = Duration::from_millis(200);
 
@@ -26,19 +26,19 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Moves a leader on both.
+/// Moves the leader of partition 0 on Kafka and on the test broker.
 pub(super) async fn move_leader(pair: &mut Pair, topic: &str, to: i32) -> Result<()> {
     let name = topic.to_owned();
     spawn_blocking(move || KAFKA.move_leader(&name, 0, to)).await??;
     pair.broker.move_leader(topic, 0, to)?;
-    // the others learn of it by themselves
+    // Kafka's nodes learn of the change asynchronously.
     for node in pair.broker.node_ids() {
         pair.wait_until_known(node, topic, 0, node == to).await?;
     }
     Ok(())
 }
 
-/// The partition leaves its node for good, so that the node answers at once that it knows nothing of it.
+/// Reassigns the only replica, so that the old node responds at once with an error.
 async fn moved_between_requests(pair: &mut Pair, version: i16) -> Result<()> {
     let topic = format!("moves-{version}");
     let topic = topic.as_str();

@@ -7,7 +7,7 @@ use super::versions;
 use crate::engine::Pair;
 use crate::requests::Fetch;
 
-/// Long enough to be told from an answer at once, and short enough for many of them.
+/// A wait that is distinguishable from an immediate response, yet short enough to use often.
 const WAIT_MS: i32 = 80;
 const FIRST_VERSION: i16 = 7;
 const TOPIC_IDS: i16 = 13;
@@ -19,7 +19,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
             b: format!("sessions-{version}-b"),
         };
         topics.fill(pair).await?;
-        life(pair, version, &topics).await?;
+        life_cycle(pair, version, &topics).await?;
         ends(pair, version, &topics).await?;
     }
     Ok(())
@@ -44,8 +44,8 @@ impl Topics {
     }
 }
 
-/// A session with all that happens in one.
-async fn life(pair: &mut Pair, version: i16, topics: &Topics) -> Result<()> {
+/// Takes one session through added, changed and forgotten partitions, and through wrong epochs.
+async fn life_cycle(pair: &mut Pair, version: i16, topics: &Topics) -> Result<()> {
     let (a, b) = (topics.a.as_str(), topics.b.as_str());
     let session = format!("life-{version}");
     let next = |epoch| Fetch::next(&session, epoch);
@@ -124,7 +124,7 @@ async fn life(pair: &mut Pair, version: i16, topics: &Topics) -> Result<()> {
         pair.fetch(case, version, &fetch).await?;
     }
 
-    // topics by name where they went by id, or the other way round
+    // The request names topics by name in a session that uses ids, or the reverse.
     let other_form = if version >= TOPIC_IDS { 12 } else { 13 };
     pair.fetch(
         format!("session of v{version} in the other form"),
@@ -138,7 +138,7 @@ async fn life(pair: &mut Pair, version: i16, topics: &Topics) -> Result<()> {
         .await
 }
 
-/// The ways in which a session ends, and sessions of nothing.
+/// Compares the ways in which a session ends, and sessions without partitions.
 async fn ends(pair: &mut Pair, version: i16, topics: &Topics) -> Result<()> {
     let a = topics.a.as_str();
     let data = Fetch::of([(a, 1, 0)]);

@@ -1,4 +1,4 @@
-//! Topics that come into being by being asked for (`auto.create.topics.enable`).
+//! Topics that a Metadata request creates (`auto.create.topics.enable`).
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::versions;
 use crate::engine::Pair;
 use crate::requests::metadata_of;
 
-/// How long a topic takes to be made, at the longest.
+/// The longest time that the creation of a topic takes.
 const MADE_WITHIN: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
@@ -19,7 +19,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     let request = |version: i16| complete(metadata_of(&[&name(version)]), version);
     for version in versions::<MetadataRequest>() {
         let request = request(version);
-        pair.compare("says that there is none", version, |_| request.clone())
+        pair.compare("is missing at first", version, |_| request.clone())
             .await?;
     }
     sleep(MADE_WITHIN).await;

@@ -1,4 +1,4 @@
-//! CreateTopics and DeleteTopics: what is made, and what is refused.
+//! Valid and invalid CreateTopics and DeleteTopics requests.
 
 use anyhow::Result;
 use kafka_protocol::messages::create_topics_request::{
@@ -16,7 +16,7 @@ use crate::requests::{creatable_topic, text, topic_name};
 const THERE: &str = "topics-there";
 const DOTTED: &str = "topics.dotted";
 const UNKNOWN: &str = "topics-unknown";
-/// The version of DeleteTopics from which on topics may go by id.
+/// The first version of DeleteTopics that accepts topic ids.
 const DELETE_BY_ID: i16 = 6;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
@@ -38,7 +38,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// What is asked to be created, if it were not only to be checked.
+/// Returns the topics of the `validate_only` requests.
 fn rows() -> Vec<(&'static str, Vec<CreatableTopic>)> {
     let counted = |name: &str, partitions, replicas| {
         CreatableTopic::default()
@@ -116,7 +116,7 @@ fn rows() -> Vec<(&'static str, Vec<CreatableTopic>)> {
             "assigned and replicas counted",
             vec![assigned(&[&[1]]).with_replication_factor(1)],
         ),
-        ("assigned to nobody", vec![assigned(&[&[]])]),
+        ("assigned to no node", vec![assigned(&[&[]])]),
         ("assigned to an unknown node", vec![assigned(&[&[9]])]),
         ("assigned to a node twice", vec![assigned(&[&[1, 1]])]),
         ("assigned unevenly", vec![assigned(&[&[1, 2], &[1]])]),

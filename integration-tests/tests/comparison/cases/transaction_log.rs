@@ -1,5 +1,5 @@
-//! A log of transactions, written into Kafka step by step. The test broker's copy of it is made byte by byte: how a coordinator comes to
-//! write what it writes is not compared.
+//! Writes transactions to a Kafka log step by step, and copies the log to the test broker byte for byte. The behaviour
+//! of the transaction coordinator is not compared.
 
 use std::collections::HashMap;
 
@@ -15,18 +15,18 @@ use crate::requests::{Produce, end_transaction};
 const PRODUCE: i16 = 9;
 const WRITE_TXN_MARKERS: i16 = 1;
 
-/// What is written next. Producers are named by their ids.
+/// One write to the log. The `i64` is a producer id.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// Batches of one record of a producer's transaction.
+    /// The given number of transactional batches, with one record each.
     Data(i64, usize, Compression),
-    /// Batches of one record of no producer.
+    /// The given number of non-transactional batches, with one record each.
     Plain(usize),
     Commit(i64),
     Abort(i64),
 }
 
-/// Partition 0 of a topic on the node that takes transactions as they come.
+/// Partition 0 of a topic on the node that does not verify transactions.
 #[derive(Debug)]
 pub(super) struct TransactionLog {
     topic: &'static str,
@@ -43,7 +43,7 @@ impl TransactionLog {
         })
     }
 
-    /// Writes steps into Kafka's log, and copies it to the test broker's; the end of both.
+    /// Writes the steps to Kafka's log, and copies it to the test broker. Returns the end offset.
     pub(super) async fn write(&mut self, pair: &mut Pair, steps: &[Step]) -> Result<i64> {
         for step in steps {
             self.write_real(pair, *step)
@@ -81,16 +81,16 @@ impl TransactionLog {
 
     async fn end(&self, pair: &mut Pair, producer: i64, commit: bool) -> Result<()> {
         let request = end_transaction(self.topic, producer, commit);
-        let reply = pair
+        let received = pair
             .real
-            .ask(TRANSACTIONS, &request, WRITE_TXN_MARKERS)
+            .call(TRANSACTIONS, &request, WRITE_TXN_MARKERS)
             .await?;
-        let answer = reply.answer.map_err(anyhow::Error::msg)?;
-        let topics = answer.markers.iter().flat_map(|marker| &marker.topics);
+        let response = received.response.map_err(anyhow::Error::msg)?;
+        let topics = response.markers.iter().flat_map(|marker| &marker.topics);
         let mut partitions = topics.flat_map(|topic| &topic.partitions);
         ensure!(
             partitions.all(|partition| partition.error_code == 0),
-            "{answer:?}"
+            "{response:?}"
         );
         Ok(())
     }
@@ -102,15 +102,15 @@ fn batch(pair: &Pair) -> BatchBuilder {
 
 async fn append(pair: &mut Pair, produce: &Produce) -> Result<()> {
     let request: ProduceRequest = produce.request(PRODUCE, &pair.real.names);
-    let reply = pair.real.ask(TRANSACTIONS, &request, PRODUCE).await?;
-    let answer = reply.answer.map_err(anyhow::Error::msg)?;
-    let mut partitions = answer
+    let received = pair.real.call(TRANSACTIONS, &request, PRODUCE).await?;
+    let response = received.response.map_err(anyhow::Error::msg)?;
+    let mut partitions = response
         .responses
         .iter()
         .flat_map(|topic| &topic.partition_responses);
     ensure!(
         partitions.all(|partition| partition.error_code == 0),
-        "{answer:?}"
+        "{response:?}"
     );
     Ok(())
 }

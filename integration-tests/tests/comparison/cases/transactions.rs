@@ -13,7 +13,7 @@ use crate::requests::{Fetch, ListOffsets};
 
 const T: &str = "transactions";
 const ISOLATIONS: [i8; 2] = [0, 1];
-/// The log has some 40 KB, about ten entries of Kafka's offset index.
+/// Byte limits for a log of about 40 KB, which spans about ten entries of Kafka's offset index.
 const LIMITS: [i32; 6] = [1, 700, 2_000, 5_000, 9_000, 20_000];
 const WAIT_MS: i32 = 80;
 
@@ -46,10 +46,10 @@ fn script() -> Vec<Step> {
         Data(Y, 10, none),
         Plain(1),
         Abort(Y),
-        // a transaction of nothing
+        // This marker ends an empty transaction.
         Abort(Z),
         Plain(3),
-        // one that stays open, and one behind it that does not
+        // The transaction of X stays open, while later ones end.
         Data(X, 3, none),
         Plain(3),
         Data(Y, 2, none),
@@ -66,7 +66,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     every_offset(pair, end).await?;
     offsets(pair).await?;
     around_the_last_stable_offset(pair, end).await?;
-    // the open one ends: all is stable
+    // Aborting the open transaction makes the whole log stable.
     let end = log.write(pair, &[Abort(X)]).await?;
     every_offset(pair, end).await?;
     offsets(pair).await
@@ -112,13 +112,14 @@ async fn offsets(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Under read_committed a fetch at the last stable offset waits, though there are records behind it, and behind it an offset is out of range.
+/// Fetches with `read_committed` at the last stable offset, where the broker waits although records follow, and beyond
+/// it.
 async fn around_the_last_stable_offset(pair: &mut Pair, end: i64) -> Result<()> {
     let stable = pair.broker.offsets(T, 0)?.last_stable_offset;
     let at = |offset| Fetch::of([(T, 0, offset)]).isolation(1);
     let rows = [
         ("at the last stable offset", at(stable).wait(WAIT_MS)),
-        ("behind it", at(stable + 2)),
+        ("beyond it", at(stable + 2)),
         ("at the end", at(end)),
     ];
     for (case, fetch) in rows {

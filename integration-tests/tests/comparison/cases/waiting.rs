@@ -1,4 +1,4 @@
-//! What ends the wait of a fetch, and what does not.
+//! The events that do and do not end the wait of a fetch.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use crate::clusters::TRANSACTIONS;
 use crate::engine::Pair;
 use crate::requests::{Fetch, topic_name};
 
-/// A wait that nothing but an event ends.
+/// A wait so long that only an event ends it.
 const UNTIL_WOKEN_MS: i32 = 30_000;
-/// A wait that ends by itself, and the time by which a broker is waiting.
+/// A wait that is expected to expire. `TO_BE_WAITING` is the time that a request gets to reach the broker.
 const TO_THE_END_MS: i32 = 700;
 const TO_BE_WAITING: Duration = Duration::from_millis(200);
 const VERSIONS: [i16; 4] = [4, 7, 12, 17];
@@ -28,7 +28,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     deletion(pair).await
 }
 
-/// Waits that records are produced into.
+/// Produces records while a fetch waits.
 async fn produce(pair: &mut Pair, version: i16) -> Result<()> {
     let topic = format!("waiting-{version}");
     let topic = topic.as_str();
@@ -36,7 +36,7 @@ async fn produce(pair: &mut Pair, version: i16) -> Result<()> {
     let one = pair.batch(&["a"]).build();
     let size = i32::try_from(one.len())?;
     let both = |offset| Fetch::of([(topic, 0, offset), (topic, 1, 0)]);
-    // the partition that each batch goes to; how long is waited; and the request, which expects an empty partition 1
+    // Each row lists the partitions that receive a batch, and the waiting fetch, which expects partition 1 to be empty.
     let rows = [
         ("one batch", vec![0], both(0).wait(UNTIL_WOKEN_MS)),
         (
@@ -99,14 +99,14 @@ async fn produce(pair: &mut Pair, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// Under read_committed it is the end of a transaction that brings records.
+/// Under `read_committed`, only the end of a transaction wakes a fetch.
 async fn transactions(pair: &mut Pair) -> Result<()> {
     const T: &str = "waiting-transactions";
     const X: i64 = 7_101;
     let mut log = TransactionLog::create(pair, T).await?;
     let none = Compression::None;
     let start = log.write(pair, &[Data(X, 1, none)]).await? - 1;
-    // offset, isolation, what is written, and whether that ends the wait
+    // Each row has the offset, the isolation level, the writes, and whether they end the wait.
     let rows = [
         (
             "read_committed, data of an open transaction",

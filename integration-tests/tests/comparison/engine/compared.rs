@@ -1,4 +1,4 @@
-//! How the answers of each API become fields.
+//! Converts each API's responses into comparable fields.
 
 mod groups;
 mod share;
@@ -19,16 +19,16 @@ use super::fields::Fields;
 use super::names::Names;
 use super::records;
 
-/// A request whose answers can be compared.
+/// A request whose responses can be compared.
 pub(crate) trait Compared: Request<Response: Debug> {
     const API: ApiKey;
 
-    /// The fields of an answer.
-    fn fields(answer: &Self::Response, _names: &Names) -> Fields {
-        Fields::of(answer)
+    /// Returns the fields of a response.
+    fn fields(response: &Self::Response, _names: &Names) -> Fields {
+        Fields::of(response)
     }
 
-    /// How long the broker may wait before it answers, if it is asked to.
+    /// Returns how long the request allows the broker to wait, if it has such a limit.
     fn max_wait(&self) -> Option<Duration> {
         None
     }
@@ -37,11 +37,12 @@ pub(crate) trait Compared: Request<Response: Debug> {
 impl Compared for ProduceRequest {
     const API: ApiKey = ApiKey::Produce;
 
-    /// Topics and partitions come in no order.
-    fn fields(answer: &ProduceResponse, names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    /// Sorts topics and partitions, whose order is unspecified.
+    fn fields(response: &ProduceResponse, names: &Names) -> Fields {
+        let mut sorted = response.clone();
         let topics = &mut sorted.responses;
-        topics.sort_by_cached_key(|topic| place(&Some(topic.name.clone()), topic.topic_id, names));
+        topics
+            .sort_by_cached_key(|topic| sort_key(&Some(topic.name.clone()), topic.topic_id, names));
         for topic in topics {
             topic
                 .partition_responses
@@ -54,9 +55,9 @@ impl Compared for ProduceRequest {
 impl Compared for ListOffsetsRequest {
     const API: ApiKey = ApiKey::ListOffsets;
 
-    /// Partitions come in no order.
-    fn fields(answer: &ListOffsetsResponse, _names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    /// Sorts partitions, whose order is unspecified.
+    fn fields(response: &ListOffsetsResponse, _names: &Names) -> Fields {
+        let mut sorted = response.clone();
         for topic in &mut sorted.topics {
             topic
                 .partitions
@@ -73,12 +74,12 @@ impl Compared for OffsetForLeaderEpochRequest {
 impl Compared for DeleteTopicsRequest {
     const API: ApiKey = ApiKey::DeleteTopics;
 
-    /// Topics come in no order.
-    fn fields(answer: &DeleteTopicsResponse, names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    /// Sorts topics, whose order is unspecified.
+    fn fields(response: &DeleteTopicsResponse, names: &Names) -> Fields {
+        let mut sorted = response.clone();
         sorted
             .responses
-            .sort_by_cached_key(|topic| place(&topic.name, topic.topic_id, names));
+            .sort_by_cached_key(|topic| sort_key(&topic.name, topic.topic_id, names));
         Fields::of(&sorted)
     }
 }
@@ -90,8 +91,8 @@ impl Compared for InitProducerIdRequest {
 impl Compared for FetchRequest {
     const API: ApiKey = ApiKey::Fetch;
 
-    fn fields(answer: &FetchResponse, _names: &Names) -> Fields {
-        let mut without = answer.clone();
+    fn fields(response: &FetchResponse, _names: &Names) -> Fields {
+        let mut without = response.clone();
         let mut all_records = Fields::default();
         for (t, topic) in without.responses.iter_mut().enumerate() {
             for (p, partition) in topic.partitions.iter_mut().enumerate() {
@@ -115,13 +116,13 @@ impl Compared for FetchRequest {
 impl Compared for MetadataRequest {
     const API: ApiKey = ApiKey::Metadata;
 
-    /// Brokers and topics come in no order.
-    fn fields(answer: &MetadataResponse, names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    /// Sorts brokers and topics, whose order is unspecified.
+    fn fields(response: &MetadataResponse, names: &Names) -> Fields {
+        let mut sorted = response.clone();
         sorted.brokers.sort_by_key(|broker| broker.node_id);
         sorted
             .topics
-            .sort_by_cached_key(|topic| place(&topic.name, topic.topic_id, names));
+            .sort_by_cached_key(|topic| sort_key(&topic.name, topic.topic_id, names));
         Fields::of(&sorted)
     }
 }
@@ -129,9 +130,9 @@ impl Compared for MetadataRequest {
 impl Compared for ApiVersionsRequest {
     const API: ApiKey = ApiKey::ApiVersions;
 
-    /// APIs by their keys; they come in no order.
-    fn fields(answer: &ApiVersionsResponse, _names: &Names) -> Fields {
-        let mut without = answer.clone();
+    /// Indexes the APIs by key, because their order is unspecified.
+    fn fields(response: &ApiVersionsResponse, _names: &Names) -> Fields {
+        let mut without = response.clone();
         let mut fields = Fields::default();
         for api in without.api_keys.drain(..) {
             fields.extend(&format!("api_keys[{}]", api.api_key), Fields::of(&api));
@@ -144,9 +145,9 @@ impl Compared for ApiVersionsRequest {
 impl Compared for CreateTopicsRequest {
     const API: ApiKey = ApiKey::CreateTopics;
 
-    /// Configurations by their names.
-    fn fields(answer: &CreateTopicsResponse, _names: &Names) -> Fields {
-        let mut without = answer.clone();
+    /// Indexes the configurations by name.
+    fn fields(response: &CreateTopicsResponse, _names: &Names) -> Fields {
+        let mut without = response.clone();
         let mut configs = Fields::default();
         for (t, topic) in without.topics.iter_mut().enumerate() {
             for config in topic
@@ -164,8 +165,8 @@ impl Compared for CreateTopicsRequest {
     }
 }
 
-/// A topic's place in the order in which topics are compared that come in none.
-fn place(name: &Option<TopicName>, id: Uuid, names: &Names) -> (String, String) {
+/// Returns a sort key for a topic that is the same on both brokers.
+fn sort_key(name: &Option<TopicName>, id: Uuid, names: &Names) -> (String, String) {
     let name = name.as_ref().map(|name| name.to_string());
     (
         name.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! One connection to a broker: requests out, answers in, in order.
+//! A connection to a broker, which sends requests and reads their responses in order.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -13,31 +13,31 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-/// How long any answer may take. Longer than any wait that a case asks for, on any machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The limit for any response. It exceeds every wait that a case requests, even on a slow machine.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Why there is no answer.
+/// The reason why a request has no response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum NoAnswer {
+pub(crate) enum NoResponse {
     Closed,
     Late,
     Malformed(String),
 }
 
-impl fmt::Display for NoAnswer {
+impl fmt::Display for NoResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Closed => f.write_str("the connection was closed"),
-            Self::Late => write!(f, "nothing within {PATIENCE:?}"),
+            Self::Late => write!(f, "nothing within {RESPONSE_TIMEOUT:?}"),
             Self::Malformed(why) => write!(f, "it cannot be read: {why}"),
         }
     }
 }
 
-/// What came back, and how long after the request was sent.
+/// A response or the reason for its absence, with the time since the request was sent.
 #[derive(Debug)]
-pub(crate) struct Reply<T> {
-    pub(crate) answer: Result<T, NoAnswer>,
+pub(crate) struct Received<T> {
+    pub(crate) response: Result<T, NoResponse>,
     pub(crate) took: Duration,
 }
 
@@ -45,8 +45,8 @@ pub(crate) struct Reply<T> {
 pub(crate) struct Connection {
     stream: TcpStream,
     correlation_id: i32,
-    /// Requests whose answers are still to come.
-    asked: VecDeque<(i32, Instant)>,
+    /// The correlation ids and send times of the requests that await a response.
+    in_flight: VecDeque<(i32, Instant)>,
     last_used: Instant,
 }
 
@@ -59,7 +59,7 @@ impl Connection {
         Ok(Self {
             stream,
             correlation_id: 0,
-            asked: VecDeque::new(),
+            in_flight: VecDeque::new(),
             last_used: Instant::now(),
         })
     }
@@ -68,11 +68,11 @@ impl Connection {
         self.last_used.elapsed()
     }
 
-    pub(crate) async fn ask<R: Request>(
+    pub(crate) async fn call<R: Request>(
         &mut self,
         request: &R,
         version: i16,
-    ) -> Result<Reply<R::Response>> {
+    ) -> Result<Received<R::Response>> {
         self.send(request, version).await?;
         self.receive::<R>(version).await
     }
@@ -86,14 +86,14 @@ impl Connection {
             .await
     }
 
-    /// Sends a request to which no answer comes.
-    pub(crate) async fn send_unanswered<R: Request>(
+    /// Sends a request that has no response, such as Produce with acks=0.
+    pub(crate) async fn send_without_response<R: Request>(
         &mut self,
         request: &R,
         version: i16,
     ) -> Result<()> {
         self.send(request, version).await?;
-        self.asked.pop_back();
+        self.in_flight.pop_back();
         Ok(())
     }
 
@@ -118,14 +118,17 @@ impl Connection {
         frame.put_i32(i32::try_from(request.len())?);
         frame.put(request);
         let now = Instant::now();
-        self.asked.push_back((self.correlation_id, now));
+        self.in_flight.push_back((self.correlation_id, now));
         self.last_used = now;
         self.stream.write_all(&frame).await?;
         Ok(())
     }
 
-    /// The answer to the oldest request that has none yet.
-    pub(crate) async fn receive<R: Request>(&mut self, version: i16) -> Result<Reply<R::Response>> {
+    /// Reads the response to the oldest request in flight.
+    pub(crate) async fn receive<R: Request>(
+        &mut self,
+        version: i16,
+    ) -> Result<Received<R::Response>> {
         self.receive_edited::<R>(version, |frame| frame).await
     }
 
@@ -134,26 +137,31 @@ impl Connection {
         &mut self,
         version: i16,
         edit: impl FnOnce(Bytes) -> Bytes,
-    ) -> Result<Reply<R::Response>> {
-        let (correlation_id, sent) = self.asked.pop_front().context("nothing was asked")?;
-        let frame = match timeout(PATIENCE, self.frame()).await {
+    ) -> Result<Received<R::Response>> {
+        let (correlation_id, sent) = self
+            .in_flight
+            .pop_front()
+            .context("no request is in flight")?;
+        let frame = match timeout(RESPONSE_TIMEOUT, self.frame()).await {
             Ok(frame) => frame.map(edit),
-            Err(_) => Err(NoAnswer::Late),
+            Err(_) => Err(NoResponse::Late),
         };
         self.last_used = Instant::now();
         let took = self.last_used.duration_since(sent);
-        let answer = match frame {
-            Ok(frame) => decode::<R>(frame, version, correlation_id)?.map_err(NoAnswer::Malformed),
+        let response = match frame {
+            Ok(frame) => {
+                decode::<R>(frame, version, correlation_id)?.map_err(NoResponse::Malformed)
+            }
             Err(none) => Err(none),
         };
-        Ok(Reply { answer, took })
+        Ok(Received { response, took })
     }
 
-    async fn frame(&mut self) -> Result<Bytes, NoAnswer> {
-        let closed = |_| NoAnswer::Closed;
+    async fn frame(&mut self) -> Result<Bytes, NoResponse> {
+        let closed = |_| NoResponse::Closed;
         let length = self.stream.read_i32().await.map_err(closed)?;
         let length = usize::try_from(length)
-            .map_err(|_| NoAnswer::Malformed(format!("{length} bytes long")))?;
+            .map_err(|_| NoResponse::Malformed(format!("{length} bytes long")))?;
         let mut frame = vec![0; length];
         self.stream.read_exact(&mut frame).await.map_err(closed)?;
         Ok(frame.into())
@@ -168,7 +176,7 @@ fn decode<R: Request>(
     let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version))?;
     ensure!(
         header.correlation_id == correlation_id,
-        "the answer to request {} came where that to {correlation_id} was expected",
+        "received the response to request {}, expected {correlation_id}",
         header.correlation_id
     );
     let response = R::Response::decode(&mut frame, version);

@@ -1,13 +1,14 @@
-//! An answer as a list of fields.
+//! Represents a response as a list of fields.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-/// Path and value of every field of an answer, in its order, such as `responses[0].partitions[1].high_watermark` and `33`.
+/// The path and value of every field of a response, in order, such as `responses[0].partitions[1].high_watermark` and
+/// `33`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Fields(Vec<(String, String)>);
 
-/// A field in which two answers differ; `None` where the answer has no such field.
+/// A field in which two responses differ. A value is `None` if that response lacks the field.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Difference {
     pub(crate) path: String,
@@ -15,7 +16,7 @@ pub(crate) struct Difference {
     pub(crate) ours: Option<String>,
 }
 
-/// What is open while the lines of a `Debug` output are read.
+/// A struct, list or wrapper whose end the parser of the `Debug` output has not reached yet.
 struct Open {
     path: String,
     kind: Kind,
@@ -23,9 +24,9 @@ struct Open {
 
 enum Kind {
     Struct,
-    /// With the index of the next element.
+    /// A list, with the index of its next element.
     List(usize),
-    /// `Some(`
+    /// A wrapper such as `Some(`, which adds nothing to the path.
     Wrapper,
 }
 
@@ -34,7 +35,7 @@ impl Fields {
         self.0.push((path.into(), value.into()));
     }
 
-    /// The fields of what derives `Debug`. The messages of the protocol crate have no other way to be walked through.
+    /// Parses the fields out of the `Debug` output, because `kafka-protocol` offers no other way to traverse a message.
     pub(crate) fn of(value: &impl Debug) -> Self {
         let mut fields = Self::default();
         let mut open: Vec<Open> = Vec::new();
@@ -55,7 +56,7 @@ impl Fields {
         fields
     }
 
-    /// Changes each value to what is given for its path and itself.
+    /// Replaces each value with `change(path, value)`.
     pub(crate) fn map(self, change: impl Fn(&str, String) -> String) -> Self {
         let fields = self.0.into_iter();
         Self(
@@ -100,7 +101,7 @@ impl Fields {
             .collect()
     }
 
-    /// All in one line.
+    /// Formats all fields as one line.
     pub(crate) fn line(&self) -> String {
         let fields = self.0.iter();
         let fields: Vec<String> = fields
@@ -111,7 +112,7 @@ impl Fields {
 }
 
 impl Open {
-    /// The path of what a line within this holds, and the rest of the line.
+    /// Returns the path of the element on this line, and the text of its value.
     fn child<'a>(&mut self, line: &'a str) -> (String, &'a str) {
         match &mut self.kind {
             Kind::Wrapper => (self.path.clone(), line),

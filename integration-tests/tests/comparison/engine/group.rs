@@ -1,4 +1,4 @@
-//! Groups that both brokers coordinate on node 1, and their members.
+//! Finds groups that node 1 coordinates on both brokers, joins their members, and waits for their states.
 
 use anyhow::{Context, Result};
 use kafka_protocol::ResponseError;
@@ -20,11 +20,11 @@ const HEARTBEAT: i16 = 0;
 const DESCRIBE_GROUPS: i16 = 5;
 const DESCRIBE_CONSUMER_GROUPS: i16 = 1;
 const CONSUMER_HEARTBEAT: i16 = 1;
-/// Of so many groups in a row at least one is on node 1 of both.
+/// The number of consecutive group ids among which at least one is coordinated by node 1 on both brokers.
 const GROUPS_TRIED: usize = 200;
 
 impl Pair {
-    /// The id of a group that nobody used yet, of a name, which node 1 of both coordinates.
+    /// Returns an unused group id that starts with `name` and that node 1 coordinates on both brokers.
     pub(crate) async fn group(&mut self, name: &str) -> Result<String> {
         for _ in 0..GROUPS_TRIED {
             self.groups_named += 1;
@@ -41,34 +41,36 @@ impl Pair {
         anyhow::bail!("node 1 coordinates no group {name}")
     }
 
-    /// The node that really coordinates what a key says, once there is one: Kafka creates the topic that it needs when it is asked first.
+    /// Waits until Kafka has a coordinator for the key, and returns its node. Kafka creates the coordinator's topic on
+    /// the first request.
     pub(crate) async fn real_coordinator(&mut self, key_type: i8, key: &str) -> Result<i32> {
         let request = find_coordinator(FIND_COORDINATOR, key_type, key);
-        let error = |answer: &FindCoordinatorResponse| {
-            let first = answer.coordinators.first();
+        let error = |response: &FindCoordinatorResponse| {
+            let first = response.coordinators.first();
             first.map(|found| found.error_code)
         };
-        self.wait_until(1, &request, FIND_COORDINATOR, |answer| {
-            error(answer) == Some(0)
+        self.wait_until(1, &request, FIND_COORDINATOR, |response| {
+            error(response) == Some(0)
         })
         .await?;
-        let reply = self.real.ask(1, &request, FIND_COORDINATOR).await?;
-        let answer = reply.answer.map_err(anyhow::Error::msg)?;
-        let found = answer.coordinators.first().context("no coordinator")?;
+        let received = self.real.call(1, &request, FIND_COORDINATOR).await?;
+        let response = received.response.map_err(anyhow::Error::msg)?;
+        let found = response.coordinators.first().context("no coordinator")?;
         Ok(found.node_id.0)
     }
 
-    /// Waits until the real coordinator has read its groups.
+    /// Waits until Kafka's coordinator has loaded its groups.
     async fn wait_until_coordinated(&mut self, group: &str) -> Result<()> {
-        let request = heartbeat(group, StrBytes::from_static_str("nobody"), 0);
+        let request = heartbeat(group, StrBytes::from_static_str("unknown"), 0);
         let unknown = ResponseError::UnknownMemberId.code();
-        self.wait_until(1, &request, HEARTBEAT, |answer| {
-            answer.error_code == unknown
+        self.wait_until(1, &request, HEARTBEAT, |response| {
+            response.error_code == unknown
         })
         .await
     }
 
-    /// Has a member of a classic group join on both, and compares the answers. Its id, if the brokers give it one, goes by a name.
+    /// Sends JoinGroup to both brokers and compares the responses. Any member id that they return is stored under the
+    /// name `member`.
     pub(crate) async fn join(
         &mut self,
         case: &str,
@@ -80,64 +82,66 @@ impl Pair {
         self.finish_join(member, started).await
     }
 
-    /// Waits for the answers to a JoinGroup that was started; the generation.
+    /// Completes a JoinGroup request that was started earlier. Returns the generation.
     pub(crate) async fn finish_join(
         &mut self,
         member: &str,
         started: Started<JoinGroupRequest>,
     ) -> Result<i32> {
-        let answers = self.finish(started).await?;
-        let id = |answer: &Option<JoinGroupResponse>| {
-            let id = answer.as_ref().map(|answer| answer.member_id.to_string());
-            id.context("no answer")
+        let responses = self.finish(started).await?;
+        let id = |response: &Option<JoinGroupResponse>| {
+            let id = response
+                .as_ref()
+                .map(|response| response.member_id.to_string());
+            id.context("no response")
         };
-        let (real, ours) = (id(&answers.real)?, id(&answers.ours)?);
+        let (real, ours) = (id(&responses.real)?, id(&responses.ours)?);
         for (side, id) in [(&mut self.real, real), (&mut self.ours, ours)] {
             if !id.is_empty() {
                 side.names.set_member(member, &id);
             }
         }
-        Ok(answers.real.map_or(0, |answer| answer.generation_id))
+        Ok(responses.real.map_or(0, |response| response.generation_id))
     }
 
-    /// Waits until both have begun a rebalance, in which a member is told so.
+    /// Waits until both brokers respond to the member's heartbeat with REBALANCE_IN_PROGRESS.
     pub(crate) async fn wait_for_rebalance(
         &mut self,
         group: &str,
         member: &str,
         generation: i32,
     ) -> Result<()> {
-        let told = ResponseError::RebalanceInProgress.code();
-        self.wait_for_heartbeat(group, member, generation, told)
+        let error = ResponseError::RebalanceInProgress.code();
+        self.wait_for_heartbeat(group, member, generation, error)
             .await
     }
 
-    /// Waits until both answer a member's heartbeat so.
+    /// Waits until both brokers respond to the member's heartbeat with this error code.
     pub(crate) async fn wait_for_heartbeat(
         &mut self,
         group: &str,
         member: &str,
         generation: i32,
-        told: i16,
+        error: i16,
     ) -> Result<()> {
         let make = |names: &Names| -> HeartbeatRequest {
             heartbeat(group, names.member(member), generation)
         };
         let (real, ours) = (make(&self.real.names), make(&self.ours.names));
         self.real
-            .wait_until(1, &real, HEARTBEAT, |answer| answer.error_code == told)
+            .wait_until(1, &real, HEARTBEAT, |response| response.error_code == error)
             .await?;
         self.ours
-            .wait_until(1, &ours, HEARTBEAT, |answer| answer.error_code == told)
+            .wait_until(1, &ours, HEARTBEAT, |response| response.error_code == error)
             .await
     }
 
-    /// Waits until a classic group is in a state on both.
+    /// Waits until a classic group is in `state` on both brokers.
     pub(crate) async fn wait_for_state(&mut self, group: &str, state: &str) -> Result<()> {
         let request = describe_groups(&[group]);
         for side in [&mut self.real, &mut self.ours] {
-            side.wait_until(1, &request, DESCRIBE_GROUPS, |answer| {
-                let mut groups = answer.groups.iter();
+            side.wait_until(1, &request, DESCRIBE_GROUPS, |response| {
+                let mut groups = response.groups.iter();
                 groups.all(|group| group.group_state.as_str() == state)
             })
             .await?;
@@ -145,12 +149,12 @@ impl Pair {
         Ok(())
     }
 
-    /// Waits until a group of KIP-848 has so many members on both.
+    /// Waits until a KIP-848 group has `count` members on both brokers.
     pub(crate) async fn wait_for_members(&mut self, group: &str, count: usize) -> Result<()> {
         let request = describe_consumer_groups(&[group]);
         for side in [&mut self.real, &mut self.ours] {
-            side.wait_until(1, &request, DESCRIBE_CONSUMER_GROUPS, |answer| {
-                let mut groups = answer.groups.iter();
+            side.wait_until(1, &request, DESCRIBE_CONSUMER_GROUPS, |response| {
+                let mut groups = response.groups.iter();
                 groups.all(|group| group.members.len() == count)
             })
             .await?;
@@ -158,7 +162,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Waits until Kafka's coordinator has come to an epoch by itself, which a member learns with its heartbeats.
+    /// Sends heartbeats until Kafka's background work has advanced the member's epoch from `from` to `to`.
     pub(crate) async fn wait_for_epoch(
         &mut self,
         group: &str,
@@ -166,14 +170,14 @@ impl Pair {
         (from, to): (i32, i32),
     ) -> Result<()> {
         let request = beat(group, self.real.names.member(member), from);
-        self.wait_until(1, &request, CONSUMER_HEARTBEAT, |answer| {
-            answer.member_epoch == to
+        self.wait_until(1, &request, CONSUMER_HEARTBEAT, |response| {
+            response.member_epoch == to
         })
         .await?;
-        // the test broker has come to it before, or does with the same heartbeat
+        // The test broker has reached the epoch already, or reaches it with this heartbeat.
         let request = beat(group, self.ours.names.member(member), from);
         self.ours
-            .ask(1, &request, CONSUMER_HEARTBEAT)
+            .call(1, &request, CONSUMER_HEARTBEAT)
             .await
             .map(drop)
     }

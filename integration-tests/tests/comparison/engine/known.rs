@@ -1,13 +1,13 @@
-//! Differences that are known.
+//! Matches observed differences against the known ones.
 
 use std::ops::RangeInclusive;
 
 use super::fields::Difference;
 
-/// What stands for a field that an answer does not have.
+/// The placeholder for a field that a response lacks.
 pub(crate) const ABSENT: &str = "(absent)";
 
-/// A difference that is known. `*` in a text stands for any characters.
+/// An accepted difference between the brokers. In its patterns, `*` matches any characters.
 #[derive(Clone, Debug)]
 pub(crate) struct Known {
     /// The subject whose cases show it.
@@ -16,11 +16,11 @@ pub(crate) struct Known {
     pub(crate) versions: RangeInclusive<i16>,
     /// The path of the field.
     pub(crate) field: &'static str,
-    /// What Kafka answers; `(absent)` if it has no such field.
+    /// Kafka's value, or `(absent)` if its response lacks the field.
     pub(crate) real: &'static str,
-    /// What the test broker answers.
+    /// The test broker's value.
     pub(crate) ours: &'static str,
-    /// Why it may be so.
+    /// Why the difference is acceptable.
     pub(crate) reason: &'static str,
 }
 

@@ -1,4 +1,4 @@
-//! What differs between two brokers by nature, and the names under which it is compared.
+//! Replaces the values that always differ between two brokers, such as ids and ports, with comparable names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -7,17 +7,17 @@ use anyhow::{Context, Result};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-/// Ids that no broker gives.
+/// A topic id that no broker generates. `NO_SESSION` is the same for session ids.
 const NO_TOPIC: Uuid = Uuid::from_u128(77);
 const NO_SESSION: i32 = 77;
 
-/// How long UUIDs are as Java and as Kafka write them.
+/// The length of a UUID in Java's format. `BASE64` is its length in Kafka's format.
 const HYPHENATED: usize = 36;
 const BASE64: usize = 22;
 
-/// Timestamps of the broker's clock are at most so many ms away from now, however long a subject takes.
+/// A timestamp within this many milliseconds of now is attributed to the broker's clock. No subject runs that long.
 const NOW_MS: i64 = 500_000;
-/// The records of the cases are so many ms older, so that their times are not taken for the broker's clock.
+/// The age of the cases' records, which keeps their timestamps distinct from the broker's clock.
 pub(super) const RECORD_AGE_MS: i64 = 2 * NOW_MS;
 
 /// The ids, ports and so on of one of the brokers.
@@ -26,7 +26,7 @@ pub(crate) struct Names {
     topics: Vec<(Uuid, String)>,
     sessions: BTreeMap<String, i32>,
     ports: BTreeMap<u16, i32>,
-    /// The ids of groups' members, with the names that the cases give them.
+    /// The ids of group members, with the names that the cases use for them.
     members: Vec<(String, String)>,
     groups: BTreeSet<String>,
 }
@@ -43,7 +43,7 @@ impl Names {
         self.topics.push((id, name.to_owned()));
     }
 
-    /// Gives a topic that was deleted another name, so that one of its old name is another one.
+    /// Renames a deleted topic, so that its old name can refer to the recreated one.
     pub(crate) fn rename_topic(&mut self, from: &str, to: &str) {
         for (_, name) in &mut self.topics {
             if name == from {
@@ -52,7 +52,7 @@ impl Names {
         }
     }
 
-    /// The id of a topic; that of no topic if there is none of this name.
+    /// Returns the id of a topic, or an unused id if the name is unknown.
     pub(crate) fn topic(&self, name: &str) -> Uuid {
         let found = self.topics.iter().find(|(_, known)| known == name);
         found.map_or(NO_TOPIC, |(id, _)| *id)
@@ -62,7 +62,7 @@ impl Names {
         self.sessions.insert(name.to_owned(), id);
     }
 
-    /// The id of a session; that of no session if there is none of this name.
+    /// Returns the id of a session, or an unused id if the name is unknown.
     pub(crate) fn session(&self, name: &str) -> i32 {
         let found = self.sessions.get(name);
         found.copied().unwrap_or(NO_SESSION)
@@ -74,13 +74,13 @@ impl Names {
         self.members.push((id.to_owned(), name.to_owned()));
     }
 
-    /// The id of a member; its name if the broker gave it none.
+    /// Returns the id of a member, or the name itself if the broker has assigned none.
     pub(crate) fn member(&self, name: &str) -> StrBytes {
         let found = self.members.iter().find(|(_, known)| known == name);
         StrBytes::from_string(found.map_or(name, |(id, _)| id).to_owned())
     }
 
-    /// Makes a group one of those that lists are compared by: others are those of other subjects.
+    /// Marks a group as this subject's. ListGroups responses are compared only for these groups.
     pub(crate) fn add_group(&mut self, id: &str) {
         self.groups.insert(id.to_owned());
     }
@@ -89,7 +89,7 @@ impl Names {
         self.groups.contains(id)
     }
 
-    /// The value by which a field is compared.
+    /// Returns the normalized value by which a field is compared.
     pub(crate) fn normal(&self, path: &str, value: String) -> String {
         let field = path.rsplit('.').next().unwrap_or(path);
         match field {
@@ -98,9 +98,9 @@ impl Names {
             "port" => self.normal_port(value),
             "member_id" | "leader" => self.normal_member(value),
             "controller_id" if value != "-1" => "a node".to_owned(),
-            // the words are the broker's own
+            // Each broker words its messages differently, and has its own cluster id.
             "error_message" | "cluster_id" if value != "None" => "a text".to_owned(),
-            // only InitProducerId has it at the top
+            // Only InitProducerId has a top-level producer id, which the broker generates.
             "producer_id" if path == field && value != "-1" => "an id".to_owned(),
             "log_append_time_ms" | "timestamp" | "max_timestamp" if is_now(&value) => {
                 "now".to_owned()
@@ -131,12 +131,12 @@ impl Names {
     }
 
     fn normal_member(&self, value: String) -> String {
-        // strings come with their quotation marks
+        // The `Debug` output quotes strings.
         let id = value.trim_matches('"');
         if let Some((_, name)) = self.members.iter().find(|(known, _)| known == id) {
             return format!("of {name}");
         }
-        // the broker's own are random, but for what comes before
+        // Generated member ids are random, except for their prefix.
         let tail = |length: usize| {
             id.len()
                 .checked_sub(length)

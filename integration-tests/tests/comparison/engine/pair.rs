@@ -1,4 +1,4 @@
-//! The two brokers side by side.
+//! Drives Kafka and the test broker side by side.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -12,7 +12,7 @@ use test_broker::TestBroker;
 use tokio::task::JoinHandle;
 
 use super::compared::Compared;
-use super::connection::{Connection, Reply};
+use super::connection::{Connection, Received};
 use super::fields::Fields;
 use super::names::{Names, RECORD_AGE_MS, now_ms};
 use super::report::Report;
@@ -23,35 +23,35 @@ const AT_ONCE: Duration = Duration::from_millis(AT_ONCE_MS.unsigned_abs() as u64
 /// A broker's timer may fire within the millisecond before its time.
 const TIMER: Duration = Duration::from_millis(5);
 
-/// A cluster of the test broker and one of Kafka, of the same nodes.
+/// A test broker and a Kafka cluster with the same node ids.
 #[derive(Debug)]
 pub(crate) struct Pair {
     pub(crate) real: Side,
     pub(crate) ours: Side,
-    /// The test broker's handle, for what only a handle can do.
+    /// The test broker's handle, for operations that have no request.
     pub(crate) broker: TestBroker,
     pub(crate) kafka: &'static Cluster,
-    /// The time of the cases' records, ms since 1970.
+    /// The timestamp of the cases' records, in milliseconds since 1970.
     pub(crate) time: i64,
-    /// How many groups were given a name.
+    /// The number of group ids generated so far.
     pub(super) groups_named: usize,
     report: Report,
 }
 
-/// What each answered; `None` if it did not.
+/// The response of each broker, or `None` if it sent none.
 #[derive(Debug)]
-pub(crate) struct Answers<T> {
+pub(crate) struct Responses<T> {
     pub(crate) real: Option<T>,
     pub(crate) ours: Option<T>,
 }
 
-/// A request that both work on, over connections of its own.
+/// A request that is in flight on both brokers, over dedicated connections.
 pub(crate) struct Started<R: Compared> {
     case: String,
     version: i16,
     max_wait: Option<Duration>,
-    real: JoinHandle<Result<Reply<R::Response>>>,
-    ours: JoinHandle<Result<Reply<R::Response>>>,
+    real: JoinHandle<Result<Received<R::Response>>>,
+    ours: JoinHandle<Result<Received<R::Response>>>,
 }
 
 impl Pair {
@@ -78,72 +78,75 @@ impl Pair {
         &self.report
     }
 
-    /// Sends a request to node 1 of both and compares the answers.
+    /// Sends a request to node 1 of both brokers and compares the responses.
     pub(crate) async fn compare<R: Compared>(
         &mut self,
         case: impl Display,
         version: i16,
         make: impl Fn(&Names) -> R,
-    ) -> Result<Answers<R::Response>> {
+    ) -> Result<Responses<R::Response>> {
         self.compare_at(1, case, version, make).await
     }
 
-    /// Sends a request to a node of both and compares the answers.
+    /// Sends a request to `node` of both brokers and compares the responses.
     pub(crate) async fn compare_at<R: Compared>(
         &mut self,
         node: i32,
         case: impl Display,
         version: i16,
         make: impl Fn(&Names) -> R,
-    ) -> Result<Answers<R::Response>> {
+    ) -> Result<Responses<R::Response>> {
         let (real, ours) = (make(&self.real.names), make(&self.ours.names));
         let max_wait = real.max_wait();
         let (real, ours) = tokio::try_join!(
-            self.real.ask(node, &real, version),
-            self.ours.ask(node, &ours, version)
+            self.real.call(node, &real, version),
+            self.ours.call(node, &ours, version)
         )?;
         self.judge::<R>(&case.to_string(), version, max_wait, real, ours)
     }
 
-    /// Compares two replies to the same request.
+    /// Compares two responses to the same request, including whether each broker waited until the deadline.
     pub(crate) fn judge<R: Compared>(
         &mut self,
         case: &str,
         version: i16,
         max_wait: Option<Duration>,
-        real: Reply<R::Response>,
-        ours: Reply<R::Response>,
-    ) -> Result<Answers<R::Response>> {
+        real: Received<R::Response>,
+        ours: Received<R::Response>,
+    ) -> Result<Responses<R::Response>> {
         let max_wait = max_wait.filter(|wait| !wait.is_zero());
-        let waited = |reply: &Reply<R::Response>| max_wait.map(|wait| reply.took + TIMER >= wait);
-        let fields = |reply: &Reply<R::Response>, names: &Names| {
-            let mut fields = match &reply.answer {
-                Ok(answer) => R::fields(answer, names).map(|path, value| names.normal(path, value)),
+        let waited =
+            |received: &Received<R::Response>| max_wait.map(|wait| received.took + TIMER >= wait);
+        let fields = |received: &Received<R::Response>, names: &Names| {
+            let mut fields = match &received.response {
+                Ok(response) => {
+                    R::fields(response, names).map(|path, value| names.normal(path, value))
+                }
                 Err(none) => {
                     let mut fields = Fields::default();
-                    fields.push("(no answer)", none.to_string());
+                    fields.push("(no response)", none.to_string());
                     fields
                 }
             };
-            if let Some(waited) = waited(reply) {
+            if let Some(waited) = waited(received) {
                 fields.push("(waited to the end)", waited.to_string());
             }
             fields
         };
         if waited(&real) == Some(false) && max_wait < Some(AT_ONCE) {
-            self.report.misjudged(case, version);
+            self.report.wait_too_short(case, version);
         }
         let real_fields = fields(&real, &self.real.names);
         let ours_fields = fields(&ours, &self.ours.names);
         self.report
             .add(R::API, case, version, &real_fields, &ours_fields);
-        Ok(Answers {
-            real: real.answer.ok(),
-            ours: ours.answer.ok(),
+        Ok(Responses {
+            real: real.response.ok(),
+            ours: ours.response.ok(),
         })
     }
 
-    /// Compares what was found out about both in another way than by an answer.
+    /// Compares an observation about both brokers that is not a response.
     pub(crate) fn compare_fact<R: Compared>(
         &mut self,
         case: &str,
@@ -160,7 +163,7 @@ impl Pair {
         self.report.add(R::API, case, version, &real, &ours);
     }
 
-    /// Sends a request to a node of both, and does not wait for the answers.
+    /// Sends a request to `node` of both brokers, without waiting for the responses.
     pub(crate) async fn start<R: Compared + Send + 'static>(
         &self,
         node: i32,
@@ -181,11 +184,11 @@ impl Pair {
         })
     }
 
-    /// Waits for the answers to a request that was started, and compares them.
+    /// Waits for the responses to a started request, and compares them.
     pub(crate) async fn finish<R: Compared>(
         &mut self,
         started: Started<R>,
-    ) -> Result<Answers<R::Response>> {
+    ) -> Result<Responses<R::Response>> {
         let (real, ours) = (started.real.await??, started.ours.await??);
         self.judge::<R>(&started.case, started.version, started.max_wait, real, ours)
     }
@@ -234,7 +237,7 @@ impl Pair {
             .map(drop)
     }
 
-    /// Fetches with epoch 0 and remembers the session that comes of it under a name.
+    /// Fetches with epoch 0, and stores the new session's id under the name `session`.
     pub(crate) async fn open_session(
         &mut self,
         session: &str,
@@ -244,13 +247,13 @@ impl Pair {
         let case = format!("open {session}");
         let fetch = fetch.clone().with_epoch(0);
         let request = |names: &Names| fetch.request(version, names);
-        let answers = self.compare::<FetchRequest>(case, version, request).await?;
-        let id = |answer: Option<_>| {
-            let answer: FetchResponse = answer.context("no answer")?;
-            anyhow::Ok(answer.session_id)
+        let responses = self.compare::<FetchRequest>(case, version, request).await?;
+        let id = |response: Option<_>| {
+            let response: FetchResponse = response.context("no response")?;
+            anyhow::Ok(response.session_id)
         };
-        self.real.names.set_session(session, id(answers.real)?);
-        self.ours.names.set_session(session, id(answers.ours)?);
+        self.real.names.set_session(session, id(responses.real)?);
+        self.ours.names.set_session(session, id(responses.ours)?);
         Ok(())
     }
 }
@@ -259,7 +262,7 @@ async fn in_background<R: Compared + Send + 'static>(
     mut connection: Connection,
     request: R,
     version: i16,
-) -> Result<JoinHandle<Result<Reply<R::Response>>>>
+) -> Result<JoinHandle<Result<Received<R::Response>>>>
 where
     R::Response: Send + 'static,
 {

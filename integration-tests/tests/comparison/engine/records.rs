@@ -1,4 +1,4 @@
-//! The bytes of a partition as fields: a batch each, and what is cut off at the end.
+//! Converts a partition's record bytes into fields: some for each batch, and one for a truncated batch at the end.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -6,7 +6,7 @@ use record_batch::{BatchHeader, TimestampType, entries};
 
 use super::fields::Fields;
 
-/// Where a batch of format v2 has its CRC and its largest timestamp.
+/// The position of the CRC in a v2 batch. `MAX_TIMESTAMP` is that of its largest timestamp.
 const CRC: std::ops::Range<usize> = 17..21;
 const MAX_TIMESTAMP: std::ops::Range<usize> = 35..43;
 
@@ -52,7 +52,7 @@ fn batch(header: &BatchHeader, bytes: &[u8]) -> Fields {
     fields
 }
 
-/// The batch without the broker's clock, which is in the CRC too.
+/// Returns the batch with its log append time zeroed, and also the CRC, which covers that time.
 fn comparable(header: &BatchHeader, bytes: &[u8]) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     if header.timestamp_type() == TimestampType::LogAppendTime {
@@ -65,7 +65,7 @@ fn comparable(header: &BatchHeader, bytes: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The same for the same bytes, in every run.
+/// Returns a hash that is the same in every run.
 fn digest(bytes: &[u8]) -> String {
     let mut hasher = DefaultHasher::new();
     bytes.hash(&mut hasher);

@@ -1,4 +1,4 @@
-//! What a subject's cases showed.
+//! Collects and reports the differences that a subject's cases found.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,33 +9,34 @@ use kafka_protocol::messages::ApiKey;
 use super::fields::{Difference, Fields};
 use super::known::{ABSENT, Known};
 
-/// Cases that are told of one subject, and fields of one case; where there are more, the first ones say why.
+/// The most cases reported per subject; `SHOWN_FIELDS` limits the fields per case. The first few usually reveal the
+/// cause.
 const SHOWN_CASES: usize = 30;
 const SHOWN_FIELDS: usize = 6;
 
-/// Pairs of answers by API.
+/// The counts of compared response pairs, by API.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Totals(BTreeMap<String, Counts>);
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Counts {
     pairs: usize,
-    /// Pairs that differ as is known.
+    /// Pairs with only known differences.
     known: usize,
-    /// Pairs that differ otherwise.
+    /// Pairs with an unexpected difference.
     unexpected: usize,
 }
 
-/// Collects what the cases of one subject show.
+/// The results of one subject's cases.
 #[derive(Debug)]
 pub(crate) struct Report {
     subject: &'static str,
-    /// With the number of fields that showed it.
+    /// The subject's known differences, each with the number of fields that matched it.
     known: Vec<(&'static Known, usize)>,
-    /// What is described, and the versions that show it.
+    /// The description of each unexpected difference, and the versions in which it occurred.
     unexpected: Vec<(String, Vec<i16>)>,
     totals: Totals,
-    /// Whether every case is printed, with the real broker's answer.
+    /// Whether every case is printed, with Kafka's response.
     verbose: bool,
 }
 
@@ -92,9 +93,10 @@ impl Report {
         }
     }
 
-    /// A case was answered at once that asks for a short wait. On a slow machine that would look like a wait to the end.
-    pub(crate) fn misjudged(&mut self, case: &str, version: i16) {
-        let text = format!("{case}: Kafka answers at once, so let it ask for a long wait");
+    /// Reports a case that requests a short wait although Kafka responds at once. On a slow machine, that response
+    /// would look like an expired wait.
+    pub(crate) fn wait_too_short(&mut self, case: &str, version: i16) {
+        let text = format!("{case}: Kafka responds at once, so the case must request a long wait");
         self.unexpected.push((text, vec![version]));
     }
 
@@ -102,7 +104,7 @@ impl Report {
         &self.totals
     }
 
-    /// Fails if anything differs that is not known, or if what is known does not differ any more.
+    /// Fails if there is an unexpected difference, or if a known difference did not occur.
     pub(crate) fn verdict(&self) -> Result<()> {
         let gone = self.known.iter().filter(|(_, times)| *times == 0);
         let gone = gone.map(|(known, _)| {
@@ -156,7 +158,7 @@ impl fmt::Display for Totals {
         let mut row = |api: &str, pairs: &str, known: &str, unexpected: &str| {
             writeln!(f, "{api:<24}{pairs:>8}{known:>20}{unexpected:>20}")
         };
-        row("", "pairs", "differ as is known", "differ otherwise")?;
+        row("", "pairs", "known differences", "unexpected")?;
         let mut sum = Counts::default();
         let counted = |c: &Counts| [c.pairs, c.known, c.unexpected].map(|n| n.to_string());
         for (api, counts) in &self.0 {

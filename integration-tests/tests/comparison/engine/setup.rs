@@ -1,4 +1,4 @@
-//! What the cases need before they can begin.
+//! Prepares topics and logs for the cases, and waits for Kafka to apply changes.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -12,24 +12,24 @@ use test_broker::BatchBuilder;
 use super::pair::Pair;
 use crate::requests::{Fetch, Produce, create_topic, earliest};
 
-/// The versions in which things are done that the cases are not about.
+/// This version and the following ones are used for setup requests.
 const PRODUCE: i16 = 9;
 const FETCH: i16 = 17;
 const LIST_OFFSETS: i16 = 7;
 const CREATE_TOPICS: i16 = 7;
 const INIT_PRODUCER_ID: i16 = 4;
-/// The largest answer that is asked for to copy a log.
+/// The size limit of the fetches that copy a log.
 const LOG: i32 = 50 << 20;
 
 impl Pair {
-    /// A batch of records of [`time`](Self::time) with these values.
+    /// Returns a batch with these values and the timestamp [`time`](Self::time).
     pub(crate) fn batch(&self, values: &[&str]) -> BatchBuilder {
         let empty = BatchBuilder::new().timestamp(self.time);
         values.iter().copied().fold(empty, BatchBuilder::record)
     }
 
-    /// Creates a topic on both and waits until all of Kafka's nodes know it. The leader of each partition is its first replica. The answers are
-    /// not compared.
+    /// Creates a topic on both brokers, and waits until all of Kafka's nodes know it. Each partition's first replica is
+    /// its leader. The responses are not compared.
     pub(crate) async fn create(&mut self, topic: &str, replicas: &[&[i32]]) -> Result<()> {
         self.create_with(topic, replicas, &[]).await
     }
@@ -42,9 +42,12 @@ impl Pair {
     ) -> Result<()> {
         let request = create_topic(topic, replicas, configs);
         for side in [&mut self.real, &mut self.ours] {
-            let reply = side.ask(1, &request, CREATE_TOPICS).await?;
-            let answer = reply.answer.map_err(anyhow::Error::msg)?;
-            let created = answer.topics.first().context("no topic in the answer")?;
+            let received = side.call(1, &request, CREATE_TOPICS).await?;
+            let response = received.response.map_err(anyhow::Error::msg)?;
+            let created = response
+                .topics
+                .first()
+                .context("no topic in the response")?;
             ensure!(created.error_code == 0, "create {topic}: {created:?}");
             side.names.set_topic(topic, created.topic_id);
         }
@@ -58,7 +61,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Waits until a real node knows of a partition, and leads it if it `leads`.
+    /// Waits until a Kafka node knows a partition, and is its leader exactly if `leads` is set.
     pub(crate) async fn wait_until_known(
         &mut self,
         node: i32,
@@ -71,29 +74,30 @@ impl Pair {
             false => ResponseError::NotLeaderOrFollower.code(),
         };
         let request = earliest(topic, partition);
-        self.wait_until(node, &request, LIST_OFFSETS, |answer| {
-            let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        self.wait_until(node, &request, LIST_OFFSETS, |response| {
+            let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
             partitions.all(|partition| partition.error_code == expected)
         })
         .await
     }
 
-    /// Waits until a real node has fetched a block of producer ids from its controller, which it begins with the first request for one.
+    /// Waits until a Kafka node has a block of producer ids. The first InitProducerId request makes it fetch one from
+    /// the controller.
     pub(crate) async fn wait_for_producer_ids(&mut self, node: i32) -> Result<()> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
-        self.wait_until(node, &request, INIT_PRODUCER_ID, |answer| {
-            answer.error_code == 0
+        self.wait_until(node, &request, INIT_PRODUCER_ID, |response| {
+            response.error_code == 0
         })
         .await
     }
 
-    /// Waits until no real node knows of a topic that was deleted.
+    /// Waits until every Kafka node has forgotten a deleted topic.
     pub(crate) async fn wait_until_gone(&mut self, topic: &str) -> Result<()> {
         let unknown = ResponseError::UnknownTopicOrPartition.code();
         for node in self.broker.node_ids() {
             let request = earliest(topic, 0);
-            self.wait_until(node, &request, LIST_OFFSETS, |answer| {
-                let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+            self.wait_until(node, &request, LIST_OFFSETS, |response| {
+                let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
                 partitions.all(|partition| partition.error_code == unknown)
             })
             .await?;
@@ -101,7 +105,7 @@ impl Pair {
         Ok(())
     }
 
-    /// Waits until a real node, leader or follower, has `end` as the high watermark of a partition.
+    /// Waits until a partition's high watermark is `end` on a Kafka node, whether leader or follower.
     pub(crate) async fn wait_for_high_watermark(
         &mut self,
         node: i32,
@@ -111,8 +115,8 @@ impl Pair {
     ) -> Result<()> {
         let fetch = Fetch::of([(topic, partition, 0)]).wait(0).max_bytes(1);
         let request = fetch.request(FETCH, &self.real.names);
-        self.wait_until(node, &request, FETCH, |answer| {
-            only_partition(answer).is_ok_and(|partition| partition.high_watermark == end)
+        self.wait_until(node, &request, FETCH, |response| {
+            only_partition(response).is_ok_and(|partition| partition.high_watermark == end)
         })
         .await
     }
@@ -130,7 +134,7 @@ impl Pair {
         self.real.wait_until(node, request, version, done).await
     }
 
-    /// Appends a batch on both, by a Produce request to node 1 that is compared as any other.
+    /// Appends a batch on both brokers with a Produce request to node 1, whose responses are compared as usual.
     pub(crate) async fn append(
         &mut self,
         topic: &str,
@@ -152,16 +156,16 @@ impl Pair {
         self.produce_at(node, case, PRODUCE, &produce).await
     }
 
-    /// Appends to the test broker's log what the real leader's has and it has not, as it is; the end offset.
+    /// Copies the batches that the test broker lacks from Kafka's leader, unchanged. Returns the end offset.
     pub(crate) async fn copy_log(&mut self, node: i32, topic: &str, partition: i32) -> Result<i64> {
         let mut end = self.broker.offsets(topic, partition)?.log_end_offset;
         loop {
             let fetch = Fetch::of([(topic, partition, end)]).wait(0);
             let fetch = fetch.partition_max_bytes(LOG).max_bytes(LOG);
             let request = fetch.request(FETCH, &self.real.names);
-            let reply = self.real.ask(node, &request, FETCH).await?;
-            let answer = reply.answer.map_err(anyhow::Error::msg)?;
-            let found = only_partition(&answer)?;
+            let received = self.real.call(node, &request, FETCH).await?;
+            let response = received.response.map_err(anyhow::Error::msg)?;
+            let found = only_partition(&response)?;
             ensure!(found.error_code == 0, "copy {topic}-{partition}: {found:?}");
             let records = found.records.clone().unwrap_or_default();
             let mut whole = 0;
@@ -179,9 +183,12 @@ impl Pair {
     }
 }
 
-fn only_partition(answer: &FetchResponse) -> Result<&PartitionData> {
-    let mut partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
+fn only_partition(response: &FetchResponse) -> Result<&PartitionData> {
+    let mut partitions = response
+        .responses
+        .iter()
+        .flat_map(|topic| &topic.partitions);
     partitions
         .next()
-        .with_context(|| format!("no partition in {answer:?}"))
+        .with_context(|| format!("no partition in {response:?}"))
 }

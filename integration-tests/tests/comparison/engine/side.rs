@@ -1,4 +1,4 @@
-//! One of the two brokers, as the cases reach it.
+//! The connections to one of the two brokers.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,15 +8,15 @@ use anyhow::{Context, Result, bail};
 use kafka_protocol::protocol::Request;
 use tokio::time::{Instant, sleep};
 
-use super::connection::{Connection, Reply};
+use super::connection::{Connection, Received};
 use super::names::Names;
 
-/// A connection that was not used for so long is not used again: the broker may be about to close it.
+/// A connection that has been idle for longer is not reused, because the broker may be about to close it.
 const REUSED_WITHIN: Duration = Duration::from_secs(1);
 
-/// How long a broker is given to do what it was asked, and before it is asked again whether it has.
-const PATIENCE: Duration = Duration::from_secs(60);
-const PAUSE: Duration = Duration::from_millis(20);
+/// The time that a broker gets to reach an expected state.
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 #[derive(Debug)]
 pub(crate) struct Side {
@@ -37,33 +37,33 @@ impl Side {
         }
     }
 
-    /// A connection for whoever calls.
+    /// Opens a dedicated connection.
     pub(crate) async fn connect(&self, node: i32) -> Result<Connection> {
         let address = self.addresses.get(&node);
         let address = address.with_context(|| format!("there is no node {node}"))?;
         Connection::open(*address).await
     }
 
-    /// Asks over the connection that the cases share.
-    pub(crate) async fn ask<R: Request>(
+    /// Sends a request over the connection that the cases share, and waits for the response.
+    pub(crate) async fn call<R: Request>(
         &mut self,
         node: i32,
         request: &R,
         version: i16,
-    ) -> Result<Reply<R::Response>> {
+    ) -> Result<Received<R::Response>> {
         let known = self.connections.remove(&node);
         let mut connection = match known.filter(|known| known.idle() < REUSED_WITHIN) {
             Some(known) => known,
             None => self.connect(node).await?,
         };
-        let reply = connection.ask(request, version).await?;
-        if reply.answer.is_ok() {
+        let received = connection.call(request, version).await?;
+        if received.response.is_ok() {
             self.connections.insert(node, connection);
         }
-        Ok(reply)
+        Ok(received)
     }
 
-    /// Asks until the answer is as it is to be.
+    /// Repeats a request until `done` accepts the response.
     pub(crate) async fn wait_until<R: Request>(
         &mut self,
         node: i32,
@@ -74,17 +74,17 @@ impl Side {
     where
         R::Response: std::fmt::Debug,
     {
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + WAIT_LIMIT;
         loop {
-            let reply = self.ask(node, request, version).await?;
-            let answer = reply.answer.map_err(anyhow::Error::msg)?;
-            if done(&answer) {
+            let received = self.call(node, request, version).await?;
+            let response = received.response.map_err(anyhow::Error::msg)?;
+            if done(&response) {
                 return Ok(());
             }
             if Instant::now() >= end {
-                bail!("node {node} still answers {answer:?}");
+                bail!("node {node} still responds with {response:?}");
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
 }

@@ -12,11 +12,12 @@ use kafka_protocol::protocol::StrBytes;
 use super::groups::group_id;
 use super::{text, topic_name};
 
-/// Since when a request names several groups (KIP-709), and members of KIP-848.
+/// The first OffsetFetch version with several groups (KIP-709). `MEMBER_EPOCHS` is the first with a member id and epoch
+/// (KIP-848).
 const SEVERAL_GROUPS: i16 = 8;
 const MEMBER_EPOCHS: i16 = 9;
 
-/// Commits an offset of a partition, with metadata.
+/// Builds a request that commits one partition's offset with metadata.
 pub(crate) fn commit(
     group: &str,
     member: StrBytes,
@@ -38,7 +39,7 @@ pub(crate) fn commit(
         .with_topics(vec![topic])
 }
 
-/// Asks what a group has committed for partitions, or for all.
+/// Builds a request for a group's committed offsets: of the given partitions, or of all if `topics` is `None`.
 pub(crate) fn fetch_committed(
     version: i16,
     group: &str,
@@ -57,11 +58,11 @@ pub(crate) fn fetch_committed(
             .with_group_id(group_id(group))
             .with_topics(topics);
     }
-    OffsetFetchRequest::default().with_groups(vec![asked_group(group, topics)])
+    OffsetFetchRequest::default().with_groups(vec![requested_group(group, topics)])
 }
 
-/// A group of a request that can name several.
-pub(crate) fn asked_group(
+/// Builds one group's entry of a request that can name several groups.
+pub(crate) fn requested_group(
     group: &str,
     topics: Option<&[(&str, &[i32])]>,
 ) -> OffsetFetchRequestGroup {
@@ -78,7 +79,7 @@ pub(crate) fn asked_group(
         .with_topics(topics)
 }
 
-/// Asks as a member of a group of KIP-848, if the version can say that.
+/// Like [`fetch_committed`], with a member id and epoch (KIP-848) if the version has those fields.
 pub(crate) fn fetch_committed_as(
     version: i16,
     group: &str,

@@ -1,4 +1,4 @@
-//! Heartbeats of members that the broker assigns (KIP-848).
+//! ConsumerGroupHeartbeat requests (KIP-848).
 
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 use kafka_protocol::messages::consumer_group_heartbeat_request::TopicPartitions;
@@ -8,10 +8,10 @@ use uuid::Uuid;
 use super::groups::group_id;
 use super::topic_name;
 
-/// Longer than any subject takes.
+/// This timeout outlasts every subject.
 const REBALANCE_TIMEOUT_MS: i32 = 300_000;
 
-/// A heartbeat that says that nothing has changed.
+/// Builds a heartbeat that reports no change.
 pub(crate) fn beat(group: &str, member: StrBytes, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group_id(group))
@@ -19,7 +19,7 @@ pub(crate) fn beat(group: &str, member: StrBytes, epoch: i32) -> ConsumerGroupHe
         .with_member_epoch(epoch)
 }
 
-/// A heartbeat that says everything.
+/// Builds a heartbeat with the subscription, the owned partitions and the rebalance timeout.
 pub(crate) fn full_beat(
     group: &str,
     member: StrBytes,

@@ -9,7 +9,7 @@ use uuid::Uuid;
 use super::{text, topic_name};
 use crate::engine::Names;
 
-/// The first versions with a field.
+/// This constant and the following ones are the first Fetch versions with the named feature.
 const SESSIONS: i16 = 7;
 const LEADER_EPOCH: i16 = 9;
 const RACK: i16 = 11;
@@ -17,10 +17,10 @@ const LAST_FETCHED_EPOCH: i16 = 12;
 const TOPIC_IDS: i16 = 13;
 const REPLICA_STATE: i16 = 15;
 
-/// Max wait of a fetch that is expected to be answered at once, in ms: longer than that takes on any machine.
+/// The max wait of a fetch that should return at once. It is longer than such a response takes on any machine.
 pub(crate) const AT_ONCE_MS: i32 = 5_000;
 
-/// What to fetch. Fields that a version does not have are left out.
+/// A builder for Fetch requests. It omits the fields that a version lacks.
 #[derive(Clone, Debug)]
 pub(crate) struct Fetch {
     partitions: Vec<Wanted>,
@@ -42,8 +42,8 @@ struct Wanted {
 }
 
 impl Fetch {
-    /// Topics, partitions and offsets, in this order; without a session, 1 MiB per partition and 10 MiB in all, and data is expected at once:
-    /// max wait is 5 s.
+    /// Fetches these topics, partitions and offsets, in this order. By default the fetch is sessionless, allows 1 MiB
+    /// per partition and 10 MiB in total, and is expected to return at once, with a max wait of 5 s.
     pub(crate) fn of<'a>(partitions: impl IntoIterator<Item = (&'a str, i32, i64)>) -> Self {
         let partitions = partitions
             .into_iter()
@@ -71,12 +71,12 @@ impl Fetch {
         }
     }
 
-    /// The next request of a session, with nothing to tell.
+    /// Builds an incremental request that changes nothing in the session.
     pub(crate) fn next(session: &str, epoch: i32) -> Self {
         Self::of([]).in_session(session, epoch)
     }
 
-    /// Max wait in ms, where the answer is not expected at once.
+    /// Sets the max wait, for a fetch that is not expected to return at once.
     pub(crate) fn wait(mut self, ms: i32) -> Self {
         self.max_wait_ms = ms;
         self
@@ -92,7 +92,7 @@ impl Fetch {
         self
     }
 
-    /// For all partitions.
+    /// Sets the byte limit of every partition.
     pub(crate) fn partition_max_bytes(mut self, bytes: i32) -> Self {
         for wanted in &mut self.partitions {
             wanted.fields.partition_max_bytes = bytes;
@@ -100,7 +100,7 @@ impl Fetch {
         self
     }
 
-    /// For the partition that was named last.
+    /// Sets the byte limit of the last partition.
     pub(crate) fn last_max_bytes(mut self, bytes: i32) -> Self {
         if let Some(wanted) = self.partitions.last_mut() {
             wanted.fields.partition_max_bytes = bytes;
@@ -108,7 +108,7 @@ impl Fetch {
         self
     }
 
-    /// For all partitions; from version 9 on.
+    /// Sets the current leader epoch of every partition (version 9 and later).
     pub(crate) fn leader_epoch(mut self, epoch: i32) -> Self {
         for wanted in &mut self.partitions {
             wanted.fields.current_leader_epoch = epoch;
@@ -116,7 +116,7 @@ impl Fetch {
         self
     }
 
-    /// For all partitions; from version 12 on.
+    /// Sets the last fetched epoch of every partition (version 12 and later).
     pub(crate) fn last_fetched_epoch(mut self, epoch: i32) -> Self {
         for wanted in &mut self.partitions {
             wanted.fields.last_fetched_epoch = epoch;
@@ -144,13 +144,13 @@ impl Fetch {
         self
     }
 
-    /// From version 11 on.
+    /// Sets the client's rack (version 11 and later).
     pub(crate) fn rack(mut self, rack: &str) -> Self {
         rack.clone_into(&mut self.rack);
         self
     }
 
-    /// As the follower on this node.
+    /// Sends the request as the follower on `node`.
     pub(crate) fn replica(mut self, node: i32) -> Self {
         self.replica = node;
         self
@@ -180,7 +180,7 @@ impl Fetch {
         request
     }
 
-    /// Partitions of a topic that are named in succession stand under one entry.
+    /// Groups consecutive partitions of one topic into one entry.
     fn topics(&self, version: i16, names: &Names) -> Vec<FetchTopic> {
         let mut topics: Vec<FetchTopic> = Vec::new();
         for wanted in &self.partitions {
@@ -221,7 +221,7 @@ impl Fetch {
     }
 }
 
-/// By name or by id, as the version has it.
+/// Identifies a topic by name or by id, as the version requires.
 fn topic(name: &str, version: i16, names: &Names) -> (TopicName, Uuid) {
     if version >= TOPIC_IDS {
         (TopicName::default(), names.topic(name))

@@ -1,4 +1,4 @@
-//! Requests of members of classic groups, and about groups.
+//! Requests of the classic group protocol, and requests that find or describe groups.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::join_group_request::JoinGroupRequestProtocol;
@@ -12,11 +12,11 @@ use kafka_protocol::protocol::StrBytes;
 
 use super::text;
 
-/// What members are that consume.
+/// The protocol type of consumers.
 pub(crate) const CONSUMER: &str = "consumer";
-/// Longer than any subject takes.
+/// This timeout outlasts every subject.
 const TIMEOUT_MS: i32 = 300_000;
-/// Since when a request has a rebalance timeout, names several keys or members, and names the protocol.
+/// This constant and the next three are the first request versions with the named feature.
 const REBALANCE_TIMEOUT: i16 = 1;
 const SEVERAL_KEYS: i16 = 4;
 const SEVERAL_MEMBERS: i16 = 3;
@@ -34,7 +34,7 @@ pub(crate) fn find_coordinator(version: i16, key_type: i8, key: &str) -> FindCoo
     }
 }
 
-/// What a member says under a protocol, as consumers do (`ConsumerProtocolSubscription` of version 0).
+/// Encodes a `ConsumerProtocolSubscription` of version 0.
 pub(crate) fn subscription(topic: &str) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);
@@ -44,7 +44,7 @@ pub(crate) fn subscription(topic: &str) -> Bytes {
     bytes.freeze()
 }
 
-/// What a member is assigned, as consumers assign it (`ConsumerProtocolAssignment` of version 0).
+/// Encodes a `ConsumerProtocolAssignment` of version 0.
 pub(crate) fn assignment(topic: &str, partition: i32) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(0);
@@ -57,7 +57,7 @@ pub(crate) fn assignment(topic: &str, partition: i32) -> Bytes {
 }
 
 fn put_text(bytes: &mut BytesMut, text: &str) {
-    // topics of the cases have short names
+    // The cases' topic names are short, so the length always fits.
     bytes.put_i16(i16::try_from(text.len()).unwrap_or(i16::MAX));
     bytes.put_slice(text.as_bytes());
 }
@@ -71,7 +71,7 @@ pub(crate) fn protocols(names: &[&str], topic: &str) -> Vec<JoinGroupRequestProt
     protocols.collect()
 }
 
-/// A member that could use `range` and `roundrobin`.
+/// Builds a JoinGroup request that offers `range` and `roundrobin`.
 pub(crate) fn join(version: i16, group: &str, topic: &str, member: StrBytes) -> JoinGroupRequest {
     let request = JoinGroupRequest::default()
         .with_group_id(group_id(group))
@@ -85,7 +85,7 @@ pub(crate) fn join(version: i16, group: &str, topic: &str, member: StrBytes) -> 
     }
 }
 
-/// A member of the protocol `range`, which assigns if it is the leader.
+/// Builds a SyncGroup request for the protocol `range`. Only the leader passes assignments.
 pub(crate) fn sync(
     version: i16,
     group: &str,
@@ -118,7 +118,7 @@ pub(crate) fn heartbeat(group: &str, member: StrBytes, generation: i32) -> Heart
         .with_generation_id(generation)
 }
 
-/// Members leave, each with its id, or since version 3 its instance id.
+/// Builds a LeaveGroup request. Before version 3 it names only the first member, and no instance id.
 pub(crate) fn leave(
     version: i16,
     group: &str,

@@ -8,15 +8,15 @@ use kafka_protocol::messages::{BrokerId, ListOffsetsRequest, OffsetForLeaderEpoc
 
 use super::topic_name;
 
-/// The first versions with a field.
+/// This constant and the next two are the first request versions with the named field.
 const ISOLATION: i16 = 2;
 const LEADER_EPOCH: i16 = 4;
 const REPLICA_ID: i16 = 3;
 
-/// Replica id of a client that may ask any replica.
+/// The replica id that lets a client query any replica.
 const DEBUGGING_CONSUMER: i32 = -2;
 
-/// What to look up in one topic. Fields that a version does not have are left out.
+/// A builder for ListOffsets requests on one topic. It omits the fields that a version lacks.
 #[derive(Clone, Debug)]
 pub(crate) struct ListOffsets {
     topic: String,
@@ -76,25 +76,25 @@ impl ListOffsets {
     }
 }
 
-/// Where a partition begins, in a version that every broker has.
+/// Builds a request for a partition's log start offset, in version 7, which both brokers support.
 pub(crate) fn earliest(topic: &str, partition: i32) -> ListOffsetsRequest {
     ListOffsets::of(topic, partition, -2).request(7)
 }
 
-/// Where a partition ended under `epoch`, asked with the current leader epoch `current`.
+/// Builds a request for the end offset of `epoch`, with the current leader epoch `current`.
 pub(crate) fn offset_for_leader_epoch(
     topic: &str,
     partition: i32,
     (current, epoch): (i32, i32),
     version: i16,
 ) -> OffsetForLeaderEpochRequest {
-    let asked = OffsetForLeaderPartition::default()
+    let requested = OffsetForLeaderPartition::default()
         .with_partition(partition)
         .with_current_leader_epoch(current)
         .with_leader_epoch(epoch);
     let topic = OffsetForLeaderTopic::default()
         .with_topic(topic_name(topic))
-        .with_partitions(vec![asked]);
+        .with_partitions(vec![requested]);
     let replica = if version < REPLICA_ID { -2 } else { -1 };
     OffsetForLeaderEpochRequest::default()
         .with_replica_id(BrokerId(replica))

@@ -9,7 +9,7 @@ use crate::engine::Names;
 
 const TOPIC_IDS: i16 = 13;
 
-/// What to produce, with acks all.
+/// A builder for Produce requests, with `acks=all` by default.
 #[derive(Clone, Debug)]
 pub(crate) struct Produce {
     partitions: Vec<(String, i32, Bytes)>,
@@ -26,7 +26,7 @@ impl Produce {
         }
     }
 
-    /// A partition more. Partitions of a topic that are named in succession stand under one entry.
+    /// Adds a partition. Consecutive partitions of one topic share an entry.
     pub(crate) fn and(mut self, topic: &str, partition: i32, records: &Bytes) -> Self {
         let entry = (topic.to_owned(), partition, records.clone());
         self.partitions.push(entry);

@@ -130,7 +130,7 @@ impl Share {
         self
     }
 
-    /// `MaxRecords` in the record limit mode.
+    /// Sets `MaxRecords` and the record limit mode.
     pub(crate) fn exactly(mut self, max_records: i32) -> Self {
         self.record_limit = true;
         self.records(max_records)
@@ -222,7 +222,7 @@ impl Share {
                 .with_partitions(self.forgotten.clone());
             put_array(&mut body, (!self.forgotten.is_empty()).then_some(forgotten))?;
         }
-        // no tagged fields
+        // The request has no tagged fields.
         body.put_u8(0);
         Ok(body)
     }

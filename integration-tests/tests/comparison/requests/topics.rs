@@ -38,7 +38,7 @@ pub(crate) fn create_topic(
         .with_topics(vec![topic])
 }
 
-/// Metadata of topics by name.
+/// Builds a Metadata request for topics by name.
 pub(crate) fn metadata_of(names: &[&str]) -> MetadataRequest {
     let topics = names
         .iter()

@@ -1,4 +1,4 @@
-//! Transactions as they stand in a log (KIP-98), without a coordinator that would decide when.
+//! Requests that write transaction markers (KIP-98) directly, without a coordinator.
 
 use kafka_protocol::messages::write_txn_markers_request::{
     WritableTxnMarker, WritableTxnMarkerTopic,
@@ -7,7 +7,7 @@ use kafka_protocol::messages::{ProducerId, WriteTxnMarkersRequest};
 
 use super::topic_name;
 
-/// What a coordinator sends to the leader of partition 0 of a topic when a transaction ends. Every producer's epoch is 0.
+/// Builds the request with which a coordinator ends a transaction on partition 0. The producer epoch is always 0.
 pub(crate) fn end_transaction(topic: &str, producer: i64, commit: bool) -> WriteTxnMarkersRequest {
     let topic = WritableTxnMarkerTopic::default()
         .with_name(topic_name(topic))

@@ -1,4 +1,4 @@
-//! One member's way through a classic group, in every version.
+//! The life cycle of a single member of a classic group, in every version.
 
 use anyhow::Result;
 use kafka_protocol::messages::LeaveGroupRequest;
@@ -8,33 +8,33 @@ use crate::engine::{Names, Pair};
 use crate::requests::{leave, text};
 
 const TOPIC: &str = "classic-groups";
-/// Of members that nobody knows.
-const NOBODY: &str = "nobody";
+/// A member id that the group does not know.
+const UNKNOWN_ID: &str = "unknown";
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     pair.create(TOPIC, &[&[1], &[1]]).await?;
     for step in STEPS {
         let group = Classic::new(pair, "classic", TOPIC, step).await?;
         before(pair, &group).await?;
-        life(pair, &group).await?;
+        life_cycle(pair, &group).await?;
         after(pair, &group).await?;
     }
     Ok(())
 }
 
-/// Requests to a group that there is not.
+/// Sends requests to a group that does not exist.
 async fn before(pair: &mut Pair, group: &Classic) -> Result<()> {
     let case = "to no group";
     group.describe(pair, case).await?;
-    group.join(pair, case, NOBODY).await?;
-    group.sync(pair, case, NOBODY, 0, &[]).await?;
-    group.heartbeat(pair, case, NOBODY, 0).await?;
-    group.leave(pair, case, &[NOBODY]).await?;
-    group.commit(pair, case, NOBODY, 0, 1).await?;
+    group.join(pair, case, UNKNOWN_ID).await?;
+    group.sync(pair, case, UNKNOWN_ID, 0, &[]).await?;
+    group.heartbeat(pair, case, UNKNOWN_ID, 0).await?;
+    group.leave(pair, case, &[UNKNOWN_ID]).await?;
+    group.commit(pair, case, UNKNOWN_ID, 0, 1).await?;
     group.fetch_committed(pair, case).await
 }
 
-async fn life(pair: &mut Pair, group: &Classic) -> Result<()> {
+async fn life_cycle(pair: &mut Pair, group: &Classic) -> Result<()> {
     let first = group.enter(pair, "a").await?;
     group.heartbeat(pair, "to be assigned", "a", first).await?;
     group.commit(pair, "to be assigned", "a", first, 1).await?;
@@ -46,14 +46,14 @@ async fn life(pair: &mut Pair, group: &Classic) -> Result<()> {
     group.heartbeat(pair, "stable", "a", first).await?;
     group.commit(pair, "stable", "a", first, 2).await?;
     group
-        .commit(pair, "behind the end", "a", first, 2_000)
+        .commit(pair, "beyond the end", "a", first, 2_000)
         .await?;
     group.fetch_committed(pair, "stable").await?;
     group.sync(pair, "again", "a", first, &["a"]).await?;
     group
         .sync(pair, "again, of nothing", "a", first, &[])
         .await?;
-    // the leader that joins again has a rebalance begin
+    // A leader that rejoins triggers a rebalance.
     let second = group.join(pair, "the leader again", "a").await?;
     group.heartbeat(pair, "old generation", "a", first).await?;
     group
@@ -65,12 +65,12 @@ async fn life(pair: &mut Pair, group: &Classic) -> Result<()> {
         .sync(pair, "assigns nothing", "a", second, &[])
         .await?;
     group.describe(pair, "nothing assigned").await?;
-    group.leave(pair, "an unknown one", &[NOBODY]).await?;
+    group.leave(pair, "an unknown one", &[UNKNOWN_ID]).await?;
     group.leave(pair, "leaves", &["a"]).await?;
     group.leave(pair, "leaves again", &["a"]).await
 }
 
-/// Requests to a group that everybody left.
+/// Sends requests to a group that all members have left.
 async fn after(pair: &mut Pair, group: &Classic) -> Result<()> {
     let case = "has left";
     group.describe(pair, case).await?;
@@ -82,11 +82,12 @@ async fn after(pair: &mut Pair, group: &Classic) -> Result<()> {
         .await?;
     group.commit(pair, "a simple consumer", "", -1, 5).await?;
     group.fetch_committed(pair, case).await?;
-    group.join(pair, "with an id that is no more", "a").await?;
+    group.join(pair, "with a stale id", "a").await?;
     let version = version_at::<LeaveGroupRequest>(group.step);
-    let nobody = |_: &Names| leave(version, &group.id, &[]);
-    pair.compare("nobody leaves", version, nobody).await?;
-    // what it was before does not matter
+    let no_members = |_: &Names| leave(version, &group.id, &[]);
+    pair.compare("no member leaves", version, no_members)
+        .await?;
+    // An empty group accepts any protocol type, whatever its previous one was.
     let of_connect = |names: &Names| {
         let member = group.join_request(names, "");
         member.with_protocol_type(text("connect"))
@@ -105,7 +106,7 @@ async fn after(pair: &mut Pair, group: &Classic) -> Result<()> {
     let third = group.enter(pair, "b").await?;
     group.sync(pair, "a new member", "b", third, &["b"]).await?;
     group
-        .leave(pair, "two leave, one unknown", &["b", NOBODY])
+        .leave(pair, "two leave, one unknown", &["b", UNKNOWN_ID])
         .await?;
     group.describe(pair, "empty again").await
 }

@@ -1,4 +1,4 @@
-//! Requests that a classic group refuses, and none that are worse than they look.
+//! Requests that a classic group rejects, and unusual ones that it accepts.
 
 use anyhow::Result;
 use kafka_protocol::messages::{
@@ -15,14 +15,15 @@ use crate::requests::{
 };
 
 const TOPIC: &str = "classic-errors";
-const NOBODY: &str = "nobody";
-/// Since when SyncGroup names the protocol, and the others say whose instance they are.
+const UNKNOWN_ID: &str = "unknown";
+/// The first version of SyncGroup that names the protocol. The next four constants are the first versions with an
+/// instance id.
 const NAMES_PROTOCOL: i16 = 5;
 const HEARTBEAT_INSTANCE: i16 = 3;
 const SYNC_INSTANCE: i16 = 3;
 const COMMIT_INSTANCE: i16 = 7;
 const LEAVE_INSTANCE: i16 = 3;
-/// `DescribeGroups` can tell what one may do with the group.
+/// The first version of DescribeGroups that can return the authorized operations.
 const AUTHORIZED_OPERATIONS: i16 = 3;
 const FETCH_ALL: i16 = 2;
 
@@ -31,7 +32,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     for version in STEPS {
         joins(pair, version).await?;
     }
-    // a stable group of one, which none of these requests changes
+    // This stable group has one member, and none of the following requests changes it.
     let group = Classic::new(pair, "errors", TOPIC, 9).await?;
     let generation = group.enter(pair, "a").await?;
     group.sync(pair, "a", "a", generation, &["a"]).await?;
@@ -48,14 +49,14 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     no_group(pair).await?;
     long_id(pair).await?;
     for version in MEMBER_ID_REQUIRED..=*STEPS.end() {
-        ids_alone(pair, version).await?;
+        pending_members(pair, version).await?;
     }
     group
         .heartbeat(pair, "is still there", "a", generation)
         .await
 }
 
-/// Joins that no group would take.
+/// Sends JoinGroup requests that any group rejects.
 async fn joins(pair: &mut Pair, version: i16) -> Result<()> {
     let group = pair.group("errors-join").await?;
     let good = |names: &Names, member| join(version, &group, TOPIC, names.member(member));
@@ -64,12 +65,12 @@ async fn joins(pair: &mut Pair, version: i16) -> Result<()> {
         let case = format!("session timeout {timeout}");
         let request = |names: &Names| new(names).with_session_timeout_ms(timeout);
         pair.compare(&case, version, request).await?;
-        let request = |names: &Names| good(names, NOBODY).with_session_timeout_ms(timeout);
+        let request = |names: &Names| good(names, UNKNOWN_ID).with_session_timeout_ms(timeout);
         pair.compare(case, version, request).await?;
     }
     let request = |names: &Names| new(names).with_group_id(group_id(""));
     pair.compare("empty group id", version, request).await?;
-    let request = |names: &Names| good(names, NOBODY).with_group_id(group_id(""));
+    let request = |names: &Names| good(names, UNKNOWN_ID).with_group_id(group_id(""));
     pair.compare("empty group id, a member", version, request)
         .await?;
     let request = |names: &Names| new(names).with_protocol_type(text(""));
@@ -79,14 +80,16 @@ async fn joins(pair: &mut Pair, version: i16) -> Result<()> {
     pair.compare("no protocols", version, request).await?;
     if version >= STATIC_MEMBERS {
         let instance = |instance| {
-            move |names: &Names| good(names, NOBODY).with_group_instance_id(Some(text(instance)))
+            move |names: &Names| {
+                good(names, UNKNOWN_ID).with_group_instance_id(Some(text(instance)))
+            }
         };
         for (case, id) in [
             ("empty instance id", ""),
             ("a dot", "."),
             ("two dots", ".."),
             ("a blank in the instance id", "a b"),
-            ("unknown instance", "nobody"),
+            ("unknown instance", "unknown"),
         ] {
             pair.compare(case, version, instance(id)).await?;
         }
@@ -99,7 +102,7 @@ async fn joins(pair: &mut Pair, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// Joins that a group does not take whose members have other protocols.
+/// Sends JoinGroup requests that conflict with the protocols or members of an existing group.
 async fn joins_of_others(pair: &mut Pair, group: &str, version: i16) -> Result<()> {
     let new = || join(version, group, TOPIC, "".into());
     pair.compare("other protocol type", version, |_| {
@@ -115,17 +118,18 @@ async fn joins_of_others(pair: &mut Pair, group: &str, version: i16) -> Result<(
     })
     .await?;
     pair.compare("unknown member", version, |_| {
-        join(version, group, TOPIC, NOBODY.into())
+        join(version, group, TOPIC, UNKNOWN_ID.into())
     })
     .await?;
     if version >= STATIC_MEMBERS {
         pair.compare("unknown instance of an unknown member", version, |_| {
-            join(version, group, TOPIC, NOBODY.into()).with_group_instance_id(Some(text(NOBODY)))
+            join(version, group, TOPIC, UNKNOWN_ID.into())
+                .with_group_instance_id(Some(text(UNKNOWN_ID)))
         })
         .await?;
         pair.compare("a member says that it is an instance", version, |names| {
             join(version, group, TOPIC, names.member("a"))
-                .with_group_instance_id(Some(text(NOBODY)))
+                .with_group_instance_id(Some(text(UNKNOWN_ID)))
         })
         .await?;
     }
@@ -144,7 +148,7 @@ async fn syncs(pair: &mut Pair, group: &str, generation: i32) -> Result<()> {
         let of_a = |names: &Names| good(names, "a", generation);
         if version >= SYNC_INSTANCE {
             pair.compare("unknown instance", version, |names| {
-                of_a(names).with_group_instance_id(Some(text(NOBODY)))
+                of_a(names).with_group_instance_id(Some(text(UNKNOWN_ID)))
             })
             .await?;
         }
@@ -167,15 +171,15 @@ async fn syncs(pair: &mut Pair, group: &str, generation: i32) -> Result<()> {
     Ok(())
 }
 
-/// Members and generations that are not the group's.
+/// Returns cases whose member id or generation is wrong.
 fn rows(generation: i32) -> [(&'static str, &'static str, i32); 6] {
     [
-        ("unknown member", NOBODY, generation),
+        ("unknown member", UNKNOWN_ID, generation),
         ("no member", "", generation),
         ("older generation", "a", generation - 1),
         ("newer generation", "a", generation + 1),
         ("negative generation", "a", -1),
-        ("unknown member and generation", NOBODY, generation + 1),
+        ("unknown member and generation", UNKNOWN_ID, generation + 1),
     ]
 }
 
@@ -190,7 +194,7 @@ async fn heartbeats(pair: &mut Pair, group: &str, generation: i32) -> Result<()>
         if version >= HEARTBEAT_INSTANCE {
             pair.compare("unknown instance", version, |names| {
                 heartbeat(group, names.member("a"), generation)
-                    .with_group_instance_id(Some(text(NOBODY)))
+                    .with_group_instance_id(Some(text(UNKNOWN_ID)))
             })
             .await?;
         }
@@ -228,7 +232,7 @@ async fn commits(pair: &mut Pair, group: &str, generation: i32) -> Result<()> {
         if version >= COMMIT_INSTANCE {
             pair.compare("unknown instance", version, |names| {
                 commit(group, names.member("a"), generation, at, "")
-                    .with_group_instance_id(Some(text(NOBODY)))
+                    .with_group_instance_id(Some(text(UNKNOWN_ID)))
             })
             .await?;
         }
@@ -243,7 +247,7 @@ async fn commits(pair: &mut Pair, group: &str, generation: i32) -> Result<()> {
 async fn leaves(pair: &mut Pair, group: &str) -> Result<()> {
     for version in versions::<LeaveGroupRequest>() {
         pair.compare("unknown member", version, |names| {
-            leave(version, group, &[(names.member(NOBODY), None)])
+            leave(version, group, &[(names.member(UNKNOWN_ID), None)])
         })
         .await?;
         pair.compare("no member", version, |_| {
@@ -253,11 +257,11 @@ async fn leaves(pair: &mut Pair, group: &str) -> Result<()> {
         if version >= LEAVE_INSTANCE {
             pair.compare("unknown instances", version, |names| {
                 let of_a = names.member("a");
-                let nobody = names.member(NOBODY);
+                let unknown = names.member(UNKNOWN_ID);
                 let several = [
-                    ("".into(), Some(NOBODY)),
-                    (of_a, Some(NOBODY)),
-                    (nobody, None),
+                    ("".into(), Some(UNKNOWN_ID)),
+                    (of_a, Some(UNKNOWN_ID)),
+                    (unknown, None),
                 ];
                 leave(version, group, &several)
             })
@@ -286,9 +290,9 @@ async fn describes(pair: &mut Pair, group: &str) -> Result<()> {
     Ok(())
 }
 
-/// Requests that name no group.
+/// Sends requests with an empty group id.
 async fn no_group(pair: &mut Pair) -> Result<()> {
-    // it has a coordinator too
+    // The empty group id has a coordinator too.
     let node = pair.real_coordinator(0, "").await?;
     pair.broker.move_coordinator("", node)?;
     let case = "empty group id";
@@ -337,14 +341,14 @@ async fn no_group(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// What members of classic groups say of themselves when they fetch offsets.
+/// Sends OffsetFetch requests that carry the member id and generation of a classic member.
 async fn fetches(pair: &mut Pair, group: &str, generation: i32) -> Result<()> {
     for version in versions::<OffsetFetchRequest>() {
         for (case, member, epoch) in [
             ("a member", Some("a"), generation),
             ("older generation", Some("a"), generation - 1),
-            ("unknown member", Some(NOBODY), generation),
-            ("nobody", None, -1),
+            ("unknown member", Some(UNKNOWN_ID), generation),
+            ("no member id", None, -1),
         ] {
             pair.compare(case, version, |names| {
                 let member = member.map(|member| names.member(member));
@@ -356,12 +360,12 @@ async fn fetches(pair: &mut Pair, group: &str, generation: i32) -> Result<()> {
     Ok(())
 }
 
-/// Groups may have long names.
+/// Sends requests with a very long group id, which is valid.
 async fn long_id(pair: &mut Pair) -> Result<()> {
     let group = pair.group(&"g".repeat(2_000)).await?;
     for version in versions::<JoinGroupRequest>() {
         pair.compare("a long group id", version, |_| {
-            join(version, &group, TOPIC, NOBODY.into())
+            join(version, &group, TOPIC, UNKNOWN_ID.into())
         })
         .await?;
     }
@@ -374,16 +378,16 @@ async fn long_id(pair: &mut Pair) -> Result<()> {
     Ok(())
 }
 
-/// Members that were told an id and have not joined with it.
-async fn ids_alone(pair: &mut Pair, version: i16) -> Result<()> {
+/// Sends requests for pending members, which have obtained an id but have not joined with it.
+async fn pending_members(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Classic::new(pair, "errors-ids", TOPIC, version).await?;
     let new = |names: &Names| group.join_request(names, "");
-    pair.join("is told its id", version, "p", new).await?;
-    group.leave(pair, "has an id alone", &["p"]).await?;
-    group.leave(pair, "had an id alone", &["p"]).await?;
-    group.join(pair, "had an id alone", "p").await?;
+    pair.join("obtains its id", version, "p", new).await?;
+    group.leave(pair, "is pending", &["p"]).await?;
+    group.leave(pair, "was pending", &["p"]).await?;
+    group.join(pair, "was pending", "p").await?;
     if version >= STATIC_MEMBERS {
-        pair.join("is told its id", version, "q", new).await?;
+        pair.join("obtains its id", version, "q", new).await?;
         pair.compare("with an instance id later", version, |names| {
             group
                 .join_request(names, "q")
@@ -394,21 +398,19 @@ async fn ids_alone(pair: &mut Pair, version: i16) -> Result<()> {
             .leave(pair, "with an instance id later", &["q"])
             .await?;
     }
-    pair.join("is told its id", version, "r", new).await?;
+    pair.join("obtains its id", version, "r", new).await?;
     let generation = group.enter(pair, "s").await?;
     group
-        .heartbeat(pair, "another one has an id", "s", generation)
+        .heartbeat(pair, "another member is pending", "s", generation)
+        .await?;
+    group.heartbeat(pair, "is pending", "r", generation).await?;
+    group
+        .sync(pair, "another member is pending", "s", generation, &["s"])
         .await?;
     group
-        .heartbeat(pair, "has an id alone", "r", generation)
+        .leave(pair, "is pending, into a stable group", &["r"])
         .await?;
     group
-        .sync(pair, "another one has an id", "s", generation, &["s"])
-        .await?;
-    group
-        .leave(pair, "has an id alone, into a stable group", &["r"])
-        .await?;
-    group
-        .heartbeat(pair, "who had an id is gone", "s", generation)
+        .heartbeat(pair, "the pending member has left", "s", generation)
         .await
 }

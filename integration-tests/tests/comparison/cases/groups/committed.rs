@@ -1,21 +1,26 @@
-//! Offsets that consumers commit that take part in no group, and who asks for them.
+//! OffsetCommit and OffsetFetch for consumers that are not group members.
 
 use anyhow::Result;
 use kafka_protocol::messages::{DescribeGroupsRequest, OffsetCommitRequest, OffsetFetchRequest};
 
 use super::super::versions;
 use crate::engine::Pair;
-use crate::requests::{asked_group, commit, describe_groups, fetch_committed, fetch_committed_as};
+use crate::requests::{
+    commit, describe_groups, fetch_committed, fetch_committed_as, requested_group,
+};
 
 const TOPIC: &str = "committed";
 const OTHER: &str = "committed-other";
 const UNKNOWN: &str = "committed-unknown";
-/// Since when a commit has the leader's epoch, up to when one has a retention, since when a fetch can ask for all, for what is stable
-/// (KIP-447), and several groups (KIP-709).
+/// The first OffsetCommit version with a leader epoch.
 const LEADER_EPOCH: i16 = 6;
+/// The last OffsetCommit version with a retention time.
 const RETENTION: i16 = 4;
+/// The first OffsetFetch version that can request all offsets.
 const ALL: i16 = 2;
+/// The first OffsetFetch version that can require stable offsets (KIP-447).
 const STABLE: i16 = 7;
+/// The first OffsetFetch version with several groups (KIP-709).
 const SEVERAL_GROUPS: i16 = 8;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
@@ -53,8 +58,8 @@ async fn commits(pair: &mut Pair, version: i16) -> Result<()> {
     let at = (TOPIC, 0, 10);
     for (case, member, generation) in [
         ("generation of no group", "", 0),
-        ("member of no group", "nobody", 0),
-        ("member of no group, no generation", "nobody", -1),
+        ("member of no group", "unknown", 0),
+        ("member of no group, no generation", "unknown", -1),
     ] {
         pair.compare(case, version, |_| of(member, generation)(at, ""))
             .await?;
@@ -78,7 +83,7 @@ async fn commits(pair: &mut Pair, version: i16) -> Result<()> {
     })
     .await?;
     pair.compare("member of an empty group", version, |_| {
-        of("nobody", 1)(at, "")
+        of("unknown", 1)(at, "")
     })
     .await?;
     pair.compare("null metadata", version, |_| {
@@ -129,7 +134,7 @@ async fn commits(pair: &mut Pair, version: i16) -> Result<()> {
     fetch(pair, version, &group).await
 }
 
-/// Asks for all that a group has, after a commit of a version.
+/// Fetches all offsets of a group after a commit of version `commit`.
 async fn fetch(pair: &mut Pair, commit: i16, group: &str) -> Result<()> {
     let version = commit.max(ALL);
     let case = format!("after a commit of version {commit}");
@@ -171,8 +176,8 @@ async fn fetches(pair: &mut Pair, version: i16, full: &str, none: &str) -> Resul
         }
         if version > SEVERAL_GROUPS {
             for (who, member, epoch) in [
-                ("unknown member", Some("nobody"), 1),
-                ("unknown member without an epoch", Some("nobody"), -1),
+                ("unknown member", Some("unknown"), 1),
+                ("unknown member without an epoch", Some("unknown"), -1),
                 ("no member, but an epoch", None, 1),
                 ("empty member", Some(""), -1),
             ] {
@@ -191,7 +196,7 @@ async fn fetches(pair: &mut Pair, version: i16, full: &str, none: &str) -> Resul
     if version >= SEVERAL_GROUPS {
         pair.compare("several groups", version, |_| {
             let mut request = fetch_committed(version, full, None);
-            request.groups.push(asked_group(none, Some(&named)));
+            request.groups.push(requested_group(none, Some(&named)));
             request
         })
         .await?;

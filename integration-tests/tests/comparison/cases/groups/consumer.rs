@@ -1,4 +1,4 @@
-//! One member's way through a group of KIP-848.
+//! The life cycle of a single member of a KIP-848 group.
 
 use anyhow::{Context, Result};
 use kafka_protocol::messages::{
@@ -17,44 +17,44 @@ use crate::requests::{
 
 const TOPIC: &str = "consumer-groups";
 const ALL: [i32; 4] = [0, 1, 2, 3];
-const NOBODY: &str = "nobody";
-/// Epochs that say that a member leaves.
+const UNKNOWN_ID: &str = "unknown";
+/// The member epoch of a heartbeat that leaves the group.
 const LEAVE: i32 = -1;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     pair.create(TOPIC, &[&[1], &[1], &[1], &[1]]).await?;
     for version in versions::<ConsumerGroupHeartbeatRequest>() {
-        id_of_the_broker(pair, version).await?;
+        generated_member_id(pair, version).await?;
         let group = Consumers::new(pair, "consumers", TOPIC, version).await?;
         before(pair, &group).await?;
-        life(pair, &group).await?;
+        life_cycle(pair, &group).await?;
         after(pair, &group).await?;
     }
-    let group = Consumers::new(pair, "consumers-asked", TOPIC, 1).await?;
-    let epoch = group.join(pair, "is asked about", "a").await?;
+    let group = Consumers::new(pair, "consumers-described", TOPIC, 1).await?;
+    let epoch = group.join(pair, "joins to be described", "a").await?;
     offsets(pair, &group.id, epoch).await?;
     classic_requests(pair, &group.id).await?;
-    about(pair, &group.id).await?;
+    describe_and_list(pair, &group.id).await?;
     for version in versions::<LeaveGroupRequest>() {
-        taken_out(pair, version).await?;
+        removed_by_admin(pair, version).await?;
     }
     Ok(())
 }
 
-/// In version 0 the broker gives a member its id if it has none, later it is refused (KIP-1082).
-async fn id_of_the_broker(pair: &mut Pair, version: i16) -> Result<()> {
+/// Joins without a member id. In version 0 the broker generates one; later versions reject the request (KIP-1082).
+async fn generated_member_id(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumers-ids", TOPIC, version).await?;
-    let answers = pair
+    let responses = pair
         .compare("no member id", version, |_| {
             full_beat(&group.id, "".into(), 0, &[TOPIC], Vec::new())
         })
         .await?;
-    for (side, answer) in [
-        (&mut pair.real, answers.real),
-        (&mut pair.ours, answers.ours),
+    for (side, response) in [
+        (&mut pair.real, responses.real),
+        (&mut pair.ours, responses.ours),
     ] {
-        let answer = answer.context("no answer")?;
-        if let Some(id) = answer.member_id {
+        let response = response.context("no response")?;
+        if let Some(id) = response.member_id {
             side.names.set_member("named", &id);
         }
     }
@@ -70,17 +70,17 @@ async fn id_of_the_broker(pair: &mut Pair, version: i16) -> Result<()> {
     Ok(())
 }
 
-/// Requests to a group that there is not.
+/// Sends requests to a group that does not exist.
 async fn before(pair: &mut Pair, group: &Consumers) -> Result<()> {
     let case = "to no group";
     group.describe(pair, case).await?;
-    group.beat(pair, case, (NOBODY, 1), None).await?;
-    group.beat(pair, case, (NOBODY, LEAVE), None).await?;
-    group.commit(pair, case, (NOBODY, 1), 0).await?;
+    group.beat(pair, case, (UNKNOWN_ID, 1), None).await?;
+    group.beat(pair, case, (UNKNOWN_ID, LEAVE), None).await?;
+    group.commit(pair, case, (UNKNOWN_ID, 1), 0).await?;
     group.describe(pair, "still no group").await
 }
 
-async fn life(pair: &mut Pair, group: &Consumers) -> Result<()> {
+async fn life_cycle(pair: &mut Pair, group: &Consumers) -> Result<()> {
     let first = group.join(pair, "joins", "a").await?;
     group.describe(pair, "joined").await?;
     group.beat(pair, "nothing new", ("a", first), None).await?;
@@ -94,7 +94,7 @@ async fn life(pair: &mut Pair, group: &Consumers) -> Result<()> {
         .beat(pair, "owns none", ("a", first), Some(&[]))
         .await?;
     group
-        .beat(pair, "owns what there is not", ("a", first), Some(&[9]))
+        .beat(pair, "owns a missing partition", ("a", first), Some(&[9]))
         .await?;
     group
         .full(pair, "full, same epoch", ("a", first), &[TOPIC], &ALL)
@@ -115,16 +115,16 @@ async fn life(pair: &mut Pair, group: &Consumers) -> Result<()> {
         .commit(pair, "simple, into a group", ("", -1), 0)
         .await?;
     group
-        .commit(pair, "unknown member", (NOBODY, first), 0)
+        .commit(pair, "unknown member", (UNKNOWN_ID, first), 0)
         .await?;
     group
         .commit(pair, "unknown partition", ("a", first), 8)
         .await?;
     group
-        .beat(pair, "unknown member", (NOBODY, first), None)
+        .beat(pair, "unknown member", (UNKNOWN_ID, first), None)
         .await?;
     group
-        .beat(pair, "unknown member leaves", (NOBODY, LEAVE), None)
+        .beat(pair, "unknown member leaves", (UNKNOWN_ID, LEAVE), None)
         .await?;
     group
         .beat(pair, "newer epoch", ("a", first + 1), None)
@@ -136,30 +136,30 @@ async fn life(pair: &mut Pair, group: &Consumers) -> Result<()> {
     group
         .beat(pair, "joined again", ("a", second), None)
         .await?;
-    // another subscription takes the epoch on
+    // A change of subscription advances the epoch.
     let third = group
         .full(pair, "subscribes to nothing", ("a", second), &[], &ALL)
         .await?;
     group.describe(pair, "subscribed to nothing").await?;
     let third = group
-        .beat(pair, "gave up some", ("a", third), Some(&[0]))
+        .beat(pair, "revoked some", ("a", third), Some(&[0]))
         .await?;
     let third = group
-        .beat(pair, "gave up all", ("a", third), Some(&[]))
+        .beat(pair, "revoked all", ("a", third), Some(&[]))
         .await?;
     group
         .beat(pair, "subscribed to nothing", ("a", third), None)
         .await?;
-    group.describe(pair, "gave up all").await?;
+    group.describe(pair, "revoked all").await?;
     let fourth = group
         .full(pair, "subscribes again", ("a", third), &[TOPIC], &[])
         .await?;
-    let lost = "the answer was lost";
+    let lost = "the response was lost";
     group.beat(pair, lost, ("a", third), Some(&[])).await?;
     group
         .beat(
             pair,
-            "the answer was lost, owns what it was to get",
+            "the response was lost, owns what it was to get",
             ("a", third),
             Some(&ALL),
         )
@@ -170,7 +170,7 @@ async fn life(pair: &mut Pair, group: &Consumers) -> Result<()> {
     group
         .beat(
             pair,
-            "an old epoch, owning nothing said",
+            "an old epoch, no owned partitions field",
             ("a", third),
             None,
         )
@@ -190,7 +190,7 @@ async fn life(pair: &mut Pair, group: &Consumers) -> Result<()> {
         .map(drop)
 }
 
-/// Requests to a group that everybody left.
+/// Sends requests to a group that all members have left.
 async fn after(pair: &mut Pair, group: &Consumers) -> Result<()> {
     let case = "has left";
     group.describe(pair, case).await?;
@@ -204,7 +204,7 @@ async fn after(pair: &mut Pair, group: &Consumers) -> Result<()> {
     group.describe(pair, "the next one").await
 }
 
-/// Who asks what a live group has committed, and who commits, in every version.
+/// Commits and fetches the offsets of an active group, with valid and invalid member ids and epochs, in every version.
 async fn offsets(pair: &mut Pair, group: &str, epoch: i32) -> Result<()> {
     for version in versions::<OffsetCommitRequest>() {
         for (case, member, epoch) in [
@@ -212,7 +212,7 @@ async fn offsets(pair: &mut Pair, group: &str, epoch: i32) -> Result<()> {
             ("no epoch", "a", -1),
             ("older epoch", "a", epoch - 1),
             ("newer epoch", "a", epoch + 1),
-            ("unknown member", NOBODY, epoch),
+            ("unknown member", UNKNOWN_ID, epoch),
             ("simple", "", -1),
         ] {
             pair.compare(case, version, |_| {
@@ -223,13 +223,13 @@ async fn offsets(pair: &mut Pair, group: &str, epoch: i32) -> Result<()> {
     }
     for version in versions::<OffsetFetchRequest>() {
         for (case, member, epoch) in [
-            ("nobody", None, -1),
+            ("no member id", None, -1),
             ("a member", Some("a"), epoch),
             ("no epoch", Some("a"), -1),
             ("older epoch", Some("a"), epoch - 1),
             ("newer epoch", Some("a"), epoch + 1),
-            ("unknown member", Some(NOBODY), epoch),
-            ("unknown member, no epoch", Some(NOBODY), -1),
+            ("unknown member", Some(UNKNOWN_ID), epoch),
+            ("unknown member, no epoch", Some(UNKNOWN_ID), -1),
             ("empty member", Some(""), epoch),
             ("empty member, no epoch", Some(""), -1),
             ("an epoch alone", None, epoch),
@@ -248,7 +248,7 @@ async fn offsets(pair: &mut Pair, group: &str, epoch: i32) -> Result<()> {
     Ok(())
 }
 
-/// Requests of the classic protocol about a member of the other one.
+/// Sends requests of the classic protocol to a KIP-848 group.
 async fn classic_requests(pair: &mut Pair, group: &str) -> Result<()> {
     let case = "of the classic protocol";
     for version in versions::<SyncGroupRequest>() {
@@ -261,7 +261,7 @@ async fn classic_requests(pair: &mut Pair, group: &str) -> Result<()> {
     }
     for version in versions::<LeaveGroupRequest>() {
         pair.compare(case, version, |_| {
-            leave(version, group, &[(NOBODY.into(), None)])
+            leave(version, group, &[(UNKNOWN_ID.into(), None)])
         })
         .await?;
     }
@@ -272,14 +272,15 @@ async fn classic_requests(pair: &mut Pair, group: &str) -> Result<()> {
     Ok(())
 }
 
-/// Descriptions and lists.
-async fn about(pair: &mut Pair, group: &str) -> Result<()> {
+/// Describes and lists groups.
+async fn describe_and_list(pair: &mut Pair, group: &str) -> Result<()> {
     for version in versions::<ConsumerGroupDescribeRequest>() {
         let none = pair.group("consumers-none").await?;
-        for asked in [false, true] {
-            let case = format!("authorized operations {asked}");
+        for requested in [false, true] {
+            let case = format!("authorized operations {requested}");
             pair.compare(case, version, |_| {
-                describe_consumer_groups(&[group, &none]).with_include_authorized_operations(asked)
+                describe_consumer_groups(&[group, &none])
+                    .with_include_authorized_operations(requested)
             })
             .await?;
         }
@@ -305,28 +306,28 @@ async fn about(pair: &mut Pair, group: &str) -> Result<()> {
     Ok(())
 }
 
-/// Administrators take members out with requests of the classic protocol.
-async fn taken_out(pair: &mut Pair, version: i16) -> Result<()> {
+/// Removes members as an administrator does, with the classic protocol's LeaveGroup request.
+async fn removed_by_admin(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumers-taken-out", TOPIC, 1).await?;
     for member in ["a", "b"] {
-        group.join(pair, "will be taken out", member).await?;
+        group.join(pair, "will be removed", member).await?;
     }
     for (member, instance) in [("c", "i"), ("d", "j")] {
         let request = |names: &Names| {
             full_beat(&group.id, names.member(member), 0, &[TOPIC], Vec::new())
                 .with_instance_id(Some(text(instance)))
         };
-        group.send(pair, "will be taken out", request).await?;
+        group.send(pair, "will be removed", request).await?;
     }
     pair.compare("one", version, |_| {
         leave(version, &group.id, &[("a".into(), None)])
     })
     .await?;
-    group.describe(pair, "one was taken out").await?;
+    group.describe(pair, "one was removed").await?;
     if version >= 3 {
         let several = [
             ("b".into(), None),
-            (NOBODY.into(), None),
+            (UNKNOWN_ID.into(), None),
             ("b".into(), Some("i")),
             ("".into(), Some("i")),
             ("".into(), Some("k")),
@@ -335,10 +336,10 @@ async fn taken_out(pair: &mut Pair, version: i16) -> Result<()> {
         ];
         pair.compare("several", version, |_| leave(version, &group.id, &several))
             .await?;
-        group.describe(pair, "several were taken out").await?;
+        group.describe(pair, "several were removed").await?;
     }
     group
-        .beat(pair, "was taken out", ("a", 2), None)
+        .beat(pair, "was removed", ("a", 2), None)
         .await
         .map(drop)
 }

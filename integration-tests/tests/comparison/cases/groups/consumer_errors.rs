@@ -1,4 +1,4 @@
-//! Heartbeats of KIP-848 that are refused by themselves, and what is just not.
+//! KIP-848 heartbeats that fail validation, and borderline ones that pass it.
 
 use anyhow::Result;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, TopicName};
@@ -14,7 +14,7 @@ const LEAVE_STATIC: i32 = -2;
 
 type Change = fn(ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatRequest;
 
-/// What is changed about a request that joins.
+/// Changes to a valid heartbeat that joins the group.
 const JOINS: [(&str, Change); 16] = [
     ("empty group id", |r| r.with_group_id(group_id(""))),
     ("blank group id", |r| r.with_group_id(group_id(" "))),
@@ -24,7 +24,9 @@ const JOINS: [(&str, Change); 16] = [
         r.with_rebalance_timeout_ms(-5)
     }),
     ("no topics", |r| r.with_subscribed_topic_names(None)),
-    ("owns nothing said", |r| r.with_topic_partitions(None)),
+    ("no owned partitions field", |r| {
+        r.with_topic_partitions(None)
+    }),
     ("empty instance id", |r| r.with_instance_id(Some(text("")))),
     ("blank instance id", |r| r.with_instance_id(Some(text(" ")))),
     ("empty rack", |r| r.with_rack_id(Some(text("")))),
@@ -34,7 +36,7 @@ const JOINS: [(&str, Change); 16] = [
     }),
     ("empty assignor", |r| r.with_server_assignor(Some(text("")))),
     ("blank member id", |r| r.with_member_id(text(" "))),
-    ("a topic that is none", |r| {
+    ("an invalid topic name", |r| {
         r.with_subscribed_topic_names(Some(vec![TopicName(text("not a topic!"))]))
     }),
     ("an empty topic", |r| {
@@ -42,7 +44,7 @@ const JOINS: [(&str, Change); 16] = [
     }),
 ];
 
-/// What is changed about a request of a member that is in.
+/// Changes to a valid heartbeat of an existing member.
 const STAYS: [(&str, Change); 12] = [
     ("empty member id", |r| r.with_member_id(text(""))),
     ("empty group id", |r| r.with_group_id(group_id(""))),
@@ -109,7 +111,7 @@ async fn stays(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "a member that stays").await
 }
 
-/// Who leaves need not say anything else.
+/// Sends heartbeats that leave the group, with missing, invalid or superfluous fields.
 async fn leaves(pair: &mut Pair, version: i16) -> Result<()> {
     for (case, epoch, change) in [
         (

@@ -1,4 +1,4 @@
-//! Partitions that go from member to member (KIP-848), and who may commit them meanwhile (KIP-1251).
+//! Partitions that move between members (KIP-848), and which member may commit them meanwhile (KIP-1251).
 
 use anyhow::Result;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -17,7 +17,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     for version in versions::<ConsumerGroupHeartbeatRequest>() {
         for assignor in ["uniform", "range"] {
             let group = Consumers::new(pair, "consumer-rebalances", TOPIC, version).await?;
-            second_comes(pair, &group, assignor).await?;
+            second_joins(pair, &group, assignor).await?;
         }
         first_leaves(pair, version).await?;
         first_is_silent(pair, version).await?;
@@ -39,8 +39,8 @@ async fn join_with(
     group.send(pair, case, request).await
 }
 
-/// The first member owns all four partitions and is to give two to the second.
-async fn second_comes(pair: &mut Pair, group: &Consumers, assignor: &str) -> Result<()> {
+/// The first member owns all four partitions, and must hand two over to the second.
+async fn second_joins(pair: &mut Pair, group: &Consumers, assignor: &str) -> Result<()> {
     let case = |text: &str| format!("{assignor}: {text}");
     let a = join_with(pair, group, &case("the first"), "a", assignor).await?;
     group
@@ -62,34 +62,44 @@ async fn second_comes(pair: &mut Pair, group: &Consumers, assignor: &str) -> Res
     group
         .commit(pair, &case("before it knows"), ("a", a), 3)
         .await?;
-    let asked = group
-        .beat(pair, &case("is asked to give up"), ("a", a), None)
+    let revoking = group
+        .beat(pair, &case("must revoke"), ("a", a), None)
         .await?;
-    group.describe(pair, &case("is asked to give up")).await?;
+    group.describe(pair, &case("must revoke")).await?;
     group
-        .beat(pair, &case("is asked once"), ("a", asked), None)
+        .beat(
+            pair,
+            &case("the revocation is sent once"),
+            ("a", revoking),
+            None,
+        )
         .await?;
     group
-        .beat(pair, &case("owns all still"), ("a", asked), Some(&ALL))
+        .beat(pair, &case("owns all still"), ("a", revoking), Some(&ALL))
         .await?;
     for partition in ALL {
         group
-            .commit(pair, &case("gives up"), ("a", asked), partition)
+            .commit(pair, &case("revokes"), ("a", revoking), partition)
             .await?;
     }
     group
         .beat(pair, &case("still nothing is free"), ("b", b), None)
         .await?;
-    let given = group
-        .beat(pair, &case("gave up"), ("a", asked), Some(&[0, 1]))
+    let revoked = group
+        .beat(pair, &case("revoked"), ("a", revoking), Some(&[0, 1]))
         .await?;
-    group.describe(pair, &case("gave up")).await?;
+    group.describe(pair, &case("revoked")).await?;
     for partition in ALL {
         group
-            .commit(pair, &case("gave up"), ("a", given), partition)
+            .commit(pair, &case("revoked"), ("a", revoked), partition)
             .await?;
         group
-            .commit(pair, &case("gave up, old epoch"), ("a", asked), partition)
+            .commit(
+                pair,
+                &case("revoked, old epoch"),
+                ("a", revoking),
+                partition,
+            )
             .await?;
     }
     let b = group
@@ -111,12 +121,12 @@ async fn second_comes(pair: &mut Pair, group: &Consumers, assignor: &str) -> Res
         .beat(pair, &case("has its own"), ("b", b), Some(&[2, 3]))
         .await?;
     group
-        .beat(pair, &case("has kept its own"), ("a", given), None)
+        .beat(pair, &case("has kept its own"), ("a", revoked), None)
         .await?;
     group.describe(pair, &case("all have theirs")).await
 }
 
-/// What a member leaves is free at once.
+/// The partitions of a member that leaves are available at once.
 async fn first_leaves(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumer-leaves", TOPIC, version).await?;
     let a = group.join(pair, "one that will leave", "a").await?;
@@ -125,7 +135,7 @@ async fn first_leaves(pair: &mut Pair, version: i16) -> Result<()> {
         .beat(pair, "one that will leave", ("a", a), None)
         .await?;
     group
-        .beat(pair, "leaves without giving up", ("a", LEAVE), None)
+        .beat(pair, "leaves without revoking", ("a", LEAVE), None)
         .await?;
     group.describe(pair, "the other left").await?;
     let b = group.beat(pair, "the other left", ("b", b), None).await?;
@@ -142,13 +152,15 @@ async fn first_leaves(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "the third left").await
 }
 
-/// A member that says nothing of what it owns, or joins again in the middle.
+/// A member does not confirm a revocation, and rejoins in the middle of it.
 async fn first_is_silent(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumer-silent", TOPIC, version).await?;
     let a = group.join(pair, "will join again", "a").await?;
     let b = group.join(pair, "the second", "b").await?;
-    let asked = group.beat(pair, "is asked", ("a", a), None).await?;
-    group.beat(pair, "says nothing", ("a", asked), None).await?;
+    let revoking = group.beat(pair, "must revoke", ("a", a), None).await?;
+    group
+        .beat(pair, "does not confirm", ("a", revoking), None)
+        .await?;
     let again = group.join(pair, "joins again in the middle", "a").await?;
     group.describe(pair, "joined again in the middle").await?;
     group
@@ -158,7 +170,7 @@ async fn first_is_silent(pair: &mut Pair, version: i16) -> Result<()> {
         .beat(pair, "after it joined again", ("b", b), None)
         .await?;
     group.describe(pair, "after it joined again").await?;
-    // three members, the last of which takes a while
+    // A third member joins and must wait for its partitions.
     let c = group.join(pair, "a third", "c").await?;
     pair.compare("a third", version, |names| {
         beat(&group.id, names.member("c"), c)

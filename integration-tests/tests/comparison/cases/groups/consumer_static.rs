@@ -1,4 +1,4 @@
-//! Static members of groups of KIP-848.
+//! Static members of KIP-848 groups.
 
 use anyhow::Result;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -37,7 +37,7 @@ async fn join(
     group.send(pair, case, request).await
 }
 
-async fn say(
+async fn heartbeat(
     pair: &mut Pair,
     group: &Consumers,
     case: &str,
@@ -53,16 +53,16 @@ async fn say(
 async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumer-static", TOPIC, version).await?;
     let a = ("a", INSTANCE);
-    say(pair, &group, "to no group", a, 1).await?;
-    say(pair, &group, "leaves no group", a, LEAVE_STATIC).await?;
+    heartbeat(pair, &group, "to no group", a, 1).await?;
+    heartbeat(pair, &group, "leaves no group", a, LEAVE_STATIC).await?;
     let first = join(pair, &group, "joins", a, &[TOPIC]).await?;
     group.describe(pair, "joined").await?;
-    say(pair, &group, "nothing new", a, first).await?;
+    heartbeat(pair, &group, "nothing new", a, first).await?;
     group
         .beat(pair, "without its instance", ("a", first), None)
         .await?;
     join(pair, &group, "a duplicate", ("b", INSTANCE), &[TOPIC]).await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "another member's instance",
@@ -70,7 +70,7 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
         first,
     )
     .await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "another member's instance leaves",
@@ -78,7 +78,7 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
         LEAVE,
     )
     .await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "another member's instance leaves for a while",
@@ -86,13 +86,13 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
         LEAVE_STATIC,
     )
     .await?;
-    say(pair, &group, "unknown instance", ("a", OTHER), first).await?;
-    say(pair, &group, "unknown instance leaves", ("a", OTHER), LEAVE).await?;
+    heartbeat(pair, &group, "unknown instance", ("a", OTHER), first).await?;
+    heartbeat(pair, &group, "unknown instance leaves", ("a", OTHER), LEAVE).await?;
     join(pair, &group, "joins again", a, &[TOPIC]).await?;
-    say(pair, &group, "leaves for a while", a, LEAVE_STATIC).await?;
+    heartbeat(pair, &group, "leaves for a while", a, LEAVE_STATIC).await?;
     group.describe(pair, "is away").await?;
-    say(pair, &group, "leaves for a while, again", a, LEAVE_STATIC).await?;
-    say(pair, &group, "goes on though it left", a, first).await?;
+    heartbeat(pair, &group, "leaves for a while, again", a, LEAVE_STATIC).await?;
+    heartbeat(pair, &group, "heartbeats after leaving", a, first).await?;
     group.commit(pair, "is away", ("a", first), 0).await?;
     group
         .commit(pair, "is away, its epoch", ("a", LEAVE_STATIC), 0)
@@ -106,8 +106,8 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
     )
     .await?;
     group.describe(pair, "is back").await?;
-    say(pair, &group, "is back", ("a2", INSTANCE), back).await?;
-    say(pair, &group, "was replaced", a, back).await?;
+    heartbeat(pair, &group, "is back", ("a2", INSTANCE), back).await?;
+    heartbeat(pair, &group, "was replaced", a, back).await?;
     group
         .beat(
             pair,
@@ -116,7 +116,7 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
             None,
         )
         .await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "leaves for a while as the new one",
@@ -134,7 +134,7 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
     )
     .await?;
     group.describe(pair, "is back with another topic").await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "is back with another topic",
@@ -142,7 +142,7 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
         back,
     )
     .await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "leaves for a while, then for good",
@@ -150,7 +150,7 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
         LEAVE_STATIC,
     )
     .await?;
-    say(pair, &group, "leaves for good", ("a3", INSTANCE), LEAVE).await?;
+    heartbeat(pair, &group, "leaves for good", ("a3", INSTANCE), LEAVE).await?;
     group.describe(pair, "left for good").await?;
     join(
         pair,
@@ -160,7 +160,7 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
         &[TOPIC],
     )
     .await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "leaves for good at once",
@@ -171,12 +171,12 @@ async fn alone(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "left for good at once").await
 }
 
-/// What is kept for one that is away is not given to the other.
+/// The partitions of a static member that has left temporarily are not assigned to the other member.
 async fn beside_another(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumer-static", TOPIC, version).await?;
     let (a, b) = (("a", INSTANCE), ("b", OTHER));
     let of_a = join(pair, &group, "the first", a, &[TOPIC]).await?;
-    say(
+    heartbeat(
         pair,
         &group,
         "the first leaves for a while",
@@ -193,7 +193,7 @@ async fn beside_another(pair: &mut Pair, version: i16) -> Result<()> {
     )
     .await?;
     group.describe(pair, "all kept for the first").await?;
-    say(pair, &group, "all kept for the first", b, of_b).await?;
+    heartbeat(pair, &group, "all kept for the first", b, of_b).await?;
     let of_a2 = join(
         pair,
         &group,
@@ -203,10 +203,10 @@ async fn beside_another(pair: &mut Pair, version: i16) -> Result<()> {
     )
     .await?;
     group.describe(pair, "the first is back").await?;
-    say(pair, &group, "the first is back", ("a2", INSTANCE), of_a2).await?;
-    say(pair, &group, "the second waits", b, of_b).await?;
-    say(pair, &group, "the first of old", a, of_a).await?;
-    say(pair, &group, "the second leaves", b, LEAVE).await?;
-    say(pair, &group, "the second left", ("a2", INSTANCE), of_a2).await?;
+    heartbeat(pair, &group, "the first is back", ("a2", INSTANCE), of_a2).await?;
+    heartbeat(pair, &group, "the second waits", b, of_b).await?;
+    heartbeat(pair, &group, "the first with its old id", a, of_a).await?;
+    heartbeat(pair, &group, "the second leaves", b, LEAVE).await?;
+    heartbeat(pair, &group, "the second left", ("a2", INSTANCE), of_a2).await?;
     group.describe(pair, "the second left").await
 }

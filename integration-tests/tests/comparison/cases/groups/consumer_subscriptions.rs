@@ -1,4 +1,4 @@
-//! What members of groups of KIP-848 subscribe to, by names and patterns, and how it is assigned.
+//! Subscriptions by name and by pattern in KIP-848 groups, and the resulting assignments.
 
 use anyhow::Result;
 use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
@@ -11,7 +11,7 @@ use crate::requests::{beat, full_beat, text};
 const TOPIC: &str = "consumer-subscriptions";
 const SECOND: &str = "consumer-subscriptions-2";
 const UNKNOWN: &str = "consumer-subscriptions-unknown";
-/// Since then there are patterns.
+/// The first heartbeat version that supports patterns.
 const PATTERNS: i16 = 1;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
@@ -24,7 +24,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
         ranges(pair, version).await?;
     }
     patterns(pair).await?;
-    topics_come_and_go(pair).await
+    topic_created_later(pair).await
 }
 
 async fn topics(pair: &mut Pair, version: i16) -> Result<()> {
@@ -46,13 +46,13 @@ async fn topics(pair: &mut Pair, version: i16) -> Result<()> {
     let none = group
         .full(
             pair,
-            "and one that there is not",
+            "and a missing topic",
             ("a", two),
             &[TOPIC, SECOND, UNKNOWN],
             &[0],
         )
         .await?;
-    group.describe(pair, "and one that there is not").await?;
+    group.describe(pair, "and a missing topic").await?;
     let request =
         |names: &Names| beat(&group.id, names.member("a"), none).with_rack_id(Some(text("rack")));
     let rack = group.send(pair, "a rack", request).await?;
@@ -66,13 +66,11 @@ async fn topics(pair: &mut Pair, version: i16) -> Result<()> {
         let topics = vec![text(UNKNOWN).into()];
         beat(&group.id, names.member("a"), timeout).with_subscribed_topic_names(Some(topics))
     };
-    let gone = group
-        .send(pair, "only one that there is not", request)
-        .await?;
+    let gone = group.send(pair, "only a missing topic", request).await?;
     group
-        .beat(pair, "only one that there is not", ("a", gone), Some(&[]))
+        .beat(pair, "only a missing topic", ("a", gone), Some(&[]))
         .await?;
-    group.describe(pair, "only one that there is not").await
+    group.describe(pair, "only a missing topic").await
 }
 
 async fn assignors(pair: &mut Pair, version: i16) -> Result<()> {
@@ -94,8 +92,8 @@ async fn assignors(pair: &mut Pair, version: i16) -> Result<()> {
     let a = group
         .send(pair, "range again", wants("a", a, "range"))
         .await?;
-    let b = group.join(pair, "one without a wish", "b").await?;
-    group.describe(pair, "one without a wish").await?;
+    let b = group.join(pair, "one without a preference", "b").await?;
+    group.describe(pair, "one without a preference").await?;
     group
         .send(pair, "one for each", wants("b", b, "uniform"))
         .await?;
@@ -106,7 +104,7 @@ async fn assignors(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "both the default").await
 }
 
-/// Members of different subscriptions.
+/// Joins members whose subscriptions differ.
 async fn others(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumer-others", TOPIC, version).await?;
     let a = group
@@ -118,7 +116,7 @@ async fn others(pair: &mut Pair, version: i16) -> Result<()> {
     group.beat(pair, "one topic", ("a", a), None).await?;
     group.beat(pair, "the other topic", ("b", b), None).await?;
     group.describe(pair, "one topic each").await?;
-    // nobody has to give anything up
+    // This join forces no member to revoke a partition.
     let c = group.full(pair, "no topic", ("c", 0), &[], &[]).await?;
     group.beat(pair, "no topic", ("c", c), None).await?;
     group
@@ -127,7 +125,7 @@ async fn others(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "beside one without a topic").await
 }
 
-/// Runs of partitions of two topics, for members that consume one or both.
+/// Assigns two topics with the range assignor, to members that subscribe to one or both.
 async fn ranges(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "consumer-ranges", TOPIC, version).await?;
     for (member, topics) in [
@@ -154,7 +152,8 @@ async fn ranges(pair: &mut Pair, version: i16) -> Result<()> {
     group.describe(pair, "range, a static one joins").await
 }
 
-/// Patterns have to fit whole names. Kafka looks them up in the background, so what comes of them is compared when it is there.
+/// Subscribes by patterns, which must match whole topic names. Kafka resolves them in the background, so the result is
+/// compared once it is ready.
 async fn patterns(pair: &mut Pair) -> Result<()> {
     for (case, pattern) in [
         ("a pattern of nothing", "consumer-no-subscriptions.*"),
@@ -178,12 +177,12 @@ async fn patterns(pair: &mut Pair) -> Result<()> {
     })
     .await?;
     group.describe(pair, "names and an empty pattern").await?;
-    refused_later(pair).await?;
+    error_precedence(pair).await?;
     looked_up(pair).await
 }
 
-/// A bad pattern is not the first thing that is wrong.
-async fn refused_later(pair: &mut Pair) -> Result<()> {
+/// Sends an invalid pattern in requests that have a second error, to compare which error takes precedence.
+async fn error_precedence(pair: &mut Pair) -> Result<()> {
     let group = Consumers::new(pair, "consumer-patterns", TOPIC, PATTERNS).await?;
     let bad = |member: &str, epoch| {
         beat(&group.id, text(member), epoch).with_subscribed_topic_regex(Some(text("(")))
@@ -195,8 +194,8 @@ async fn refused_later(pair: &mut Pair) -> Result<()> {
         ("a bad pattern later", "a", epoch),
         ("a bad pattern of an old epoch", "a", epoch - 1),
         ("a bad pattern of a new epoch", "a", epoch + 1),
-        ("a bad pattern of an unknown member", "nobody", epoch),
-        ("a bad pattern of who leaves", "a", -1),
+        ("a bad pattern of an unknown member", "unknown", epoch),
+        ("a bad pattern of a leaving member", "a", -1),
     ] {
         pair.compare(case, PATTERNS, |_| bad(member, epoch)).await?;
     }
@@ -222,7 +221,7 @@ async fn refused_later(pair: &mut Pair) -> Result<()> {
     .map(drop)
 }
 
-/// A member that subscribes by nothing but a pattern.
+/// Returns a heartbeat that joins with a pattern and no topic names.
 fn by_pattern(group: &Consumers, member: &str, pattern: &str) -> ConsumerGroupHeartbeatRequest {
     full_beat(&group.id, text(member), 0, &[], Vec::new())
         .with_subscribed_topic_regex(Some(text(pattern)))
@@ -241,7 +240,7 @@ async fn looked_up(pair: &mut Pair) -> Result<()> {
         .beat(pair, "a pattern was looked up", ("a", 2), None)
         .await?;
     group.describe(pair, "a pattern was looked up").await?;
-    // which is known then
+    // The pattern is already resolved when the second member joins.
     pair.compare("the same pattern", PATTERNS, |_| {
         by_pattern(&group, "b", pattern)
     })
@@ -252,12 +251,12 @@ async fn looked_up(pair: &mut Pair) -> Result<()> {
             .with_subscribed_topic_regex(Some(text("")))
             .with_subscribed_topic_names(Some(Vec::new()))
     };
-    group.send(pair, "no pattern any more", request).await?;
-    group.describe(pair, "no pattern any more").await
+    group.send(pair, "pattern removed", request).await?;
+    group.describe(pair, "pattern removed").await
 }
 
-/// Topics that come and go while members subscribe to them.
-async fn topics_come_and_go(pair: &mut Pair) -> Result<()> {
+/// Creates a topic to which a member has already subscribed.
+async fn topic_created_later(pair: &mut Pair) -> Result<()> {
     const COMES: &str = "consumer-subscriptions-comes";
     let group = Consumers::new(pair, "consumer-new-topics", TOPIC, PATTERNS).await?;
     let topics: &[&str] = &[TOPIC, COMES];

@@ -1,4 +1,4 @@
-//! Members of a group of KIP-848 that do one thing after another, chosen by chance but the same in every run.
+//! Random sequences of actions by the members of a KIP-848 group. The seeds are fixed.
 
 use anyhow::Result;
 use fastrand::Rng;
@@ -13,37 +13,37 @@ const PARTITIONS: i32 = 7;
 const OTHER: &str = "consumer-walks-other";
 const OTHER_PARTITIONS: i32 = 3;
 const SUBSCRIPTIONS: [&[&str]; 5] = [&[TOPIC], &[TOPIC, OTHER], &[OTHER], &[TOPIC], &[]];
-/// Names, and the instance ids of static members.
+/// The members' names, with an instance id for the static ones.
 const MEMBERS: [(&str, Option<&str>); 4] =
     [("a", None), ("b", None), ("c", Some("i")), ("d", Some("j"))];
 const VERSION: i16 = 1;
-/// The other one gives to members in the order of a hash table of Kafka's.
+/// The `uniform` assignor cannot be compared, because its result depends on the order of a hash table in Kafka.
 const ASSIGNOR: &str = "range";
 const WALKS: u64 = 24;
 const STEPS: usize = 60;
 const LEAVE: i32 = -1;
 const LEAVE_STATIC: i32 = -2;
 
-/// What a member knows of itself.
+/// A member's view of its own state.
 #[derive(Clone, Debug)]
 struct Member {
     name: &'static str,
     instance: Option<&'static str>,
-    /// A static member that comes back has another id.
+    /// Counts the restarts of a static member, each of which changes its member id.
     lives: usize,
-    /// 0 if it is not in.
+    /// The member epoch, or 0 outside the group.
     epoch: i32,
     topics: &'static [&'static str],
-    /// What it was told last, of [`TOPIC`] and of [`OTHER`].
+    /// The last assignment that the member received, for [`TOPIC`] and for [`OTHER`].
     assigned: [Vec<i32>; 2],
 }
 
-/// What it does next.
+/// The next heartbeat that a member sends.
 #[derive(Clone, Copy, Debug)]
 enum Action {
     Join,
     Subscribe(&'static [&'static str]),
-    /// Says everything, as after a lost answer.
+    /// A heartbeat with all fields set, as after a lost response.
     Full,
     Owns,
     Nothing,
@@ -82,9 +82,9 @@ async fn one(pair: &mut Pair, walk: u64) -> Result<()> {
         let case = format!("walk {walk}, step {step}: {} {action:?}", member.name);
         let before = (member.id(), member.epoch);
         let request = |names: &Names| member.request(&group.id, action, names);
-        let answers = pair.compare(&case, VERSION, request).await?;
-        if let Some(answer) = answers.real {
-            member.learn(action, &answer, &pair.real.names);
+        let responses = pair.compare(&case, VERSION, request).await?;
+        if let Some(response) = responses.real {
+            member.learn(action, &response, &pair.real.names);
         }
         for partition in [0, PARTITIONS - 1] {
             let (id, epoch) = (&before.0, before.1);
@@ -141,25 +141,25 @@ impl Member {
         request.with_instance_id(self.instance.map(text))
     }
 
-    /// Does as the answer says. One that is refused joins again.
-    fn learn(&mut self, action: Action, answer: &ConsumerGroupHeartbeatResponse, names: &Names) {
-        if answer.error_code != 0 {
+    /// Applies a response. After an error the member rejoins, unless it sent an old epoch on purpose.
+    fn learn(&mut self, action: Action, response: &ConsumerGroupHeartbeatResponse, names: &Names) {
+        if response.error_code != 0 {
             if !matches!(action, Action::OldEpoch) {
-                self.is_out();
+                self.reset();
             }
             return;
         }
         match action {
-            Action::Leave => return self.is_out(),
+            Action::Leave => return self.reset(),
             Action::LeaveStatic => {
                 self.lives += 1;
-                return self.is_out();
+                return self.reset();
             }
             Action::Subscribe(topics) => self.topics = topics,
             _ => {}
         }
-        self.epoch = answer.member_epoch;
-        if let Some(assignment) = &answer.assignment {
+        self.epoch = response.member_epoch;
+        if let Some(assignment) = &response.assignment {
             let topics = &assignment.topic_partitions;
             self.assigned = [TOPIC, OTHER].map(|name| {
                 let id = names.topic(name);
@@ -169,10 +169,11 @@ impl Member {
         }
     }
 
-    fn is_out(&mut self) {
+    fn reset(&mut self) {
         self.epoch = 0;
         if self.topics.is_empty() {
-            // Kafka may assign something to one that joins with nothing, as if it subscribed to what all others do
+            // Kafka may assign partitions to a member that joins without topics, as if it shared the others'
+            // subscription, so the walk avoids that.
             self.topics = &[TOPIC];
         }
         self.assigned = [Vec::new(), Vec::new()];

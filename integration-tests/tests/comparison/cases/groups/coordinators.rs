@@ -1,4 +1,4 @@
-//! Which node coordinates a group, and what the others say to its members.
+//! FindCoordinator, and the responses of a node that is not the group's coordinator.
 
 use anyhow::Result;
 use kafka_protocol::messages::{
@@ -19,10 +19,10 @@ const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const TRANSACTIONAL_ID: &str = "t";
 const SHARE: i8 = 2;
-/// Group, topic id and partition.
+/// A share coordinator key: group, topic id and partition.
 const SHARE_KEY: &str = "g:AAAAAAAAQACAAAAAAAAAAQ:0";
 const SEVERAL_KEYS: i16 = 4;
-/// Until then there are only groups.
+/// The first version with a key type. Earlier versions find only group coordinators.
 const KEY_TYPES: i16 = 1;
 const FETCH_ALL: i16 = 2;
 const OTHER_NODE: i32 = 2;
@@ -86,11 +86,11 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
             .await?;
         }
     }
-    not_here(pair, &group).await
+    wrong_coordinator(pair, &group).await
 }
 
-/// Every request about a group, sent to a node that does not coordinate it.
-async fn not_here(pair: &mut Pair, group: &str) -> Result<()> {
+/// Sends every group request to a node that is not the coordinator.
+async fn wrong_coordinator(pair: &mut Pair, group: &str) -> Result<()> {
     let (node, case, at) = (OTHER_NODE, "not the coordinator", (TOPIC, 0, 1));
     for version in versions::<JoinGroupRequest>() {
         pair.compare_at(node, case, version, |_| {

@@ -1,4 +1,4 @@
-//! ListGroups, which lists the groups of the node that is asked.
+//! ListGroups, which returns the groups that the receiving node coordinates.
 
 use anyhow::Result;
 use kafka_protocol::messages::ListGroupsRequest;
@@ -9,7 +9,7 @@ use crate::engine::Pair;
 use crate::requests::{commit, text};
 
 const TOPIC: &str = "lists";
-/// Since when one can ask for states (KIP-518) and types (KIP-848).
+/// The first version with a state filter (KIP-518). `TYPES` is the first with a type filter (KIP-848).
 const STATES: i16 = 4;
 const TYPES: i16 = 5;
 const OTHER_NODE: i32 = 2;
@@ -29,7 +29,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
     let left = Classic::with_offsets(pair, "lists-left", TOPIC, 9).await?;
     left.enter(pair, "c").await?;
     left.leave(pair, "left", &["c"]).await?;
-    // none of these comes to be
+    // This group is never created, so it must not be listed.
     pair.group("lists-none").await?;
     for version in versions::<ListGroupsRequest>() {
         lists(pair, version).await?;

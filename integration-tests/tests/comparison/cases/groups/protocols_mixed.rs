@@ -1,5 +1,5 @@
-//! Members of one protocol that come to a group of the other one. Neither side lets them in together
-//! (`group.consumer.migration.policy` = `disabled`), but a group that is empty can become one of the other protocol.
+//! Members of one group protocol that join a group of the other. Both brokers reject the mix
+//! (`group.consumer.migration.policy=disabled`), but an empty group can change its protocol.
 
 use anyhow::Result;
 use kafka_protocol::messages::{ConsumerGroupHeartbeatRequest, JoinGroupRequest};
@@ -80,8 +80,8 @@ async fn classic_into_consumer(pair: &mut Pair, version: i16) -> Result<()> {
     group
         .beat(pair, "leaves, so that it is empty", ("b", LEAVE), None)
         .await?;
-    let nobody = |_: &Names| join(9, &classic.id, TOPIC, "c".into());
-    pair.compare("a member of nothing, into an empty one", 9, nobody)
+    let unknown = |_: &Names| join(9, &classic.id, TOPIC, "c".into());
+    pair.compare("a member of nothing, into an empty one", 9, unknown)
         .await?;
     let generation = classic.enter(pair, "d").await?;
     classic
@@ -95,7 +95,7 @@ async fn classic_into_consumer(pair: &mut Pair, version: i16) -> Result<()> {
         .map(drop)
 }
 
-/// A group that has committed offsets and never had members.
+/// Joins a group that has committed offsets but has never had members.
 async fn into_offsets(pair: &mut Pair, version: i16) -> Result<()> {
     let group = Consumers::new(pair, "mixed-offsets", TOPIC, version).await?;
     pair.compare("before anyone joins", 8, |_| {

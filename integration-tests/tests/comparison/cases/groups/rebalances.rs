@@ -1,4 +1,4 @@
-//! Two members of a classic group.
+//! Rebalances of a classic group with two members.
 
 use anyhow::Result;
 use kafka_protocol::messages::{JoinGroupRequest, SyncGroupRequest};
@@ -17,14 +17,14 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
         both_sync(pair, &group, second).await?;
         follower_again(pair, &group, second).await?;
         follower_leaves(pair, &group, second).await?;
-        given_up(pair, step).await?;
+        leader_leaves_during_sync(pair, step).await?;
         leader_leaves(pair, step).await?;
         preferences(pair, step).await?;
     }
     Ok(())
 }
 
-/// The second member comes to one that is in; the generation of both.
+/// Adds a second member to a group of one. Returns the new generation.
 async fn second_joins(pair: &mut Pair, group: &Classic) -> Result<i32> {
     let first = group.enter(pair, "a").await?;
     group.sync(pair, "alone", "a", first, &["a"]).await?;
@@ -32,14 +32,14 @@ async fn second_joins(pair: &mut Pair, group: &Classic) -> Result<i32> {
         let new = |names: &Names| group.join_request(names, "");
         pair.join("the second, without its id", group.step, "b", new)
             .await?;
-        // which only asked for an id
+        // The second member has only obtained an id, and has not joined yet.
         group
-            .heartbeat(pair, "nobody has joined", "a", first)
+            .heartbeat(pair, "the second has not joined", "a", first)
             .await?;
-        group.heartbeat(pair, "has an id alone", "b", first).await?;
-        group.sync(pair, "has an id alone", "b", first, &[]).await?;
-        group.commit(pair, "has an id alone", "b", first, 1).await?;
-        group.describe(pair, "one has an id alone").await?;
+        group.heartbeat(pair, "is pending", "b", first).await?;
+        group.sync(pair, "is pending", "b", first, &[]).await?;
+        group.commit(pair, "is pending", "b", first, 1).await?;
+        group.describe(pair, "one is pending").await?;
     }
     let new = group.step < MEMBER_ID_REQUIRED;
     let b = pair
@@ -94,7 +94,7 @@ async fn both_sync(pair: &mut Pair, group: &Classic, generation: i32) -> Result<
     group.commit(pair, "a follower", "b", generation, 4).await
 }
 
-/// A follower that says nothing new has no rebalance begin.
+/// A follower that rejoins with unchanged metadata triggers no rebalance.
 async fn follower_again(pair: &mut Pair, group: &Classic, generation: i32) -> Result<()> {
     group.join(pair, "a follower again", "b").await?;
     group
@@ -116,13 +116,13 @@ async fn follower_leaves(pair: &mut Pair, group: &Classic, generation: i32) -> R
     group.leave(pair, "the last", &["a"]).await
 }
 
-/// What waits is answered when another member leaves, or when a new protocol has a rebalance begin again.
-async fn given_up(pair: &mut Pair, step: i16) -> Result<()> {
-    let group = Classic::new(pair, "rebalances-given-up", TOPIC, step).await?;
+/// A follower's pending SyncGroup request completes when the leader leaves.
+async fn leader_leaves_during_sync(pair: &mut Pair, step: i16) -> Result<()> {
+    let group = Classic::new(pair, "rebalances-sync", TOPIC, step).await?;
     let second = second_joins(pair, &group).await?;
     let version = version_at::<SyncGroupRequest>(step);
     let b = pair
-        .start::<SyncGroupRequest>(1, "waits in vain", version, |names| {
+        .start::<SyncGroupRequest>(1, "waits for a leader that leaves", version, |names| {
             group.sync_request(names, "b", second, &[])
         })
         .await?;
@@ -138,7 +138,7 @@ async fn given_up(pair: &mut Pair, step: i16) -> Result<()> {
     group.describe(pair, "the leader left").await
 }
 
-/// A member leaves while others wait for it to join.
+/// A member leaves while another waits for it to rejoin.
 async fn leader_leaves(pair: &mut Pair, step: i16) -> Result<()> {
     let group = Classic::new(pair, "rebalances-leader", TOPIC, step).await?;
     let first = group.enter(pair, "a").await?;
@@ -158,7 +158,7 @@ async fn leader_leaves(pair: &mut Pair, step: i16) -> Result<()> {
     group.leave(pair, "instead of joining", &["a"]).await?;
     let second = pair.finish_join("b", b).await?;
     group.sync(pair, "alone again", "b", second, &["b"]).await?;
-    // a member that has something new to say
+    // The member rejoins with different protocols.
     let protocol = ["roundrobin"];
     let third = pair
         .join("other protocols", step, "b", |names| {
@@ -179,7 +179,7 @@ async fn leader_leaves(pair: &mut Pair, step: i16) -> Result<()> {
     group.describe(pair, "of another protocol").await
 }
 
-/// Members vote for protocols that both have.
+/// The members vote on the protocols that both support.
 async fn preferences(pair: &mut Pair, step: i16) -> Result<()> {
     for (case, of_a, of_b) in [
         ("they would have either", ["x", "y"], ["y", "x"]),
@@ -201,24 +201,24 @@ async fn preferences(pair: &mut Pair, step: i16) -> Result<()> {
                 .join_request(names, member)
                 .with_protocols(protocols(own, TOPIC))
         };
-        let told = step >= MEMBER_ID_REQUIRED;
+        let needs_id = step >= MEMBER_ID_REQUIRED;
         let first = pair
             .join(case, step, "a", |names| request(names, "", &of_a))
             .await?;
-        let first = match told {
+        let first = match needs_id {
             true => {
                 pair.join(case, step, "a", |names| request(names, "a", &of_a))
                     .await?
             }
             false => first,
         };
-        if told {
+        if needs_id {
             pair.join(case, step, "b", |names| request(names, "", &of_b))
                 .await?;
         }
         let b = pair
             .start::<JoinGroupRequest>(1, case, step, |names| {
-                request(names, if told { "b" } else { "" }, &of_b)
+                request(names, if needs_id { "b" } else { "" }, &of_b)
             })
             .await?;
         pair.wait_for_rebalance(&group.id, "a", first).await?;

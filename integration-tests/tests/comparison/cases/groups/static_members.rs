@@ -34,7 +34,7 @@ fn join_as(group: &Classic, names: &Names, member: &str, instance: &str) -> Join
         .with_group_instance_id(Some(text(instance)))
 }
 
-/// Each request that says whose instance it is, of a member by its name.
+/// Sends Heartbeat, SyncGroup and, where it has the field, OffsetCommit with a member id and an instance id.
 async fn all_apis(
     pair: &mut Pair,
     group: &Classic,
@@ -80,21 +80,21 @@ async fn alone(pair: &mut Pair, group: &Classic) -> Result<i32> {
         pair,
         group,
         "another member's instance",
-        ("nobody", LEADER),
+        ("unknown", LEADER),
         first,
     )
     .await?;
-    all_apis(pair, group, "not its instance", ("a", "nobody"), first).await?;
+    all_apis(pair, group, "not its instance", ("a", "unknown"), first).await?;
     all_apis(pair, group, "old generation", ("a", LEADER), first - 1).await?;
     pair.compare("another member's instance", group.step, |names| {
-        join_as(group, names, "nobody", LEADER)
+        join_as(group, names, "unknown", LEADER)
     })
     .await?;
     group.describe(pair, "static").await?;
     Ok(first)
 }
 
-/// The only member is started again and has no id: it takes its old one's place.
+/// The only member restarts without a member id, and replaces its previous incarnation.
 async fn returns(pair: &mut Pair, group: &Classic, generation: i32) -> Result<()> {
     pair.join("returns", group.step, "a2", |names| {
         join_as(group, names, "", LEADER)
@@ -113,7 +113,7 @@ async fn returns(pair: &mut Pair, group: &Classic, generation: i32) -> Result<()
     Ok(())
 }
 
-/// Another static member comes; the generation.
+/// Adds a second static member. Returns the new generation.
 async fn two(pair: &mut Pair, group: &Classic) -> Result<i32> {
     let b = pair
         .start::<JoinGroupRequest>(1, "the second", group.step, |names| {
@@ -169,7 +169,7 @@ async fn leaves(pair: &mut Pair, group: &Classic) -> Result<()> {
     let id = group.id.as_str();
     pair.compare("fenced and unknown instances", version, |names| {
         let fenced = (names.member("b"), Some(FOLLOWER));
-        let unknown = (names.member("b2"), Some("nobody"));
+        let unknown = (names.member("b2"), Some("unknown"));
         leave(version, id, &[fenced, unknown])
     })
     .await?;
@@ -188,7 +188,7 @@ async fn leaves(pair: &mut Pair, group: &Classic) -> Result<()> {
     group.describe(pair, "static members left").await
 }
 
-/// The place is taken while the old member waits for others.
+/// A static member is replaced while its JoinGroup request is pending.
 async fn replaced_while_joining(pair: &mut Pair, step: i16) -> Result<()> {
     let group = Classic::new(pair, "static-joining", TOPIC, step).await?;
     let first = group.enter(pair, "a").await?;
@@ -215,7 +215,7 @@ async fn replaced_while_joining(pair: &mut Pair, step: i16) -> Result<()> {
     group.describe(pair, "one of each kind").await
 }
 
-/// A static member returns with something new to say.
+/// A static member returns with a different subscription, and then with a different protocol.
 async fn new_subscription(pair: &mut Pair, step: i16) -> Result<()> {
     let group = Classic::new(pair, "static-new", TOPIC, step).await?;
     let first = pair

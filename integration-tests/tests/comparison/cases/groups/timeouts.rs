@@ -1,4 +1,4 @@
-//! Members that say nothing any more.
+//! Members that miss their rebalance timeout or session timeout.
 
 use anyhow::Result;
 use kafka_protocol::messages::{JoinGroupRequest, SyncGroupRequest};
@@ -8,10 +8,10 @@ use crate::engine::{Names, Pair};
 use crate::requests::full_beat;
 
 const TOPIC: &str = "group-timeouts";
-/// One before and one with ids that are told first. Version 0 has no rebalance timeout.
+/// JoinGroup versions without and with a required member id. Version 0 has no rebalance timeout.
 const STEPS: [i16; 3] = [1, MEMBER_ID_REQUIRED, 9];
 const REBALANCE_MS: i32 = 500;
-/// `group.min.session.timeout.ms`.
+/// The default of `group.min.session.timeout.ms`.
 const SESSION_MS: i32 = 6_000;
 
 pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
@@ -21,7 +21,7 @@ pub(crate) async fn run(pair: &mut Pair) -> Result<()> {
         does_not_assign(pair, step).await?;
         follower_waits(pair, step).await?;
     }
-    does_not_give_up(pair).await?;
+    does_not_revoke(pair).await?;
     sessions_end(pair).await
 }
 
@@ -30,7 +30,7 @@ fn join(group: &Classic, names: &Names, member: &str) -> JoinGroupRequest {
     request.with_rebalance_timeout_ms(REBALANCE_MS)
 }
 
-/// A new member joins, if need be with the id that it is told first; the generation.
+/// Joins a new member, with a second request in the versions that require a member id. Returns the generation.
 async fn enter(pair: &mut Pair, group: &Classic, member: &str) -> Result<i32> {
     let new = |names: &Names| join(group, names, "");
     let generation = pair.join("a new member", group.step, member, new).await?;
@@ -41,7 +41,7 @@ async fn enter(pair: &mut Pair, group: &Classic, member: &str) -> Result<i32> {
     pair.join("with its id", group.step, member, again).await
 }
 
-/// A member is not back when the rebalance ends.
+/// A member does not rejoin before the rebalance timeout.
 async fn does_not_join(pair: &mut Pair, step: i16) -> Result<()> {
     let group = Classic::new(pair, "timeouts-join", TOPIC, step).await?;
     let first = enter(pair, &group, "a").await?;
@@ -55,7 +55,7 @@ async fn does_not_join(pair: &mut Pair, step: i16) -> Result<()> {
     group.describe(pair, "one was not back").await
 }
 
-/// The only member does not assign.
+/// The only member never sends SyncGroup.
 async fn does_not_assign(pair: &mut Pair, step: i16) -> Result<()> {
     let group = Classic::with_offsets(pair, "timeouts-sync", TOPIC, step).await?;
     let first = enter(pair, &group, "a").await?;
@@ -68,7 +68,7 @@ async fn does_not_assign(pair: &mut Pair, step: i16) -> Result<()> {
     group.join(pair, "did not assign", "a").await.map(drop)
 }
 
-/// The leader does not assign, and a follower waits for it.
+/// The leader never sends SyncGroup, while a follower waits for its assignment.
 async fn follower_waits(pair: &mut Pair, step: i16) -> Result<()> {
     let group = Classic::new(pair, "timeouts-follower", TOPIC, step).await?;
     let first = enter(pair, &group, "a").await?;
@@ -103,8 +103,8 @@ async fn follower_waits(pair: &mut Pair, step: i16) -> Result<()> {
     group.describe(pair, "the leader is out").await
 }
 
-/// A member of KIP-848 does not say that it gave up what it was asked to.
-async fn does_not_give_up(pair: &mut Pair) -> Result<()> {
+/// A KIP-848 member does not confirm a revocation within its rebalance timeout.
+async fn does_not_revoke(pair: &mut Pair) -> Result<()> {
     for version in [0, 1] {
         let group = Consumers::new(pair, "timeouts-revoke", TOPIC, version).await?;
         let request = |names: &Names| {
@@ -113,11 +113,11 @@ async fn does_not_give_up(pair: &mut Pair) -> Result<()> {
         };
         let a = group.send(pair, "has little time", request).await?;
         let b = group.join(pair, "the second", "b").await?;
-        let asked = group.beat(pair, "is asked", ("a", a), None).await?;
+        let revoking = group.beat(pair, "must revoke", ("a", a), None).await?;
         pair.wait_for_members(&group.id, 1).await?;
-        group.describe(pair, "did not give up in time").await?;
+        group.describe(pair, "did not revoke in time").await?;
         group
-            .beat(pair, "did not give up in time", ("a", asked), None)
+            .beat(pair, "did not revoke in time", ("a", revoking), None)
             .await?;
         group.beat(pair, "gets all", ("b", b), None).await?;
         group.describe(pair, "gets all").await?;

@@ -31,7 +31,7 @@ pub(super) struct Group<'a> {
     pub(super) id: String,
     pub(super) topic: String,
     pub(super) version: i16,
-    /// To Kafka and to the test broker, by member and node.
+    /// The connections to Kafka and to the test broker, by member and node.
     pub(super) connections: BTreeMap<(&'static str, i32), [Connection; 2]>,
     next_epochs: BTreeMap<(&'static str, i32), i32>,
 }
@@ -216,7 +216,7 @@ impl<'a> Group<'a> {
 
 /// Takes the lock timeout, which follows the error message, out of a ShareAcknowledge response.
 fn to_v1(frame: Bytes, version: i16, lock_timeout: &mut i32) -> Bytes {
-    /// After the header, the throttle time and the error code.
+    /// The position of the error message, after the header, the throttle time and the error code.
     const MESSAGE: usize = 5 + 4 + 2;
     if version < 2 {
         return frame;

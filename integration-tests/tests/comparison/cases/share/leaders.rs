@@ -77,12 +77,12 @@ async fn deletion(pair: &mut Pair) -> Result<()> {
         .await
 }
 
-/// Needs a cluster of its own.
+/// Compacts a log and restarts the broker, so it needs its own cluster.
 pub(crate) async fn disruptions(pair: &mut Pair) -> Result<()> {
     compaction(pair).await?;
     let mut group = Group::with_batches(pair, "restart", &[], 1).await?;
     hold_records(&mut group).await?;
-    // first, because Kafka's restart may outlast the locks
+    // The test broker is killed first, because Kafka's restart may outlast the locks.
     group.pair.broker.kill_node(1).await?;
     let kafka = group.pair.kafka;
     spawn_blocking(|| kafka.kill(1).and_then(|()| kafka.start_node(1))).await??;
@@ -110,7 +110,7 @@ async fn compaction(pair: &mut Pair) -> Result<()> {
         let records = keys.chars().map(|key| (key.to_string(), "value"));
         let batch = records.fold(group.pair.batch(&[]), |batch, record| batch.record(record));
         let request = Produce::to(&topic, 0, &batch.build()).request(9, &group.pair.real.names);
-        group.pair.real.ask(1, &request, 9).await?;
+        group.pair.real.call(1, &request, 9).await?;
     }
     spawn_blocking(move || {
         let configs = [

@@ -1,4 +1,5 @@
-//! Answers about groups. Members, topics and partitions come in no order.
+//! Converts the responses of the group APIs into fields. Members, topics and partitions are sorted, because their order
+//! is unspecified.
 
 use kafka_protocol::messages::consumer_group_describe_response::Assignment;
 use kafka_protocol::messages::{
@@ -22,14 +23,14 @@ impl Compared for FindCoordinatorRequest {
 impl Compared for JoinGroupRequest {
     const API: ApiKey = ApiKey::JoinGroup;
 
-    fn fields(answer: &JoinGroupResponse, names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    fn fields(response: &JoinGroupResponse, names: &Names) -> Fields {
+        let mut sorted = response.clone();
         sorted
             .members
-            .sort_by_cached_key(|member| place(&member.member_id, names));
+            .sort_by_cached_key(|member| sort_key(&member.member_id, names));
         let mut fields = Fields::of(&sorted);
-        // ids of new members look the same
-        let leads = answer.leader == answer.member_id;
+        // The ids of new members are normalized to the same text, so leadership needs a separate field.
+        let leads = response.leader == response.member_id;
         fields.push("(leads)", leads.to_string());
         fields
     }
@@ -50,9 +51,9 @@ impl Compared for LeaveGroupRequest {
 impl Compared for OffsetCommitRequest {
     const API: ApiKey = ApiKey::OffsetCommit;
 
-    /// Topics come in no order either, and Kafka joins those that were named twice.
-    fn fields(answer: &OffsetCommitResponse, _names: &Names) -> Fields {
-        let mut without = answer.clone();
+    /// Flattens and sorts the partitions, because Kafka merges the entries of a topic that was named twice.
+    fn fields(response: &OffsetCommitResponse, _names: &Names) -> Fields {
+        let mut without = response.clone();
         let mut partitions = Vec::new();
         for topic in without.topics.drain(..) {
             let named = topic.partitions.iter();
@@ -73,8 +74,8 @@ impl Compared for OffsetCommitRequest {
 impl Compared for OffsetFetchRequest {
     const API: ApiKey = ApiKey::OffsetFetch;
 
-    fn fields(answer: &OffsetFetchResponse, _names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    fn fields(response: &OffsetFetchResponse, _names: &Names) -> Fields {
+        let mut sorted = response.clone();
         sorted.topics.sort_by_key(|topic| topic.name.to_string());
         for topic in &mut sorted.topics {
             topic
@@ -99,9 +100,9 @@ impl Compared for OffsetFetchRequest {
 impl Compared for ListGroupsRequest {
     const API: ApiKey = ApiKey::ListGroups;
 
-    /// The groups of the subject, by their ids.
-    fn fields(answer: &ListGroupsResponse, names: &Names) -> Fields {
-        let mut without = answer.clone();
+    /// Indexes the groups by id, and omits those of other subjects.
+    fn fields(response: &ListGroupsResponse, names: &Names) -> Fields {
+        let mut without = response.clone();
         let mut listed = Fields::default();
         for group in without.groups.drain(..) {
             if names.has_group(group.group_id.as_str()) {
@@ -118,15 +119,15 @@ impl Compared for ListGroupsRequest {
 impl Compared for DescribeGroupsRequest {
     const API: ApiKey = ApiKey::DescribeGroups;
 
-    fn fields(answer: &DescribeGroupsResponse, names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    fn fields(response: &DescribeGroupsResponse, names: &Names) -> Fields {
+        let mut sorted = response.clone();
         sorted
             .groups
             .sort_by_key(|group| group.group_id.to_string());
         for group in &mut sorted.groups {
             group
                 .members
-                .sort_by_cached_key(|member| place(&member.member_id, names));
+                .sort_by_cached_key(|member| sort_key(&member.member_id, names));
         }
         Fields::of(&sorted)
     }
@@ -135,8 +136,8 @@ impl Compared for DescribeGroupsRequest {
 impl Compared for ConsumerGroupHeartbeatRequest {
     const API: ApiKey = ApiKey::ConsumerGroupHeartbeat;
 
-    fn fields(answer: &ConsumerGroupHeartbeatResponse, names: &Names) -> Fields {
-        let mut sorted = answer.clone();
+    fn fields(response: &ConsumerGroupHeartbeatResponse, names: &Names) -> Fields {
+        let mut sorted = response.clone();
         if let Some(assignment) = &mut sorted.assignment {
             let topics = &mut assignment.topic_partitions;
             topics.sort_by_cached_key(|topic| names.normal("topic_id", topic.topic_id.to_string()));
@@ -151,7 +152,7 @@ impl Compared for ConsumerGroupHeartbeatRequest {
 impl Compared for ConsumerGroupDescribeRequest {
     const API: ApiKey = ApiKey::ConsumerGroupDescribe;
 
-    fn fields(answer: &ConsumerGroupDescribeResponse, names: &Names) -> Fields {
+    fn fields(response: &ConsumerGroupDescribeResponse, names: &Names) -> Fields {
         let sort = |assignment: &mut Assignment| {
             let topics = &mut assignment.topic_partitions;
             topics.sort_by_key(|topic| topic.topic_name.to_string());
@@ -159,14 +160,14 @@ impl Compared for ConsumerGroupDescribeRequest {
                 topic.partitions.sort_unstable();
             }
         };
-        let mut sorted = answer.clone();
+        let mut sorted = response.clone();
         sorted
             .groups
             .sort_by_key(|group| group.group_id.to_string());
         for group in &mut sorted.groups {
             group
                 .members
-                .sort_by_cached_key(|member| place(&member.member_id, names));
+                .sort_by_cached_key(|member| sort_key(&member.member_id, names));
             for member in &mut group.members {
                 member
                     .subscribed_topic_names
@@ -179,7 +180,7 @@ impl Compared for ConsumerGroupDescribeRequest {
     }
 }
 
-/// A member's place in the order in which members are compared.
-fn place(member: &StrBytes, names: &Names) -> String {
+/// Returns a sort key for a member that is the same on both brokers.
+fn sort_key(member: &StrBytes, names: &Names) -> String {
     names.normal("member_id", member.to_string())
 }
