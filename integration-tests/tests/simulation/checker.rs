@@ -13,6 +13,6 @@ use self::journal::Journal;
 pub(crate) trait Checker {
     fn journal(&mut self) -> &mut Journal;
 
-    /// A member has ended. If it closed `in_order`, its listener must have released all its partitions.
-    fn ended(&mut self, member: &str, in_order: bool);
+    /// A member has ended. If it closed `is_graceful`, its listener must have released all its partitions.
+    fn ended(&mut self, member: &str, is_graceful: bool);
 }

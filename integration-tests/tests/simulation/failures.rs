@@ -1,5 +1,5 @@
-//! One consumer of assigned partitions, while connections break, nodes come and go, leaders move and answers are errors: every
-//! record comes once, in order, and all of them soon after the last fault.
+//! One consumer with manual assignment reads while connections break, nodes fail, leaders move and responses carry
+//! errors. It must deliver every record once and in order, and catch up soon after the last fault.
 
 mod consumer;
 mod faults;
@@ -20,13 +20,13 @@ const TOPIC: &str = "t";
 /// The host of the consumer.
 const CONSUMER: &str = "consumer";
 
-/// How long things go wrong, and records are produced.
+/// How long faults are injected and records are produced.
 const TROUBLE: Duration = Duration::from_secs(20);
 
 /// Within this time after the last fault everything must have been read.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// What consumer and director share.
+/// The checker that the consumer and the director share.
 type Checker = Rc<RefCell<OrderChecker>>;
 
 fn simulate(seed: u64) -> Outcome {
@@ -46,6 +46,6 @@ fn simulate(seed: u64) -> Outcome {
 }
 
 #[test]
-fn failures_lose_nothing_double_nothing_and_end() {
+fn failures_lose_and_duplicate_nothing_and_the_consumer_catches_up() {
     seeds::each("failures", 200, simulate);
 }

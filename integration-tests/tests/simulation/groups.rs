@@ -1,5 +1,5 @@
-//! Members of one group that come and go, crash and are cut off, while records are produced: no record is lost, and none comes
-//! twice that was committed. See [`GroupChecker`] for poll loops, and [`processor`] for processors.
+//! The members of one group join, leave, crash and are cut off while records are produced. No record may be lost, and
+//! no committed record may be redelivered. See [`GroupChecker`] for poll loops, and [`processor`] for processors.
 
 mod churn;
 mod member;
@@ -25,36 +25,36 @@ const TOPIC: &str = "t";
 /// The most members at a time.
 const MEMBERS: usize = 6;
 
-/// A member that was not heard of for so long is out: the shortest that brokers allow by default.
+/// The session timeout, which is the shortest that brokers allow by default.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long members come and go, and records are produced.
+/// How long members join and leave, and records are produced.
 const CHURN: Duration = Duration::from_secs(20);
 
 /// Within this time after the last fault everything must have been read.
 const LIMIT: Duration = Duration::from_secs(90);
 
-/// How a group divides its partitions.
+/// The group protocol and assignor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {
     Range,
     CooperativeSticky,
-    /// KIP-848.
+    /// The consumer protocol of KIP-848.
     Consumer,
 }
 
-/// What is simulated; the seed says it.
+/// The parameters of a run, which its seed determines.
 #[derive(Clone, Copy, Debug)]
 struct Setup {
     seed: u64,
     protocol: Protocol,
-    /// Members close, and commit what they give back; nobody crashes and nobody is cut off.
-    in_order: bool,
+    /// Whether all changes are graceful: members close and commit on revocation, and none crashes or is cut off.
+    is_graceful: bool,
     tick: Duration,
 }
 
 impl Setup {
-    fn of(seed: u64, in_order: bool, tick: Duration) -> Self {
+    fn of(seed: u64, is_graceful: bool, tick: Duration) -> Self {
         let protocols = [
             Protocol::Range,
             Protocol::CooperativeSticky,
@@ -64,13 +64,13 @@ impl Setup {
         Self {
             seed,
             protocol,
-            in_order,
+            is_graceful,
             tick,
         }
     }
 }
 
-/// What members and director share.
+/// The state that the members and the director share.
 struct Group<C = GroupChecker> {
     setup: Setup,
     cuts: Cuts,
@@ -138,11 +138,11 @@ fn simulate<C: Checker + 'static>(
 }
 
 #[test]
-fn b144_groups_lose_nothing_whoever_comes_goes_crashes_or_is_cut_off() {
+fn b144_groups_lose_nothing_when_members_join_leave_crash_or_are_cut_off() {
     seeds::each("b144_groups", 120, |seed| {
-        // Every third seed of each protocol is in order.
+        // Every third seed of each protocol is graceful.
         let setup = Setup::of(seed, seed % 9 >= 6, TICK);
-        let checker = GroupChecker::new(PARTITIONS as usize, setup.in_order);
+        let checker = GroupChecker::new(PARTITIONS as usize, setup.is_graceful);
         simulate(setup, checker, member::run, churn::direct)
     });
 }

@@ -1,5 +1,5 @@
-//! The real actors on a simulated network: consumers, brokers and what goes wrong between them, on one thread, with simulated
-//! time, all of it from one seed. See the README of this crate.
+//! Runs the real actors and the test broker on a simulated network with faults. A run uses one thread and simulated
+//! time, and one seed determines it. See the README of this crate.
 
 mod checker;
 mod failures;

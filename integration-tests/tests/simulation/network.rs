@@ -1,8 +1,8 @@
-//! Streams of the simulated network, on both sides.
+//! Connects consumers and the test broker to the simulated network.
 //!
-//! Each node of the broker is a host of the network, so that each can be cut off, slow or down by itself. The broker lives in one
-//! more host: its nodes share state and must share a clock, and each host has its own. A node's host therefore only carries bytes
-//! between its connections and the broker.
+//! Each broker node is a separate host, so that it can be cut off, slow or down by itself. The broker itself runs on
+//! one further host, because its nodes share state and need one clock, whereas each host has its own. A node's host
+//! therefore only relays bytes between its connections and the broker.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,10 +16,10 @@ use tokio::io::{DuplexStream, copy_bidirectional};
 use tokio::sync::{mpsc, watch};
 use turmoil::net::{TcpListener, TcpStream};
 
-/// As the test broker says by default: `node-1:9092` and so on.
+/// The port that the test broker advertises by default, as in `node-1:9092`.
 pub(crate) const PORT: u16 = 9092;
 
-/// Bytes that a node takes from its connection before the broker has read them, and the other way round.
+/// The buffer size in each direction between a node's host and the broker.
 const PIPE: usize = 64 * 1024;
 
 /// The host of a node.
@@ -27,15 +27,16 @@ pub(crate) fn host_of(node: i32) -> String {
     format!("node-{node}")
 }
 
-/// Which hosts cannot reach each other at the moment.
+/// The pairs of hosts that currently cannot reach each other.
 ///
-/// The network drops what is sent between them. It answers an attempt to connect with a refusal, though, where a real one says
-/// nothing at all; so those who connect ask here first.
+/// The simulated network drops their traffic, but refuses a connection attempt, whereas a real network would stay
+/// silent. [`Dial`] therefore checks this set first.
 #[derive(Clone, Default)]
 pub(crate) struct Cuts(Arc<Mutex<BTreeSet<(String, String)>>>);
 
 impl Cuts {
-    /// Drops everything between two hosts. Connections that have lost something stay silent for ever: nothing is sent again.
+    /// Drops all traffic between a client and a node. Nothing is retransmitted, so a connection that has lost data
+    /// stays silent permanently.
     pub(crate) fn cut(&self, client: &str, node: i32) {
         turmoil::partition(client, host_of(node));
         self.change(|cuts| cuts.insert((client.to_owned(), host_of(node))));
@@ -51,7 +52,7 @@ impl Cuts {
     }
 }
 
-/// How a host connects.
+/// The connector of a client host. An attempt to reach a node that is cut off never completes.
 pub(crate) struct Dial {
     pub(crate) client: String,
     pub(crate) cuts: Cuts,
@@ -69,50 +70,50 @@ impl Connect for Dial {
     }
 }
 
-/// Where a node's host hands over its connections; closed while the node is down.
-type Door = Option<mpsc::UnboundedSender<DuplexStream>>;
+/// The channel on which a node's host passes its connections to the broker, or `None` while the node is down.
+type Endpoint = Option<mpsc::UnboundedSender<DuplexStream>>;
 
-/// The doors of all nodes.
+/// The endpoints of all nodes.
 #[derive(Clone, Default)]
-pub(crate) struct Doors(Rc<RefCell<BTreeMap<i32, watch::Sender<Door>>>>);
+pub(crate) struct Endpoints(Rc<RefCell<BTreeMap<i32, watch::Sender<Endpoint>>>>);
 
-impl Doors {
-    /// Has the broker take connections of a node. To be called in the broker's host, with the node up.
+impl Endpoints {
+    /// Makes the broker accept a node's connections. Call it on the broker's host, while the node is up.
     pub(crate) fn open(&self, broker: &TestBroker, node: i32) -> Result<(), test_broker::Error> {
-        let (door, visitors) = mpsc::unbounded_channel();
-        broker.serve(node, Visitors(visitors))?;
-        self.door(node).send_replace(Some(door));
+        let (endpoint, incoming) = mpsc::unbounded_channel();
+        broker.serve(node, Incoming(incoming))?;
+        self.endpoint(node).send_replace(Some(endpoint));
         Ok(())
     }
 
-    /// Lets nobody in any more: connecting is refused.
+    /// Stops listening, so that new connections are refused.
     pub(crate) fn close(&self, node: i32) {
-        self.door(node).send_replace(None);
+        self.endpoint(node).send_replace(None);
     }
 
-    fn door(&self, node: i32) -> watch::Sender<Door> {
+    fn endpoint(&self, node: i32) -> watch::Sender<Endpoint> {
         self.0.borrow_mut().entry(node).or_default().clone()
     }
 
-    /// What a node's host runs.
+    /// Runs on a node's host, and relays its connections to the broker.
     pub(crate) async fn serve(self, node: i32) -> turmoil::Result {
-        let mut door = self.door(node).subscribe();
+        let mut endpoint = self.endpoint(node).subscribe();
         loop {
-            let way_in = door.wait_for(Option::is_some).await?.clone();
+            let sender = endpoint.wait_for(Option::is_some).await?.clone();
             let listener = TcpListener::bind(("0.0.0.0", PORT)).await?;
             loop {
                 tokio::select! {
                     biased;
-                    closed = door.wait_for(Option::is_none) => {
+                    closed = endpoint.wait_for(Option::is_none) => {
                         closed?;
                         break;
                     }
                     accepted = listener.accept() => {
                         let (outside, _) = accepted?;
-                        let (inside, visitor) = tokio::io::duplex(PIPE);
-                        if way_in.as_ref().is_some_and(|way_in| way_in.send(visitor).is_ok()) {
-                            // not `spawn`: in a crash those end in an order that is not the same again
-                            tokio::task::spawn_local(carry(outside, inside));
+                        let (inside, connection) = tokio::io::duplex(PIPE);
+                        if sender.as_ref().is_some_and(|sender| sender.send(connection).is_ok()) {
+                            // Tasks from `spawn` would end in a nondeterministic order when the host crashes.
+                            tokio::task::spawn_local(relay(outside, inside));
                         }
                     }
                 }
@@ -121,23 +122,23 @@ impl Doors {
     }
 }
 
-/// Until both sides have said all, or one of them is gone.
-async fn carry(mut outside: TcpStream, mut inside: DuplexStream) {
-    let carried = copy_bidirectional(&mut outside, &mut inside).await;
-    if let Err(error) = carried {
+/// Copies bytes in both directions until both sides have finished or one fails.
+async fn relay(mut outside: TcpStream, mut inside: DuplexStream) {
+    let relayed = copy_bidirectional(&mut outside, &mut inside).await;
+    if let Err(error) = relayed {
         tracing::debug!(%error, "a connection broke");
     }
 }
 
-struct Visitors(mpsc::UnboundedReceiver<DuplexStream>);
+struct Incoming(mpsc::UnboundedReceiver<DuplexStream>);
 
-impl Listener for Visitors {
+impl Listener for Incoming {
     type Stream = DuplexStream;
 
     async fn accept(&mut self) -> io::Result<DuplexStream> {
         match self.0.recv().await {
-            Some(visitor) => Ok(visitor),
-            // the door was closed or replaced
+            Some(connection) => Ok(connection),
+            // The endpoint was closed or replaced, so no further connection arrives.
             None => std::future::pending().await,
         }
     }

@@ -1,4 +1,4 @@
-//! Which seeds are run, on how many threads, and what is said about those that fail.
+//! Runs a simulation for many seeds in parallel, and reports the seeds that fail.
 
 use std::any::Any;
 use std::cell::Cell;
@@ -6,19 +6,19 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, Once};
 
-/// Every so many seeds one is run a second time, to see that it does the same.
+/// One in this many seeds runs twice, to check that the simulation is deterministic.
 const REPEATED: u64 = 25;
 
-/// What a seed led to.
+/// The result of one seed.
 pub(crate) struct Outcome {
-    /// Everything that happened, in order.
+    /// All events, in order.
     pub(crate) trace: Vec<String>,
-    /// What should not have happened.
+    /// The rules that the run broke.
     pub(crate) violations: Vec<String>,
 }
 
-/// Runs a simulation with many seeds: `SEED=n` with that one, twice and with its trace, `SEEDS=n` with the first n, else with the
-/// first `usual`.
+/// Runs a simulation for the first `usual` seeds. `SEEDS=n` changes that number. `SEED=n` runs only that seed, twice,
+/// and prints its trace.
 pub(crate) fn each(name: &str, usual: u64, simulate: fn(u64) -> Outcome) {
     if let Some(seed) = number("SEED") {
         log_to_stderr();
@@ -78,13 +78,13 @@ fn number(variable: &str) -> Option<u64> {
     )
 }
 
-/// With `RUST_LOG`, what the actors log.
+/// Prints the actors' log, filtered by `RUST_LOG`.
 fn log_to_stderr() {
     let filter = tracing_subscriber::EnvFilter::from_default_env();
     let log = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .without_time();
-    // a second test of the same program finds it set
+    // This fails harmlessly if another test in the process has set the subscriber.
     let _ = log.with_writer(std::io::stderr).try_init();
 }
 
@@ -92,14 +92,14 @@ thread_local! {
     static PANICS: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Tasks of actors and broker swallow panics, so they are counted where they begin.
+/// Counts panics in the panic hook, because the tasks of the actors and the broker swallow them.
 fn count_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
-        let told = std::panic::take_hook();
+        let previous_hook = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             PANICS.set(PANICS.get() + 1);
-            told(panic);
+            previous_hook(panic);
         }));
     });
 }
@@ -107,7 +107,7 @@ fn count_panics() {
 fn run(seed: u64, simulate: fn(u64) -> Outcome) -> Outcome {
     count_panics();
     PANICS.set(0);
-    // what the crates draw: jitter, ids
+    // The crates under test draw their jitter and ids from this generator.
     fastrand::seed(seed);
     let ended = catch_unwind(AssertUnwindSafe(|| simulate(seed)));
     let mut outcome = ended.unwrap_or_else(|panic| Outcome {

@@ -1,4 +1,4 @@
-//! A broker of some nodes and hosts for consumers on a simulated network, and the loop in which simulated time passes.
+//! The simulated hosts of the broker nodes and consumers, and the loop that advances simulated time.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -7,41 +7,41 @@ use std::time::{Duration, SystemTime};
 
 use turmoil::Sim;
 
-use crate::network::{Cuts, Doors, host_of};
+use crate::network::{Cuts, Endpoints, host_of};
 
 /// The usual tick. Messages on the network arrive at multiples of it; within a host time is finer.
 pub(crate) const TICK: Duration = Duration::from_millis(5);
 
-/// What only the loop can do, asked for by what runs within.
+/// A command from within the simulation that only the outer loop can execute.
 #[derive(Debug)]
-enum Order {
-    /// Everything in a host ends at once. Its connections break.
+enum Command {
+    /// Stops all tasks of a host at once, which breaks its connections.
     Crash(String),
-    /// A host starts anew.
+    /// Restarts a host.
     Start(String),
 }
 
-/// What everything in the simulation shares.
+/// The network controls that all parts of the simulation share.
 #[derive(Clone, Default)]
 pub(crate) struct Net {
-    pub(crate) doors: Doors,
+    pub(crate) endpoints: Endpoints,
     pub(crate) cuts: Cuts,
-    orders: Rc<RefCell<VecDeque<Order>>>,
+    commands: Rc<RefCell<VecDeque<Command>>>,
 }
 
 impl Net {
-    /// At the end of this tick everything in a host ends.
+    /// Crashes a host at the end of this tick.
     pub(crate) fn crash(&self, host: &str) {
-        self.order(Order::Crash(host.to_owned()));
+        self.command(Command::Crash(host.to_owned()));
     }
 
-    /// At the end of this tick a host starts.
+    /// Starts a host at the end of this tick.
     pub(crate) fn start(&self, host: &str) {
-        self.order(Order::Start(host.to_owned()));
+        self.command(Command::Start(host.to_owned()));
     }
 
-    fn order(&self, order: Order) {
-        self.orders.borrow_mut().push_back(order);
+    fn command(&self, command: Command) {
+        self.commands.borrow_mut().push_back(command);
     }
 }
 
@@ -52,14 +52,14 @@ pub(crate) struct World {
 }
 
 impl World {
-    /// The hosts of so many nodes, all down.
+    /// Creates the hosts of `nodes` broker nodes, none of which is listening yet.
     pub(crate) fn new(seed: u64, nodes: i32, tick: Duration) -> Self {
         let mut builder = turmoil::Builder::new();
         let sim = builder
             .rng_seed(seed)
             .epoch(SystemTime::UNIX_EPOCH)
             .tick_duration(tick)
-            // whoever directs ends earlier
+            // The director always ends the run long before this limit.
             .simulation_duration(Duration::from_secs(86_400))
             .min_message_latency(Duration::ZERO)
             .max_message_latency(Duration::from_millis(20))
@@ -70,10 +70,10 @@ impl World {
             net: Net::default(),
         };
         for node in 1..=nodes {
-            let doors = world.net.doors.clone();
+            let endpoints = world.net.endpoints.clone();
             world
                 .sim
-                .host(host_of(node), move || doors.clone().serve(node));
+                .host(host_of(node), move || endpoints.clone().serve(node));
         }
         world
     }
@@ -82,7 +82,7 @@ impl World {
         self.net.clone()
     }
 
-    /// A host that runs `software` now and whenever it is started.
+    /// Adds a host that runs `software` now and after each restart.
     pub(crate) fn host<F>(&mut self, name: &str, software: impl Fn() -> F + 'static)
     where
         F: Future<Output = turmoil::Result> + 'static,
@@ -90,7 +90,7 @@ impl World {
         self.sim.host(name, software);
     }
 
-    /// Runs until `director`, in whose host the broker lives, has ended.
+    /// Runs the simulation until `director` ends. The broker runs on the director's host.
     pub(crate) fn run(
         mut self,
         director: impl Future<Output = turmoil::Result> + 'static,
@@ -98,11 +98,11 @@ impl World {
         self.sim.client("director", director);
         loop {
             let ended = self.sim.step().map_err(|error| error.to_string())?;
-            let orders = std::mem::take(&mut *self.net.orders.borrow_mut());
-            for order in orders {
-                match order {
-                    Order::Crash(host) => self.sim.crash(host),
-                    Order::Start(host) => self.sim.bounce(host),
+            let commands = std::mem::take(&mut *self.net.commands.borrow_mut());
+            for command in commands {
+                match command {
+                    Command::Crash(host) => self.sim.crash(host),
+                    Command::Start(host) => self.sim.bounce(host),
                 }
             }
             if ended {

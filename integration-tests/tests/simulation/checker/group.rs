@@ -7,37 +7,39 @@ use super::Checker;
 use super::journal::{Journal, now};
 use super::owners::Owners;
 
-/// How much later than it happened a commit may have been noticed.
+/// The longest delay between a commit and its observation by the checker.
 const NOTICED_WITHIN: Duration = Duration::from_millis(30);
 
-/// For the members of one group, which read one topic:
+/// Checks the members of one group, which read one topic.
 ///
-/// - every record is processed at least once: who crashes before has not, whatever it was given;
-/// - what a member gives of a partition while it has it begins where the group had committed at that time, and goes on without a
-///   gap: so a record comes twice only if nobody had committed it;
-/// - a member gives nothing of a partition that it does not have;
-/// - what is committed never goes back, and never passes an unprocessed record;
-/// - where members only come and leave in order, every record is processed once, and nobody is assigned what another one has.
+/// - Every record is processed at least once. A record that was delivered to a member just before its crash does not
+///   count.
+/// - A partition's new owner starts at the committed offset and continues without a gap, so only uncommitted records
+///   are redelivered.
+/// - A member delivers no record of a partition that it does not own.
+/// - A committed offset never goes back, and never passes an unprocessed record.
+/// - If all joins and leaves are graceful, every record is processed exactly once, and no partition has two owners.
 pub(crate) struct GroupChecker {
     pub(crate) journal: Journal,
     exactly_once: bool,
     /// By partition: how often each offset was processed.
     processed: Vec<Vec<u32>>,
-    /// Different records processed.
+    /// The number of distinct records processed.
     different: usize,
     produced: usize,
-    /// By partition: what was committed, and since when.
+    /// By partition: each committed offset, with the time at which it was observed.
     committed: Vec<Vec<(Duration, i64)>>,
-    /// When each member last asked for records. What it is told of then may have happened since.
-    asked: BTreeMap<String, Duration>,
+    /// The time at which each member's last poll ended. An event that its listener reports next happened after that
+    /// time.
+    last_poll: BTreeMap<String, Duration>,
     owners: Owners<Run>,
-    /// Runs that have begun.
+    /// The first delivery of each ownership.
     starts: Vec<Start>,
 }
 
-/// What a member gives of a partition while it has it.
+/// One member's uninterrupted ownership of a partition.
 struct Run {
-    /// Not before.
+    /// The earliest time at which the partition can have been assigned.
     assigned: Duration,
     next: Option<i64>,
 }
@@ -59,7 +61,7 @@ impl GroupChecker {
             different: 0,
             produced: 0,
             committed: vec![vec![(Duration::ZERO, 0)]; partitions],
-            asked: BTreeMap::new(),
+            last_poll: BTreeMap::new(),
             owners: Owners::new(exactly_once),
             starts: Vec::new(),
         }
@@ -72,7 +74,7 @@ impl GroupChecker {
     }
 
     pub(crate) fn assigned(&mut self, member: &str, partitions: &[TopicPartition]) {
-        let assigned = self.asked.get(member).copied().unwrap_or_default();
+        let assigned = self.last_poll.get(member).copied().unwrap_or_default();
         let run = || Run {
             assigned,
             next: None,
@@ -81,25 +83,26 @@ impl GroupChecker {
             .assigned(&mut self.journal, member, partitions, run);
     }
 
-    /// A listener was told that these go, in whatever way.
-    pub(crate) fn gone(&mut self, member: &str, how: &str, partitions: &[TopicPartition]) {
-        self.owners.gone(&mut self.journal, member, how, partitions);
+    /// Records that a listener reported these partitions as revoked or lost.
+    pub(crate) fn released(&mut self, member: &str, how: &str, partitions: &[TopicPartition]) {
+        self.owners
+            .released(&mut self.journal, member, how, partitions);
     }
 
     /// A poll has ended.
     pub(crate) fn polled(&mut self, member: &str) {
-        self.asked.insert(member.to_owned(), now());
+        self.last_poll.insert(member.to_owned(), now());
     }
 
-    pub(crate) fn given(&mut self, member: &str, records: &Records) {
-        let mut came: BTreeMap<i32, (i64, i64)> = BTreeMap::new();
+    pub(crate) fn delivered(&mut self, member: &str, records: &Records) {
+        let mut ranges: BTreeMap<i32, (i64, i64)> = BTreeMap::new();
         for record in records {
             let (partition, offset) = (record.partition(), record.offset());
-            let (_, last) = came.entry(partition).or_insert((offset, offset));
+            let (_, last) = ranges.entry(partition).or_insert((offset, offset));
             *last = offset;
             let Some(run) = self.owners.get_mut(member, record.topic_partition()) else {
                 self.journal.violation(format_args!(
-                    "{member} gives offset {offset} of {partition}, which it does not have"
+                    "{member} delivers offset {offset} of {partition}, which it does not own"
                 ));
                 continue;
             };
@@ -112,17 +115,18 @@ impl GroupChecker {
                     began: now(),
                 }),
                 Some(next) if next != offset => self.journal.violation(format_args!(
-                    "{member} gives offset {offset} of {partition}, {next} is the next"
+                    "{member} delivers offset {offset} of {partition}, expected {next}"
                 )),
                 Some(_) => {}
             }
         }
-        if !came.is_empty() {
-            self.journal.note(format_args!("{member} gives {came:?}"));
+        if !ranges.is_empty() {
+            self.journal
+                .note(format_args!("{member} delivers {ranges:?}"));
         }
     }
 
-    /// A member has done its work with what it was given.
+    /// Records that a member has finished processing these records.
     pub(crate) fn processed(&mut self, records: &Records) {
         for record in records {
             self.processed_one(record.partition(), record.offset());
@@ -142,7 +146,7 @@ impl GroupChecker {
         }
     }
 
-    /// The group has committed this; told again and again.
+    /// Checks the group's committed offset. The caller repeats the call even while the offset is unchanged.
     pub(crate) fn committed(&mut self, partition: i32, offset: i64) {
         let Some(history) = self.committed.get_mut(index(partition)) else {
             return;
@@ -168,12 +172,12 @@ impl GroupChecker {
         }
     }
 
-    /// Whether all that was produced was processed.
+    /// Whether every produced record was processed.
     pub(crate) fn is_complete(&self) -> bool {
         self.different == self.produced
     }
 
-    /// What is still to come, for a message.
+    /// Describes the unprocessed records, for a failure message.
     pub(crate) fn missing(&self) -> String {
         let missing = self
             .processed
@@ -187,7 +191,7 @@ impl GroupChecker {
         missing.collect::<Vec<_>>().join(", ")
     }
 
-    /// What can be judged only at the end.
+    /// Runs the checks that need the whole history: duplicates, and the starting offset of each ownership.
     pub(crate) fn conclude(&mut self) {
         for (partition, processed) in self.processed.iter().enumerate() {
             let again = processed.iter().position(|times| *times > 1);
@@ -225,8 +229,8 @@ impl Checker for GroupChecker {
         &mut self.journal
     }
 
-    fn ended(&mut self, member: &str, in_order: bool) {
-        self.owners.ended(&mut self.journal, member, in_order);
+    fn ended(&mut self, member: &str, is_graceful: bool) {
+        self.owners.ended(&mut self.journal, member, is_graceful);
     }
 }
 

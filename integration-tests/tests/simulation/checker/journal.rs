@@ -5,7 +5,7 @@ use test_broker::TestBroker;
 
 use crate::seeds::Outcome;
 
-/// What happened and what should not have.
+/// The events of a run, and the violations among them.
 #[derive(Default)]
 pub(crate) struct Journal {
     lines: Vec<String>,
@@ -13,19 +13,19 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Something that happened, now.
+    /// Records an event at the current simulated time.
     pub(crate) fn note(&mut self, line: impl Display) {
         self.lines
             .push(format!("{:>7} ms  {line}", now().as_millis()));
     }
 
-    /// Something that should not have.
+    /// Records a violation, which fails the run.
     pub(crate) fn violation(&mut self, line: impl Display) {
         self.note(format_args!("VIOLATION {line}"));
         self.violations.push(line.to_string());
     }
 
-    /// What the broker was asked, behind all that was noted.
+    /// Appends the broker's request log after the events.
     pub(crate) fn requests(&mut self, broker: &TestBroker) {
         let requests = broker.requests();
         self.lines

@@ -2,10 +2,10 @@ use consumer_app::Records;
 
 use super::journal::Journal;
 
-/// For one consumer of assigned partitions: every offset of a partition, in order, once.
+/// Checks that a consumer with manual assignment delivers every offset once and in order.
 pub(crate) struct OrderChecker {
     pub(crate) journal: Journal,
-    /// By partition: the next offset to be given.
+    /// By partition: the next expected offset.
     next: Vec<i64>,
     /// By partition: how many records were produced.
     produced: Vec<i64>,
@@ -26,7 +26,7 @@ impl OrderChecker {
         }
     }
 
-    pub(crate) fn given(&mut self, records: &Records) {
+    pub(crate) fn delivered(&mut self, records: &Records) {
         if records.is_empty() {
             return;
         }
@@ -46,7 +46,7 @@ impl OrderChecker {
                     "too early"
                 };
                 self.journal.violation(format_args!(
-                    "partition {partition}: offset {offset} came {what}, {expected} is the next"
+                    "partition {partition}: offset {offset} was delivered {what}, expected {expected}"
                 ));
             }
         }
@@ -57,12 +57,12 @@ impl OrderChecker {
         ));
     }
 
-    /// Whether all that was produced was given.
+    /// Whether every produced record was delivered.
     pub(crate) fn is_complete(&self) -> bool {
         self.next == self.produced
     }
 
-    /// What is still to come, for a message.
+    /// Describes the undelivered records, for a failure message.
     pub(crate) fn missing(&self) -> String {
         format!("next are {:?} of {:?}", self.next, self.produced)
     }

@@ -50,7 +50,7 @@ impl<T> Owners<T> {
     }
 
     /// The partitions were revoked or lost, as `how` says.
-    pub(super) fn gone(
+    pub(super) fn released(
         &mut self,
         journal: &mut Journal,
         member: &str,
@@ -71,11 +71,11 @@ impl<T> Owners<T> {
         }
     }
 
-    pub(super) fn ended(&mut self, journal: &mut Journal, member: &str, in_order: bool) {
-        let how = if in_order { "has closed" } else { "is gone" };
+    pub(super) fn ended(&mut self, journal: &mut Journal, member: &str, is_graceful: bool) {
+        let how = if is_graceful { "has closed" } else { "is gone" };
         journal.note(format_args!("{member} {how}"));
         for (partition, owners) in &mut self.owners {
-            if owners.remove(member).is_some() && in_order {
+            if owners.remove(member).is_some() && is_graceful {
                 journal.violation(format_args!(
                     "{member} has closed without a revocation of {partition}"
                 ));

@@ -117,8 +117,9 @@ impl ProcessorChecker {
         }
     }
 
-    pub(crate) fn gone(&mut self, member: &str, how: &str, partitions: &[TopicPartition]) {
-        self.owners.gone(&mut self.journal, member, how, partitions);
+    pub(crate) fn released(&mut self, member: &str, how: &str, partitions: &[TopicPartition]) {
+        self.owners
+            .released(&mut self.journal, member, how, partitions);
         for log in &mut self.logs {
             if partitions.contains(&log.partition) {
                 log.released(member, self.is_graceful);
@@ -218,8 +219,8 @@ impl Checker for ProcessorChecker {
         &mut self.journal
     }
 
-    fn ended(&mut self, member: &str, in_order: bool) {
-        self.owners.ended(&mut self.journal, member, in_order);
+    fn ended(&mut self, member: &str, is_graceful: bool) {
+        self.owners.ended(&mut self.journal, member, is_graceful);
         for log in &mut self.logs {
             log.released(member, false);
         }

@@ -1,4 +1,4 @@
-//! The consumer: reads all partitions from the beginning, and goes on whatever it is told.
+//! The consumer, which reads all partitions from the beginning and continues after any error.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::{CONSUMER, Checker, NODES, PARTITIONS, TOPIC};
 use crate::network::{Cuts, Dial, PORT, host_of};
 
-/// What the consumer's host runs.
+/// Runs the consumer on its simulated host.
 pub(super) async fn run(seed: u64, cuts: Cuts, checker: Checker) -> turmoil::Result {
     let mut random = fastrand::Rng::with_seed(seed ^ 0xc0);
     let servers: Vec<_> = (1..=NODES)
@@ -40,7 +40,7 @@ pub(super) async fn run(seed: u64, cuts: Cuts, checker: Checker) -> turmoil::Res
                 .unwrap_or_default()
                 .to_owned(),
         ),
-        // in half of the seeds followers are read from
+        // Half of the seeds set a rack, so that the consumer reads from followers.
         (
             "client.rack",
             random
@@ -65,17 +65,17 @@ pub(super) async fn run(seed: u64, cuts: Cuts, checker: Checker) -> turmoil::Res
     let mut consumer = builder.connector(Arc::new(dial)).spawn_local()?;
     let partitions = (0..PARTITIONS).map(|partition| TopicPartition::new(TOPIC, partition));
     consumer.assign(partitions).await?;
-    let patience = Duration::from_millis(random.u64(5..400));
+    let poll_timeout = Duration::from_millis(random.u64(5..400));
     loop {
-        match consumer.poll(patience).await {
-            Ok(records) => checker.borrow_mut().given(&records),
+        match consumer.poll(poll_timeout).await {
+            Ok(records) => checker.borrow_mut().delivered(&records),
             Err(error) => {
                 checker
                     .borrow_mut()
                     .journal
                     .note(format_args!("error: {error}"));
                 match &error {
-                    // on its way to us only: the next time it is sound
+                    // The batch was corrupted only in transit, so fetching it again succeeds.
                     Error::CorruptBatch {
                         partition,
                         position,

@@ -1,4 +1,4 @@
-//! What can go wrong between a consumer and its brokers.
+//! Injects faults between a consumer and its brokers.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -13,8 +13,8 @@ use super::{CONSUMER, Checker, NODES, PARTITIONS, TOPIC};
 use crate::network::host_of;
 use crate::world::{Net, TICK};
 
-/// What a Fetch may say of a partition that is there, for a while.
-const OF_PARTITION: [ResponseError; 12] = [
+/// The temporary errors that a Fetch response may carry for an existing partition.
+const PARTITION_ERRORS: [ResponseError; 12] = [
     ResponseError::NotLeaderOrFollower,
     ResponseError::FencedLeaderEpoch,
     ResponseError::UnknownLeaderEpoch,
@@ -29,16 +29,16 @@ const OF_PARTITION: [ResponseError; 12] = [
     ResponseError::TopicAuthorizationFailed,
 ];
 
-/// What a Fetch may say of itself.
-const OF_FETCH: [ResponseError; 4] = [
+/// The top-level errors of a Fetch response.
+const FETCH_ERRORS: [ResponseError; 4] = [
     ResponseError::FetchSessionIdNotFound,
     ResponseError::InvalidFetchSessionEpoch,
     ResponseError::FetchSessionTopicIdError,
     ResponseError::UnknownServerError,
 ];
 
-/// What a lookup may be answered.
-const OF_LOOKUP: [ResponseError; 6] = [
+/// The errors of ListOffsets, OffsetForLeaderEpoch and Metadata responses.
+const LOOKUP_ERRORS: [ResponseError; 6] = [
     ResponseError::NotLeaderOrFollower,
     ResponseError::UnknownLeaderEpoch,
     ResponseError::FencedLeaderEpoch,
@@ -55,15 +55,15 @@ const APIS: [ApiKey; 5] = [
     ApiKey::ApiVersions,
 ];
 
-/// Makes things go wrong, and right again by themselves.
+/// Injects faults, and schedules the recovery from each.
 pub(super) struct Faults {
     broker: TestBroker,
     net: Net,
     checker: Checker,
-    /// Nothing lasts longer.
+    /// The time by which every fault ends.
     end: Instant,
-    /// Nodes that are down, frozen, cut off or held up; the others can be reached.
-    troubled: Rc<RefCell<BTreeSet<i32>>>,
+    /// The nodes that are down, frozen, cut off or delayed. All others are reachable.
+    affected: Rc<RefCell<BTreeSet<i32>>>,
     down: Rc<RefCell<BTreeSet<i32>>>,
     /// Partitions without a leader.
     leaderless: Rc<RefCell<BTreeSet<i32>>>,
@@ -77,7 +77,7 @@ impl Faults {
             net,
             checker,
             end,
-            troubled: Rc::default(),
+            affected: Rc::default(),
             down: Rc::default(),
             leaderless: Rc::default(),
             recoveries: RefCell::default(),
@@ -88,7 +88,7 @@ impl Faults {
         self.checker.borrow_mut().journal.note(what);
     }
 
-    /// Something goes wrong.
+    /// Injects one random fault.
     pub(super) async fn one(&self, random: &mut fastrand::Rng) -> Result<(), Error> {
         match random.u8(0..16) {
             0 => self.kill(random).await?,
@@ -113,7 +113,7 @@ impl Faults {
         Ok(())
     }
 
-    /// Everything is right again.
+    /// Clears the broker's faults, and waits for all recoveries.
     pub(super) async fn end(self) -> Result<(), Error> {
         self.broker.clear_faults();
         let mut recoveries = self.recoveries.into_inner();
@@ -128,15 +128,15 @@ impl Faults {
         time.min(self.end.saturating_duration_since(Instant::now()))
     }
 
-    /// A node that nothing is wrong with yet, and from now on something is.
+    /// Chooses a healthy node, and marks it as affected by a fault.
     fn node(&self, random: &mut fastrand::Rng) -> Option<i32> {
-        let mut troubled = self.troubled.borrow_mut();
+        let mut affected = self.affected.borrow_mut();
         let node = random.choice(
             (1..=NODES)
-                .filter(|node| !troubled.contains(node))
+                .filter(|node| !affected.contains(node))
                 .collect::<Vec<_>>(),
         )?;
-        troubled.insert(node);
+        affected.insert(node);
         Some(node)
     }
 
@@ -146,20 +146,20 @@ impl Faults {
         node: i32,
         recovery: impl Future<Output = Result<(), Error>> + 'static,
     ) {
-        let (troubled, checker) = (Rc::clone(&self.troubled), Rc::clone(&self.checker));
+        let (affected, checker) = (Rc::clone(&self.affected), Rc::clone(&self.checker));
         self.recoveries.borrow_mut().spawn_local(async move {
             sleep(time).await;
             recovery.await?;
-            troubled.borrow_mut().remove(&node);
+            affected.borrow_mut().remove(&node);
             checker
                 .borrow_mut()
                 .journal
-                .note(format_args!("{node} is well again"));
+                .note(format_args!("{node} has recovered"));
             Ok(())
         });
     }
 
-    /// A node ends: its process alone, so that connecting is refused, or its host.
+    /// Kills either a node's process, so that connections are refused, or its whole host.
     async fn kill(&self, random: &mut fastrand::Rng) -> Result<(), Error> {
         let Some(node) = self.node(random) else {
             return Ok(());
@@ -169,7 +169,7 @@ impl Faults {
             "{node} is killed for {time:?}, with its host: {with_host}"
         ));
         self.down.borrow_mut().insert(node);
-        self.net.doors.close(node);
+        self.net.endpoints.close(node);
         self.broker.kill_node(node).await?;
         if with_host {
             self.net.crash(&host_of(node));
@@ -182,7 +182,7 @@ impl Faults {
             }
             broker.restart_node(node).await?;
             down.borrow_mut().remove(&node);
-            net.doors.open(&broker, node)
+            net.endpoints.open(&broker, node)
         });
         Ok(())
     }
@@ -198,7 +198,7 @@ impl Faults {
         Ok(())
     }
 
-    /// What is sent is lost, and so are the connections, without a word.
+    /// Drops all traffic to a node, which breaks its connections silently.
     fn cut(&self, random: &mut fastrand::Rng) {
         if let Some(node) = self.node(random) {
             let time = self.time(random, 8_000);
@@ -212,7 +212,7 @@ impl Faults {
         }
     }
 
-    /// What is sent arrives, but late.
+    /// Delays all traffic between the consumer and a node.
     fn hold(&self, random: &mut fastrand::Rng) {
         if let Some(node) = self.node(random) {
             let time = self.time(random, 4_000);
@@ -256,7 +256,7 @@ impl Faults {
         self.recoveries.borrow_mut().spawn_local(async move {
             sleep(time).await;
             leaderless.borrow_mut().remove(&partition);
-            // one of them is up
+            // The loop tries each node until it finds one that is up.
             let nodes = (0..NODES).map(|place| (first + place) % NODES + 1);
             for node in nodes {
                 match broker.move_leader(TOPIC, partition, node) {
@@ -270,7 +270,7 @@ impl Faults {
     }
 }
 
-/// Something that the broker does wrong, a few times.
+/// Returns a random broker fault that applies to the next few matching requests.
 fn drawn(random: &mut fastrand::Rng) -> Fault {
     let api = random.choice(APIS).unwrap_or(ApiKey::Fetch);
     let partition = random.i32(0..PARTITIONS);
@@ -280,10 +280,10 @@ fn drawn(random: &mut fastrand::Rng) -> Fault {
             .unwrap_or(ResponseError::UnknownServerError)
     };
     let fault = match random.u8(0..12) {
-        0..=2 => Fault::error(pick(random, &OF_PARTITION))
+        0..=2 => Fault::error(pick(random, &PARTITION_ERRORS))
             .on(ApiKey::Fetch)
             .partition(TOPIC, partition),
-        3 => Fault::error(pick(random, &OF_FETCH)).on(ApiKey::Fetch),
+        3 => Fault::error(pick(random, &FETCH_ERRORS)).on(ApiKey::Fetch),
         4 => {
             let lookups = [
                 ApiKey::ListOffsets,
@@ -291,7 +291,7 @@ fn drawn(random: &mut fastrand::Rng) -> Fault {
                 ApiKey::Metadata,
             ];
             let lookup = random.choice(lookups).unwrap_or(ApiKey::Metadata);
-            Fault::error(pick(random, &OF_LOOKUP))
+            Fault::error(pick(random, &LOOKUP_ERRORS))
                 .on(lookup)
                 .topic(TOPIC)
         }

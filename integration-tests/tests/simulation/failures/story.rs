@@ -1,4 +1,4 @@
-//! What goes wrong when, and until when.
+//! The director of a run, which starts the broker and the producer, and schedules the faults.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::faults::Faults;
 use super::{Checker, LIMIT, NODES, PARTITIONS, TOPIC, TROUBLE};
 use crate::world::Net;
 
-/// Runs the broker and makes things go wrong; ends when everything was read or too late for it.
+/// Runs the broker and injects faults. Ends when every record is delivered or the time limit expires.
 pub(super) async fn direct(seed: u64, net: Net, checker: Checker) -> turmoil::Result {
     let broker = TestBroker::builder()
         .nodes(NODES)
@@ -24,14 +24,14 @@ pub(super) async fn direct(seed: u64, net: Net, checker: Checker) -> turmoil::Re
         .clock(Clock::starting_at(0))
         .start_in_memory()?;
     for node in 1..=NODES {
-        net.doors.open(&broker, node)?;
+        net.endpoints.open(&broker, node)?;
     }
     let producing = produce(seed, Rc::clone(&checker), broker.clone());
     let producer = tokio::task::spawn_local(producing);
     let end = Instant::now() + TROUBLE;
     let mut random = fastrand::Rng::with_seed(seed ^ 0xfa);
     let faults = Faults::new(broker.clone(), net, Rc::clone(&checker), end);
-    // how often something happens is a matter of the seed too
+    // The seed also determines how frequent the faults are.
     let rest = random.u64(100..2_000);
     loop {
         sleep(Duration::from_millis(random.u64(0..rest))).await;
@@ -49,7 +49,7 @@ pub(super) async fn direct(seed: u64, net: Net, checker: Checker) -> turmoil::Re
         }
     };
     let in_time = timeout(LIMIT, all_read).await;
-    // what would come twice had time to
+    // This sleep gives any duplicate time to arrive.
     sleep(Duration::from_secs(1)).await;
     let mut checker = checker.borrow_mut();
     if in_time.is_err() {
@@ -62,7 +62,7 @@ pub(super) async fn direct(seed: u64, net: Net, checker: Checker) -> turmoil::Re
     Ok(())
 }
 
-/// Some records of all sizes, now here, now there.
+/// Produces records of varying sizes and codecs to random partitions.
 async fn produce(seed: u64, checker: Checker, broker: TestBroker) {
     let mut random = fastrand::Rng::with_seed(seed ^ 0x70);
     let end = Instant::now() + TROUBLE;
@@ -77,7 +77,7 @@ async fn produce(seed: u64, checker: Checker, broker: TestBroker) {
             Compression::Snappy,
         ]);
         let codec = codec.unwrap_or(Compression::None);
-        // before it can be read
+        // The checker must know the records before the consumer can read them.
         checker.borrow_mut().produced(partition, count);
         if let Err(error) = broker.produce_compressed(TOPIC, partition, codec, values) {
             checker.borrow_mut().journal.violation(error);

@@ -1,4 +1,4 @@
-//! Who comes and goes when, and in what way.
+//! Makes members join, leave, crash and lose their connections at random times.
 
 use std::time::Duration;
 
@@ -25,12 +25,12 @@ pub(super) fn start_broker(
         .group_consumer_heartbeat_interval(Duration::from_secs(1))
         .start_in_memory()?;
     for node in 1..=NODES {
-        net.doors.open(&broker, node)?;
+        net.endpoints.open(&broker, node)?;
     }
     Ok(broker)
 }
 
-/// Directs a run with poll loops; ends when everything was read or too late for it.
+/// Directs a run with poll loops. Ends when every record is processed or the time limit expires.
 pub(super) async fn direct(group: Group, net: Net) -> turmoil::Result {
     let broker = start_broker(TestBroker::builder(), group.setup.seed, &net)?;
     broker.create_topic(TOPIC, PARTITIONS)?;
@@ -59,14 +59,14 @@ pub(super) async fn direct(group: Group, net: Net) -> turmoil::Result {
     Ok(())
 }
 
-/// Some records, now here, now there.
+/// Produces small batches to random partitions.
 async fn produce(group: Group, broker: TestBroker) {
     let mut random = fastrand::Rng::with_seed(group.setup.seed ^ 0x70);
     let end = Instant::now() + CHURN;
     while Instant::now() < end {
         let (partition, count) = (random.i32(0..PARTITIONS), random.usize(1..8));
         let values = (0..count).map(|index| ((index * count % 5).to_string(), "v".repeat(7)));
-        // before it can be read
+        // The checker must know the records before a member can read them.
         group.checker().produced(partition, count);
         if let Err(error) = broker.produce(TOPIC, partition, values) {
             group.checker().journal.violation(error);
@@ -75,7 +75,7 @@ async fn produce(group: Group, broker: TestBroker) {
     }
 }
 
-/// Tells the checker what is committed.
+/// Passes the committed offsets to the checker on every tick.
 async fn watch_commits(group: Group, broker: TestBroker) {
     loop {
         for partition in 0..PARTITIONS {
@@ -91,11 +91,11 @@ pub(super) async fn start_members<C>(group: &Group<C>, net: &Net, count: usize) 
     // Hosts first start by themselves, without a member.
     sleep(2 * group.setup.tick).await;
     for _ in 0..count {
-        come(group, net);
+        add_member(group, net);
     }
 }
 
-/// Faults until `end`. When it returns, all links work and the group has a member.
+/// Injects faults until `end`. When it returns, all links work and the group has a member.
 pub(super) async fn churn<C: Checker + 'static>(
     group: &Group<C>,
     net: &Net,
@@ -107,13 +107,13 @@ pub(super) async fn churn<C: Checker + 'static>(
         if Instant::now() >= end {
             break;
         }
-        let chosen = if group.setup.in_order {
+        let chosen = if group.setup.is_graceful {
             random.u8(0..6)
         } else {
             random.u8(0..12)
         };
         match chosen {
-            0..=2 => come(group, net),
+            0..=2 => add_member(group, net),
             3..=5 => leave(group, random),
             6..=7 => crash(group, net, random).await,
             8..=9 => cut_off(group, net, random, end),
@@ -121,13 +121,13 @@ pub(super) async fn churn<C: Checker + 'static>(
         }
     }
     if group.members.borrow().are(State::Running).is_empty() {
-        come(group, net);
+        add_member(group, net);
     }
     group.members.borrow_mut().hurry = true;
     group.checker().journal().note("no more faults");
 }
 
-fn come<C>(group: &Group<C>, net: &Net) {
+fn add_member<C>(group: &Group<C>, net: &Net) {
     let mut members = group.members.borrow_mut();
     if let Some(slot) = members.are(State::Free).first() {
         members.states[*slot] = State::Wanted;
@@ -135,7 +135,7 @@ fn come<C>(group: &Group<C>, net: &Net) {
     }
 }
 
-/// A member that is running, if it is not the last one.
+/// Chooses a running member, unless only one is left.
 fn one_of_many<C>(group: &Group<C>, random: &mut fastrand::Rng) -> Option<usize> {
     let running = group.members.borrow().are(State::Running);
     if running.len() < 2 {
@@ -162,14 +162,14 @@ async fn crash<C: Checker + 'static>(group: &Group<C>, net: &Net, random: &mut f
             .checker()
             .journal()
             .note(format_args!("{slot} crashes"));
-        // it goes on to the end of this tick
+        // The host keeps running until the end of this tick.
         sleep(group.setup.tick).await;
         group.checker().ended(&format!("{slot}.{number}"), false);
         group.members.borrow_mut().states[slot] = State::Free;
     }
 }
 
-/// Nothing gets through between a member and the brokers, mostly for longer than its session lasts.
+/// Drops all traffic between a member and the brokers, for a time near its session timeout.
 fn cut_off<C: Checker + 'static>(
     group: &Group<C>,
     net: &Net,
@@ -205,7 +205,7 @@ fn cut_off<C: Checker + 'static>(
     });
 }
 
-/// What is sent between a member and a node arrives only after a while, as over a connection that has lost packets.
+/// Delays the traffic between a member and a node, as packet loss does on a TCP connection.
 fn stall<C: Checker + 'static>(group: &Group<C>, random: &mut fastrand::Rng, end: Instant) {
     let slot = random.usize(0..super::MEMBERS);
     if group.members.borrow().cut[slot] {
@@ -213,9 +213,10 @@ fn stall<C: Checker + 'static>(group: &Group<C>, random: &mut fastrand::Rng, end
     }
     let node = crate::network::host_of(random.i32(1..=NODES));
     let time = Duration::from_millis(random.u64(100..3_000)).min(end - Instant::now());
-    group.checker().journal().note(format_args!(
-        "{slot} and {node} hear nothing of each other for {time:?}"
-    ));
+    group
+        .checker()
+        .journal()
+        .note(format_args!("{slot} and {node} are stalled for {time:?}"));
     group.members.borrow_mut().cut(slot);
     turmoil::hold(host_of(slot), node.as_str());
     let group = group.clone();
@@ -226,6 +227,6 @@ fn stall<C: Checker + 'static>(group: &Group<C>, random: &mut fastrand::Rng, end
         group
             .checker()
             .journal()
-            .note(format_args!("{slot} and {node} hear of each other again"));
+            .note(format_args!("{slot} and {node} are no longer stalled"));
     });
 }

@@ -1,4 +1,4 @@
-//! A member: a process that joins, reads, commits in its own way, and leaves when it is told to.
+//! A member that runs a poll loop with a random commit strategy, until the director makes it leave.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,34 +12,34 @@ use super::{GROUP, Group, MEMBERS, NODES, Protocol, SESSION_TIMEOUT, TOPIC};
 use crate::checker::Checker;
 use crate::network::{Dial, PORT, host_of as node_of};
 
-/// The host of a slot's members.
+/// Returns the host name of a slot. A slot runs one member at a time.
 pub(super) fn host_of(slot: usize) -> String {
     format!("member-{slot}")
 }
 
-/// What a slot is doing.
+/// The state of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum State {
     #[default]
     Free,
-    /// To join as soon as its host starts.
+    /// A member will join as soon as the host starts.
     Wanted,
     Running,
-    /// To leave as soon as it sees this.
+    /// The member will leave as soon as it sees this state.
     Leaving,
 }
 
-/// By slot.
+/// The state of all members, indexed by slot.
 #[derive(Default)]
 pub(super) struct Members {
     pub(super) states: [State; MEMBERS],
-    /// How many members a slot had.
+    /// The number of members that each slot has started.
     pub(super) counts: [u64; MEMBERS],
-    /// Which are cut off from the brokers.
+    /// Whether each slot is cut off from the brokers.
     pub(super) cut: [bool; MEMBERS],
-    /// Which were cut off at some time since they began to leave.
+    /// Whether each slot has been cut off since its member began to leave.
     pub(super) was_cut: [bool; MEMBERS],
-    /// The last fault is over: nobody takes long any more.
+    /// Set after the last fault, so that members skip their processing time.
     pub(super) hurry: bool,
 }
 
@@ -58,7 +58,7 @@ impl Members {
         self.was_cut[slot] = true;
     }
 
-    /// Slots in this state.
+    /// Returns the slots that are in `state`.
     pub(super) fn are(&self, state: State) -> Vec<usize> {
         (0..MEMBERS)
             .filter(|slot| self.states[*slot] == state)
@@ -69,36 +69,36 @@ impl Members {
 /// How a member commits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Commits {
-    /// `enable.auto.commit`, every so often.
+    /// The member uses `enable.auto.commit` with this interval.
     Automatically(Duration),
-    /// After each poll, and waits for it.
+    /// The member commits after each poll, and waits for the result.
     EachPoll,
-    /// After so many polls, and when something is revoked.
+    /// The member commits once in this many polls.
     Seldom(u32),
 }
 
-/// What a member is like.
+/// The randomly chosen behaviour of a member.
 #[derive(Clone, Copy, Debug)]
-struct Habits {
+struct Behaviour {
     commits: Commits,
     on_revoke: bool,
-    /// The longest that it waits for records.
-    patience: Duration,
-    /// How long it works on them, and then has processed them.
+    /// The timeout of each poll.
+    poll_timeout: Duration,
+    /// The time that the member takes to process a poll's records.
     work: Duration,
     max_poll_records: u32,
 }
 
-impl Habits {
-    fn drawn(random: &mut fastrand::Rng, in_order: bool) -> Self {
+impl Behaviour {
+    fn drawn(random: &mut fastrand::Rng, is_graceful: bool) -> Self {
         Self {
             commits: match random.u8(0..3) {
                 0 => Commits::Automatically(Duration::from_millis(random.u64(50..2_000))),
                 1 => Commits::EachPoll,
                 _ => Commits::Seldom(random.u32(2..20)),
             },
-            on_revoke: in_order || random.bool(),
-            patience: Duration::from_millis(random.u64(10..300)),
+            on_revoke: is_graceful || random.bool(),
+            poll_timeout: Duration::from_millis(random.u64(10..300)),
             work: Duration::from_millis(match random.u8(0..3) {
                 0 => random.u64(0..1_000),
                 _ => random.u64(0..60),
@@ -112,29 +112,29 @@ impl Habits {
 pub(super) async fn run(group: &Group, slot: usize, name: &str) -> turmoil::Result {
     let number = group.members.borrow().counts[slot];
     let seed = group.setup.seed << 16 | (slot as u64) << 8 | number;
-    let habits = Habits::drawn(&mut fastrand::Rng::with_seed(seed), group.setup.in_order);
+    let behaviour = Behaviour::drawn(&mut fastrand::Rng::with_seed(seed), group.setup.is_graceful);
     group
         .checker()
         .journal
-        .note(format_args!("{name} starts, {habits:?}"));
-    let mut consumer = builder(group, slot, name, habits).spawn_local()?;
+        .note(format_args!("{name} starts, {behaviour:?}"));
+    let mut consumer = builder(group, slot, name, behaviour).spawn_local()?;
     consumer.subscribe([TOPIC]).await?;
     let mut polls = 0;
     while group.members.borrow().states[slot] == State::Running {
-        let polled = consumer.poll(habits.patience).await;
+        let polled = consumer.poll(behaviour.poll_timeout).await;
         group.checker().polled(name);
         match polled {
             Ok(records) => {
-                group.checker().given(name, &records);
+                group.checker().delivered(name, &records);
                 if !group.members.borrow().hurry {
-                    sleep(habits.work).await;
+                    sleep(behaviour.work).await;
                 }
                 group.checker().processed(&records);
             }
             Err(error) => failed(group, name, "poll", &error),
         }
         polls += 1;
-        let commits = match habits.commits {
+        let commits = match behaviour.commits {
             Commits::Automatically(_) => false,
             Commits::EachPoll => true,
             Commits::Seldom(every) => polls % every == 0,
@@ -148,34 +148,34 @@ pub(super) async fn run(group: &Group, slot: usize, name: &str) -> turmoil::Resu
         members.was_cut[slot] = members.cut[slot];
     }
     consumer.close(Duration::from_secs(5)).await?;
-    // who cannot commit in time is not waited for
-    let in_order = !group.members.borrow().was_cut[slot];
-    group.checker().ended(name, in_order);
+    // A member that was cut off may reach its close timeout before it has revoked its partitions.
+    let is_graceful = !group.members.borrow().was_cut[slot];
+    group.checker().ended(name, is_graceful);
     Ok(())
 }
 
-/// Some failures are to be expected of who is cut off or late; those that nobody can do anything about are not.
+/// Records an error as a violation, unless it is retriable, or is a commit failure in a run where members are cut off.
 fn failed(group: &Group, name: &str, what: &str, error: &Error) {
     let late = matches!(error, Error::Group(error) if matches!(**error, consumer_app::GroupError::CommitFailed { .. }));
     let mut checker = group.checker();
     let line = format_args!("{name} cannot {what}: {error}");
-    if error.is_retriable() || late && !group.setup.in_order {
+    if error.is_retriable() || late && !group.setup.is_graceful {
         checker.journal.note(line);
     } else {
         checker.journal.violation(line);
     }
 }
 
-fn builder(group: &Group, slot: usize, name: &str, habits: Habits) -> ConsumerBuilder {
+fn builder(group: &Group, slot: usize, name: &str, behaviour: Behaviour) -> ConsumerBuilder {
     let builder = connected(group, slot, name)
         .set("auto.offset.reset", "earliest")
         .rebalance_listener(Listener {
             checker: Arc::clone(&group.checker),
             name: name.to_owned(),
-            commits: habits.on_revoke,
+            commits: behaviour.on_revoke,
         })
-        .set("max.poll.records", &habits.max_poll_records.to_string());
-    match habits.commits {
+        .set("max.poll.records", &behaviour.max_poll_records.to_string());
+    match behaviour.commits {
         Commits::Automatically(every) => {
             builder.set("auto.commit.interval.ms", &every.as_millis().to_string())
         }
@@ -228,7 +228,7 @@ struct Listener {
 }
 
 impl Listener {
-    async fn gone(&self, how: &str, context: &RebalanceContext, partitions: &[TopicPartition]) {
+    async fn released(&self, how: &str, context: &RebalanceContext, partitions: &[TopicPartition]) {
         if self.commits {
             let committed = context.commit().await;
             if let Err(error) = committed {
@@ -239,7 +239,7 @@ impl Listener {
         self.checker
             .lock()
             .unwrap()
-            .gone(&self.name, how, partitions);
+            .released(&self.name, how, partitions);
     }
 }
 
@@ -252,10 +252,10 @@ impl RebalanceListener for Listener {
     }
 
     async fn revoked(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
-        self.gone("revoked", context, partitions).await;
+        self.released("revoked", context, partitions).await;
     }
 
     async fn lost(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
-        self.gone("lost", context, partitions).await;
+        self.released("lost", context, partitions).await;
     }
 }

@@ -113,7 +113,7 @@ impl Dependency {
 pub(super) fn simulate(seed: u64) -> Outcome {
     let plan = Plan::of(seed);
     let setup = Setup::of(seed, plan.trouble < Trouble::Faults, TICK);
-    let checker = ProcessorChecker::new(&partitions(), plan.reset, setup.in_order);
+    let checker = ProcessorChecker::new(&partitions(), plan.reset, setup.is_graceful);
     let dependency = Arc::<Mutex<Dependency>>::default();
     let called = Arc::clone(&dependency);
     super::simulate(

@@ -22,7 +22,7 @@ pub(super) async fn disturb(group: Group, broker: TestBroker, end: Instant) -> t
             group.checker().journal.note(format_args!("{fault:?}"));
             broker.inject(fault);
         };
-        match fastrand::u8(..if group.setup.in_order { 3 } else { 12 }) {
+        match fastrand::u8(..if group.setup.is_graceful { 3 } else { 12 }) {
             0 => {
                 let partition = fastrand::choice(partitions()).ok_or("no partitions")?;
                 if group.checker().log(&partition).is_some() {
@@ -75,7 +75,7 @@ pub(super) async fn verify_dead_letters(group: &Group, broker: &TestBroker) -> t
         for offset in (0..log.end()).filter(|offset| is_poison(*offset)) {
             let count = letters.remove(&(id, offset)).unwrap_or(0);
             let is_missing = count == 0 && !log.was_excused(offset);
-            if is_missing || (count > 1 && group.setup.in_order && !log.is_disturbed()) {
+            if is_missing || (count > 1 && group.setup.is_graceful && !log.is_disturbed()) {
                 return Err(format!("offset {offset} of {log} has {count} dead letters").into());
             }
         }

@@ -96,12 +96,12 @@ impl RebalanceListener for Listener {
     }
 
     async fn revoked(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
-        lock(&self.0.checker).gone(&self.0.name, "revoked", partitions);
+        lock(&self.0.checker).released(&self.0.name, "revoked", partitions);
         self.delay().await;
     }
 
     async fn lost(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
-        lock(&self.0.checker).gone(&self.0.name, "lost", partitions);
+        lock(&self.0.checker).released(&self.0.name, "lost", partitions);
         self.delay().await;
     }
 }

@@ -52,7 +52,7 @@ pub(super) async fn run(
     name: &str,
 ) -> turmoil::Result {
     let is_running = || group.members.borrow().states[slot] == State::Running;
-    let graceful = group.setup.in_order;
+    let graceful = group.setup.is_graceful;
     while is_running() {
         let member = Arc::new(Member {
             name: name.to_owned(),

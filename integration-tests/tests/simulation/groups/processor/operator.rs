@@ -170,7 +170,7 @@ impl<'a> Operator<'a> {
         match self.plan.trouble {
             // Two round trips, because an earlier commit may have to complete first. Each way takes up to 20 ms and two ticks.
             Trouble::None | Trouble::Graceful => 4 * (Duration::from_millis(20) + 2 * TICK),
-            // `default.api.timeout.ms`
+            // A commit is retried for at most `default.api.timeout.ms`.
             Trouble::Faults => Duration::from_secs(8),
         }
     }
