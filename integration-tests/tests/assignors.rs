@@ -1,4 +1,4 @@
-//! Our assignors against those of the Java client, with the same random groups.
+//! Compares our assignors with the Java client's on the same random groups.
 
 mod assignors {
     pub(crate) mod cases;

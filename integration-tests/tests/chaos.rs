@@ -1,5 +1,5 @@
-//! Three real brokers that die, freeze, are cut off and change their leaders, a producer that goes on all the same, and consumers of ours
-//! that lose nothing.
+//! Runs our consumers against three Apache Kafka brokers that are killed, frozen and cut off while leaders move and
+//! producers keep writing. No record may be lost.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,4 +1,4 @@
-//! Random groups, each from a seed.
+//! Generates random groups from seeds.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,7 +10,7 @@ use fastrand::Rng;
 use integration_tests::kafka::{AssignCase, CaseMember};
 use record_batch::TopicPartition;
 
-/// A group before its leader, and what each member owned before.
+/// The input of an assignor: the topics with their replicas' racks, and the members with their previous partitions.
 #[derive(Clone)]
 pub(crate) struct Case {
     seed: u64,
@@ -25,17 +25,17 @@ pub(crate) struct Joining {
     pub(crate) topics: Vec<String>,
     pub(crate) rack: Option<String>,
     pub(crate) owned: Vec<TopicPartition>,
-    /// -1 for none.
+    /// The generation in which the member owned `owned`, or -1 for none.
     pub(crate) generation: i32,
 }
 
 impl Joining {
-    pub(crate) fn wants(&self, topic: &str) -> bool {
+    pub(crate) fn subscribes_to(&self, topic: &str) -> bool {
         self.topics.iter().any(|wanted| wanted == topic)
     }
 }
 
-/// The input as it stands, for whoever has to find out why it fails.
+/// Prints the whole input, so that a failure can be diagnosed.
 impl fmt::Debug for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "seed {}", self.seed)?;
@@ -61,13 +61,14 @@ impl Case {
             topics,
             members,
         };
-        case.give_owners(&mut rng);
+        case.set_previous_owners(&mut rng);
         case
     }
 
-    /// Most partitions have one owner of the present generation. Some members missed a rebalance, some claims are of several members, of topics
-    /// that are gone or not subscribed to, or of partitions that never were.
-    fn give_owners(&mut self, rng: &mut Rng) {
+    /// Sets the previous owners. Most partitions get one owner of the current generation. Some members have missed a
+    /// rebalance, some partitions have several claimants, and some claims name a deleted topic, an unsubscribed topic
+    /// or a partition that never existed.
+    fn set_previous_owners(&mut self, rng: &mut Rng) {
         if rng.u8(..4) == 0 {
             return;
         }
@@ -86,14 +87,14 @@ impl Case {
             for partition in (0..).take(partitions.len()) {
                 let owners = [0, 1, 1, 1, 1, 1, 1, 1, 1, 2][rng.usize(..10)];
                 for _ in 0..owners {
-                    // where few own all there is much to move
+                    // Concentrating ownership on two members forces many partitions to move.
                     let among = if own_few {
                         self.members.len().min(2)
                     } else {
                         self.members.len()
                     };
                     let member = &mut self.members[rng.usize(..among)];
-                    if member.wants(topic) || (unsubscribed && rng.u8(..4) == 0) {
+                    if member.subscribes_to(topic) || (unsubscribed && rng.u8(..4) == 0) {
                         let claimed = TopicPartition::new(topic.as_str(), partition);
                         if !member.owned.contains(&claimed) {
                             member.owned.push(claimed);
@@ -110,16 +111,17 @@ impl Case {
         }
     }
 
-    /// Whether a member claims what is not there or what it does not subscribe to, or subscribes to nothing that is there. Java's sticky assignors
-    /// may fail then.
-    pub(crate) fn is_odd(&self) -> bool {
+    /// Whether a member claims a missing or unsubscribed partition, or subscribes to no existing topic. Java's sticky
+    /// assignors may fail on such a group.
+    pub(crate) fn is_inconsistent(&self) -> bool {
         self.members.iter().any(|member| {
             let idle = !member
                 .topics
                 .iter()
                 .any(|topic| self.topics.contains_key(topic));
             let mut claims = member.owned.iter();
-            idle || claims.any(|partition| !self.has(partition) || !member.wants(partition.topic()))
+            idle || claims
+                .any(|partition| !self.has(partition) || !member.subscribes_to(partition.topic()))
         })
     }
 
@@ -140,7 +142,8 @@ impl Case {
         metadata
     }
 
-    /// The members as they join with this assignor: an eager one owns nothing any more.
+    /// Returns the members as they would join with this assignor. Under an eager assignor they report no owned
+    /// partitions.
     pub(crate) fn group(&self, assignor: &dyn Assignor) -> Vec<Member> {
         let cooperative = assignor.name() == "cooperative-sticky";
         let join = |joining: &Joining| {
@@ -161,7 +164,7 @@ impl Case {
         self.members.iter().map(join).collect()
     }
 
-    /// The same for the Java client.
+    /// Converts the case into the input of the Java assignors.
     pub(crate) fn for_java(&self, group: &[Member]) -> AssignCase {
         let members = group.iter().map(|member| {
             let subscription = member.subscription.encode(Subscription::VERSION);
@@ -179,7 +182,7 @@ impl Case {
 }
 
 fn topics(rng: &mut Rng) -> BTreeMap<String, Vec<Vec<String>>> {
-    // co-partitioned ones are as usual as others
+    // Half of the cases are co-partitioned: all topics have the same partition count.
     let alike = rng.bool().then(|| rng.usize(1..=12));
     let replicas = if rng.bool() { rng.usize(1..=3) } else { 0 };
     let racks = rng.usize(1..=RACKS.len());
@@ -215,7 +218,7 @@ fn members(rng: &mut Rng, topics: &BTreeMap<String, Vec<Vec<String>>>) -> Vec<Jo
             let rack =
                 (with_racks && rng.u8(..5) > 0).then(|| RACKS[rng.usize(..RACKS.len())].to_owned());
             Joining {
-                // in no order, and one that sorts differently in Java than by its bytes
+                // The ids are unordered, and two of them sort differently in Java (UTF-16) than by their UTF-8 bytes.
                 id: match number {
                     3 => "\u{ffee}-3".to_owned(),
                     4 => "\u{1f600}-4".to_owned(),

@@ -1,4 +1,4 @@
-//! What makes an assignment good, counted from the case alone.
+//! Checks and scores an assignment, using only the assignor's input.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,14 +9,14 @@ use crate::assignors::cases::Case;
 /// The partitions of each member, by id.
 pub(crate) type Assigned = BTreeMap<String, Vec<TopicPartition>>;
 
-/// How good an assignment is; the lower the better, the first that differs decides. That is the order in which the sticky assignors value it
-/// (KIP-881).
+/// The score of an assignment; lower is better. Fields are compared in order, which is the sticky assignors' order of
+/// priority (KIP-881).
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Cost {
     /// Java's balance score: the differences between the loads of all pairs of members.
     pub(crate) unbalanced: usize,
     /// Partitions without a replica in the rack of their member. 0 where racks do not matter.
-    pub(crate) far: usize,
+    pub(crate) off_rack: usize,
     /// Partitions that do not stay with the member that owned them.
     pub(crate) moved: usize,
 }
@@ -32,17 +32,17 @@ impl Cost {
         let racks_matter = racks_matter(case);
         let mut cost = Self {
             unbalanced: pairs.sum(),
-            far: 0,
+            off_rack: 0,
             moved: 0,
         };
         for member in &case.members {
             for partition in &assigned[&member.id] {
                 let racks = &case.topics[partition.topic()][index(partition)];
-                let far = member
+                let off_rack = member
                     .rack
                     .as_ref()
                     .is_some_and(|rack| !racks.contains(rack));
-                cost.far += usize::from(racks_matter && far);
+                cost.off_rack += usize::from(racks_matter && off_rack);
                 let stays = owners.get(partition) == Some(&Some(member.id.as_str()));
                 cost.moved += usize::from(!stays);
             }
@@ -51,7 +51,7 @@ impl Cost {
     }
 }
 
-/// Who owned each partition that anybody claims: the one whose claim is of the highest generation, `None` if there are several.
+/// Returns the previous owner of each claimed partition: the claimant with the highest generation, or `None` on a tie.
 pub(crate) fn owners(case: &Case) -> BTreeMap<&TopicPartition, Option<&str>> {
     let claimed: BTreeSet<&TopicPartition> = case
         .members
@@ -74,18 +74,18 @@ pub(crate) fn owners(case: &Case) -> BTreeMap<&TopicPartition, Option<&str>> {
         .collect()
 }
 
-/// Everything that can be assigned, once, and to somebody who wants it.
+/// Asserts that every partition of a subscribed topic is assigned exactly once, and to a subscriber.
 pub(crate) fn check_complete(case: &Case, assigned: &Assigned) {
-    let mut given = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for member in &case.members {
         for partition in &assigned[&member.id] {
             assert!(
-                member.wants(partition.topic()),
-                "{} did not ask for {partition}: {case:?}",
+                member.subscribes_to(partition.topic()),
+                "{} did not subscribe to {partition}: {case:?}",
                 member.id
             );
             assert!(
-                given.insert(partition),
+                seen.insert(partition),
                 "{partition} has two owners: {case:?}"
             );
         }
@@ -93,27 +93,31 @@ pub(crate) fn check_complete(case: &Case, assigned: &Assigned) {
     let wanted: usize = case
         .topics
         .iter()
-        .filter(|(topic, _)| case.members.iter().any(|member| member.wants(topic)))
+        .filter(|(topic, _)| {
+            case.members
+                .iter()
+                .any(|member| member.subscribes_to(topic))
+        })
         .map(|(_, partitions)| partitions.len())
         .sum();
-    assert_eq!(given.len(), wanted, "partitions without an owner: {case:?}");
+    assert_eq!(seen.len(), wanted, "partitions without an owner: {case:?}");
 }
 
-/// Whether all that is assigned exists, and to somebody who wants it.
+/// Whether every assigned partition exists and belongs to a subscriber of its topic.
 pub(crate) fn is_possible(case: &Case, assigned: &Assigned) -> bool {
     case.members.iter().all(|member| {
         let mut partitions = assigned[&member.id].iter();
-        partitions.all(|partition| case.has(partition) && member.wants(partition.topic()))
+        partitions.all(|partition| case.has(partition) && member.subscribes_to(partition.topic()))
     })
 }
 
-/// Java's `isBalanced`: nobody could have a partition of somebody who has more than one more.
+/// Asserts Java's `isBalanced`: no member could take a partition from a member that has at least two more.
 pub(crate) fn check_balanced(case: &Case, assigned: &Assigned) {
     for member in &case.members {
         for other in &case.members {
             let could = assigned[&other.id]
                 .iter()
-                .any(|partition| member.wants(partition.topic()));
+                .any(|partition| member.subscribes_to(partition.topic()));
             let (less, more) = (assigned[&member.id].len(), assigned[&other.id].len());
             assert!(
                 !could || less + 1 >= more,
@@ -129,12 +133,14 @@ fn index(partition: &TopicPartition) -> usize {
     usize::try_from(partition.partition()).expect("it was assigned")
 }
 
-/// Whether racks make a difference (KIP-881): somebody is near some partition, and not all partitions are in all racks.
+/// Whether racks affect the assignment (KIP-881): some member shares a rack with a replica, and some partition lacks a
+/// replica in some rack.
 fn racks_matter(case: &Case) -> bool {
-    let subscribed = case
-        .topics
-        .iter()
-        .filter(|(topic, _)| case.members.iter().any(|member| member.wants(topic)));
+    let subscribed = case.topics.iter().filter(|(topic, _)| {
+        case.members
+            .iter()
+            .any(|member| member.subscribes_to(topic))
+    });
     let partitions: Vec<BTreeSet<&String>> = subscribed
         .flat_map(|(_, partitions)| partitions)
         .map(|racks| racks.iter().collect())

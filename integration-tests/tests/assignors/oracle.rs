@@ -1,4 +1,4 @@
-//! 2,000 groups, each assigned by ours and by Java's.
+//! Assigns 2,000 random groups with our assignors and with Java's, and compares the results.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -30,7 +30,11 @@ fn both(assignor: &dyn Assignor) -> Result<Vec<Compared>> {
         .map(|(case, group)| case.for_java(group))
         .collect();
     let of_java = JAVA.assign(assignor.name(), &for_java)?;
-    assert_eq!(of_java.len(), cases.len(), "an answer for each case");
+    assert_eq!(
+        of_java.len(),
+        cases.len(),
+        "Java returns a result for each case"
+    );
 
     let mut all = Vec::new();
     for (((case, group), sent), java) in cases.into_iter().zip(groups).zip(for_java).zip(of_java) {
@@ -51,18 +55,18 @@ fn both(assignor: &dyn Assignor) -> Result<Vec<Compared>> {
     Ok(all)
 }
 
-/// Java reads what we write, and the other way round.
+/// Asserts that a subscription survives Java's decoding and encoding, and our decoding.
 fn check_subscription(case: &Case, group: &[Member], id: &str, sent: &[u8], java: &JavaAssigned) {
     assert_eq!(
         java.subscription, sent,
-        "Java writes the subscription of {id} otherwise: {case:?}"
+        "Java encodes the subscription of {id} differently: {case:?}"
     );
     let joined = group.iter().find(|member| member.id == id);
     let mut joined = joined
-        .expect("Java answers for members")
+        .expect("Java assigns only to members")
         .subscription
         .clone();
-    // as they are sent
+    // The encoding sorts topics and partitions.
     joined.topics.sort();
     joined.owned_partitions.sort();
     let read = Subscription::decode(&Bytes::copy_from_slice(sent));
@@ -72,14 +76,14 @@ fn check_subscription(case: &Case, group: &[Member], id: &str, sent: &[u8], java
 fn decoded(java: BTreeMap<String, JavaAssigned>) -> Assigned {
     let decode = |(id, java): (String, JavaAssigned)| {
         let assignment = Assignment::decode(&Bytes::from(java.assignment));
-        let mut partitions = assignment.expect("Java writes what can be read").partitions;
+        let mut partitions = assignment.expect("Java's assignment is valid").partitions;
         partitions.sort();
         (id, partitions)
     };
     java.into_iter().map(decode).collect()
 }
 
-fn is_the_same(assignor: &dyn Assignor) -> Result<()> {
+fn assert_same_as_java(assignor: &dyn Assignor) -> Result<()> {
     for (case, ours, theirs) in both(assignor)? {
         assert_eq!(
             Ok(&ours),
@@ -92,32 +96,32 @@ fn is_the_same(assignor: &dyn Assignor) -> Result<()> {
 }
 
 #[test]
-fn b150_range_is_that_of_java() -> Result<()> {
-    is_the_same(&Range)
+fn b150_range_assigns_as_java_does() -> Result<()> {
+    assert_same_as_java(&Range)
 }
 
 #[test]
-fn b150_roundrobin_is_that_of_java() -> Result<()> {
-    is_the_same(&RoundRobin)
+fn b150_roundrobin_assigns_as_java_does() -> Result<()> {
+    assert_same_as_java(&RoundRobin)
 }
 
-/// Where ours and Java's stand, for the reader of the output.
+/// Counts how our assignments compare with Java's, for the test's output.
 #[derive(Debug, Default)]
-struct Standing {
+struct Tally {
     equal: usize,
     more_even: usize,
-    nearer: usize,
+    more_rack_local: usize,
     stickier: usize,
-    /// Java's ends with an exception, or assigns what does not exist or was not asked for.
+    /// Cases in which Java throws, or assigns a missing or unsubscribed partition.
     java_fails: usize,
-    /// Java's still withholds partitions that move.
+    /// Cases in which Java still withholds partitions that are moving.
     java_unsettled: usize,
 }
 
-impl Standing {
-    /// The comparison is worth something only if Java has an answer to most.
+impl Tally {
+    /// Asserts that Java assigned most of the groups, since the comparison would otherwise prove little.
     fn check_enough(&self) {
-        let compared = self.equal + self.more_even + self.nearer + self.stickier;
+        let compared = self.equal + self.more_even + self.more_rack_local + self.stickier;
         assert!(compared > 1_700, "too few groups compared: {self:?}");
     }
 
@@ -128,8 +132,8 @@ impl Standing {
             .filter(|theirs| judge::is_possible(case, theirs))
         else {
             assert!(
-                case.is_odd(),
-                "Java fails where nothing is odd: {theirs:?} {case:?}"
+                case.is_inconsistent(),
+                "Java fails on a consistent group: {theirs:?} {case:?}"
             );
             self.java_fails += 1;
             return;
@@ -146,8 +150,8 @@ impl Standing {
         );
         if ours.unbalanced < theirs.unbalanced {
             self.more_even += 1;
-        } else if ours.far < theirs.far {
-            self.nearer += 1;
+        } else if ours.off_rack < theirs.off_rack {
+            self.more_rack_local += 1;
         } else if ours.moved < theirs.moved {
             self.stickier += 1;
         } else {
@@ -157,26 +161,29 @@ impl Standing {
 }
 
 #[test]
-fn f022_b148_sticky_is_as_even_as_near_and_as_sticky_as_that_of_java() -> Result<()> {
-    let mut standing = Standing::default();
+fn f022_b148_sticky_is_no_worse_than_java_in_balance_rack_locality_and_stickiness() -> Result<()> {
+    let mut tally = Tally::default();
     for (case, ours, theirs) in both(&Sticky)? {
         judge::check_complete(&case, &ours);
         judge::check_balanced(&case, &ours);
-        standing.count(&case, &ours, &theirs);
+        tally.count(&case, &ours, &theirs);
     }
-    standing.check_enough();
-    assert_eq!(standing.java_unsettled, 0, "an eager one withholds nothing");
-    println!("sticky against Java's, of {CASES} groups: {standing:?}");
+    tally.check_enough();
+    assert_eq!(
+        tally.java_unsettled, 0,
+        "an eager assignor withholds nothing"
+    );
+    println!("sticky against Java's, of {CASES} groups: {tally:?}");
     Ok(())
 }
 
 #[test]
-fn f022_b148_cooperative_sticky_gives_nobody_what_another_owns() -> Result<()> {
+fn f022_b148_cooperative_sticky_withholds_partitions_that_another_member_owns() -> Result<()> {
     let mut withheld = 0;
     for (case, ours, _) in both(&CooperativeSticky)? {
         let owners = judge::owners(&case);
         let whole: Assigned = {
-            // the same claims, as the eager assignor is told them
+            // The eager assignor yields the complete assignment for the same claims.
             let group = case.group(&Sticky);
             let assigned = Sticky.assign(&case.metadata(), &group);
             group
@@ -194,7 +201,7 @@ fn f022_b148_cooperative_sticky_gives_nobody_what_another_owns() -> Result<()> {
             withheld += later.len();
             assert_eq!(
                 ours[&member], now,
-                "what {member} may have at once: {case:?}"
+                "the first assignment of {member}: {case:?}"
             );
         }
     }
@@ -203,9 +210,9 @@ fn f022_b148_cooperative_sticky_gives_nobody_what_another_owns() -> Result<()> {
     Ok(())
 }
 
-/// What Java's gives at once and after the rebalance that follows is its whole assignment; so is ours.
+/// A cooperative assignment is complete only after the second rebalance, so the test compares the results of that one.
 #[test]
-fn f022_b148_cooperative_sticky_ends_as_good_as_that_of_java() -> Result<()> {
+fn f022_b148_cooperative_sticky_is_no_worse_than_java_after_two_rebalances() -> Result<()> {
     let first = both(&CooperativeSticky)?;
     let settle = |case: &Case, assigned: &Assigned| {
         let mut next = case.clone();
@@ -215,7 +222,7 @@ fn f022_b148_cooperative_sticky_ends_as_good_as_that_of_java() -> Result<()> {
         }
         next
     };
-    let mut standing = Standing::default();
+    let mut tally = Tally::default();
     let ours: Vec<Case> = first
         .iter()
         .map(|(case, ours, _)| settle(case, ours))
@@ -224,7 +231,7 @@ fn f022_b148_cooperative_sticky_ends_as_good_as_that_of_java() -> Result<()> {
         .iter()
         .map(|(case, _, theirs)| match theirs {
             Ok(theirs) => settle(case, theirs),
-            // fails again
+            // Java will fail on this case again.
             Err(_) => case.clone(),
         })
         .collect();
@@ -244,22 +251,22 @@ fn f022_b148_cooperative_sticky_ends_as_good_as_that_of_java() -> Result<()> {
         judge::check_complete(case, &assigned);
         judge::check_balanced(case, &assigned);
         for member in &ours.members {
-            let given_up = member
+            let revoked = member
                 .owned
                 .iter()
                 .find(|one| !assigned[&member.id].contains(one));
             assert_eq!(
-                given_up, None,
+                revoked, None,
                 "a third rebalance for {}: {case:?}",
                 member.id
             );
         }
         let theirs = java.map(decoded);
-        standing.count(case, &assigned, &theirs);
+        tally.count(case, &assigned, &theirs);
     }
-    standing.check_enough();
+    tally.check_enough();
     println!(
-        "cooperative-sticky against Java's after two rebalances, of {CASES} groups: {standing:?}"
+        "cooperative-sticky against Java's after two rebalances, of {CASES} groups: {tally:?}"
     );
     Ok(())
 }

@@ -1,46 +1,47 @@
-//! For a group that commits: nothing is lost, and what comes again comes from where the group had committed.
+//! Checks a group that commits: no record is lost, and redelivery starts at a committed offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Which member of the group, by its number.
+/// The number that identifies a member within its group.
 pub(crate) type Name = u32;
 
-/// For the members of one group, which read one topic from its beginning:
+/// Checks the members of one group, which read one topic from its beginning.
 ///
-/// - what a member gives of a partition while it has it goes on without a gap, and begins where nothing was left out before, where a
-///   poll of the group once ended, and not before what had been committed when it was assigned;
-/// - a member gives nothing of a partition that it does not have.
+/// - While a member owns a partition, it delivers the partition's records without a gap.
+/// - A new owner skips no undelivered record. It starts where a poll of the group ended, and not before the offset that
+///   was committed when it was assigned the partition.
+/// - A member delivers no record of a partition that it does not own.
 #[derive(Default)]
 pub(crate) struct AtLeastOnce {
     partitions: BTreeMap<i32, Partition>,
     held: BTreeMap<(Name, i32), Run>,
     runs: u64,
-    /// Records that were given again.
-    pub(crate) again: u64,
+    /// The number of redelivered records.
+    pub(crate) redelivered: u64,
     pub(crate) violations: Vec<String>,
 }
 
 #[derive(Default)]
 struct Partition {
-    /// All before it were given, whoever got them.
+    /// Every record before this offset was delivered to some member.
     end: i64,
-    /// All before it are committed, and whoever committed them knows.
+    /// The highest offset whose commit was confirmed to a member.
     committed: i64,
-    /// Where polls ended: all that can be committed.
+    /// The offsets at which polls ended. Only these can be committed.
     ends_of_polls: BTreeSet<i64>,
 }
 
-/// A partition in the hands of a member.
+/// One member's uninterrupted ownership of a partition.
 #[derive(Clone, Copy)]
 struct Run {
     number: u64,
-    /// What was committed when it began.
+    /// The committed offset when the ownership began.
     committed: i64,
     next: Option<i64>,
 }
 
-/// What a member asked to be committed.
-pub(crate) struct Asked(Vec<(i32, Run, i64)>);
+/// The offsets of a commit that a member has requested.
+pub(crate) struct PendingCommit(Vec<(i32, Run, i64)>);
 
 impl AtLeastOnce {
     pub(crate) fn assigned(&mut self, member: Name, partitions: &[i32]) {
@@ -55,42 +56,47 @@ impl AtLeastOnce {
         }
     }
 
-    pub(crate) fn gone(&mut self, member: Name, partitions: &[i32]) {
+    pub(crate) fn released(&mut self, member: Name, partitions: &[i32]) {
         for partition in partitions {
             if self.held.remove(&(member, *partition)).is_none() {
                 self.violations.push(format!(
-                    "{member} is told that {partition} goes, which it does not have"
+                    "{member} released {partition}, which it does not own"
                 ));
             }
         }
     }
 
-    /// A member has ended, and has been told of everything that went.
+    /// Records that a member has closed. Its listener must have released all its partitions by then.
     pub(crate) fn ended(&mut self, member: Name) {
         let left = self.held.extract_if(.., |(holder, _), _| *holder == member);
         let left: Vec<i32> = left.map(|((_, partition), _)| partition).collect();
         if !left.is_empty() {
-            self.violations.push(format!(
-                "{member} has ended, and was not told that {left:?} go"
-            ));
+            self.violations
+                .push(format!("{member} has closed without releasing {left:?}"));
         }
     }
 
-    /// The records of one poll.
-    pub(crate) fn given(&mut self, member: Name, records: impl IntoIterator<Item = (i32, i64)>) {
+    /// Checks the records of one poll.
+    pub(crate) fn delivered(
+        &mut self,
+        member: Name,
+        records: impl IntoIterator<Item = (i32, i64)>,
+    ) {
         let mut touched = BTreeSet::new();
         for (partition, offset) in records {
             let Some(run) = self.held.get_mut(&(member, partition)) else {
                 self.violations.push(format!(
-                    "{member} gives offset {offset} of {partition}, which it does not have"
+                    "{member} delivered offset {offset} of {partition}, which it does not own"
                 ));
                 continue;
             };
             let state = self.partitions.entry(partition).or_default();
             let wrong = match run.next {
                 Some(next) if next == offset => None,
-                Some(next) => Some(format!("{next} is the next")),
-                None if offset > state.end => Some(format!("nobody was given {}", state.end)),
+                Some(next) => Some(format!("expected {next}")),
+                None if offset > state.end => {
+                    Some(format!("offset {} was never delivered", state.end))
+                }
                 None if offset < run.committed => Some(format!("{} is committed", run.committed)),
                 None if offset != 0 && !state.ends_of_polls.contains(&offset) => {
                     Some("no poll ended there".to_owned())
@@ -99,11 +105,11 @@ impl AtLeastOnce {
             };
             if let Some(wrong) = wrong {
                 self.violations.push(format!(
-                    "{member} gives offset {offset} of {partition}: {wrong}"
+                    "{member} delivered offset {offset} of {partition}: {wrong}"
                 ));
             }
             run.next = Some(offset + 1);
-            self.again += u64::from(offset < state.end);
+            self.redelivered += u64::from(offset < state.end);
             state.end = state.end.max(offset + 1);
             touched.insert(partition);
         }
@@ -114,16 +120,18 @@ impl AtLeastOnce {
         }
     }
 
-    /// A member is about to commit all that it was given.
-    pub(crate) fn asks(&self, member: Name) -> Asked {
+    /// Returns the offsets that the member would commit now.
+    pub(crate) fn pending_commit(&self, member: Name) -> PendingCommit {
         let held = self.held.range((member, i32::MIN)..=(member, i32::MAX));
-        let given = held.filter_map(|((_, partition), run)| Some((*partition, *run, run.next?)));
-        Asked(given.collect())
+        let delivered =
+            held.filter_map(|((_, partition), run)| Some((*partition, *run, run.next?)));
+        PendingCommit(delivered.collect())
     }
 
-    /// It was committed, and the member has polled since: what it still has, it had when the commit was made.
-    pub(crate) fn committed(&mut self, member: Name, asked: &Asked) {
-        for (partition, before, offset) in &asked.0 {
+    /// Records a successful commit. The member must have polled since, so that every partition it still owns was also
+    /// owned at the time of the commit.
+    pub(crate) fn committed(&mut self, member: Name, pending: &PendingCommit) {
+        for (partition, before, offset) in &pending.0 {
             let run = self.held.get(&(member, *partition));
             if run.is_some_and(|run| run.number == before.number) {
                 let state = self.partitions.entry(*partition).or_default();
@@ -132,7 +140,7 @@ impl AtLeastOnce {
         }
     }
 
-    /// By partition, how many records of those before `ends` are still to come.
+    /// Returns, by partition, how many records before `ends` are still undelivered.
     pub(crate) fn missing(&self, ends: &BTreeMap<i32, i64>) -> BTreeMap<i32, i64> {
         let at = |partition| self.partitions.get(&partition).map_or(0, |state| state.end);
         let missing = ends
@@ -150,40 +158,40 @@ mod tests {
     fn half_committed() -> AtLeastOnce {
         let mut checker = AtLeastOnce::default();
         checker.assigned(1, &[0]);
-        checker.given(1, (0..5).map(|offset| (0, offset)));
-        let asked = checker.asks(1);
-        checker.given(1, (5..10).map(|offset| (0, offset)));
-        checker.committed(1, &asked);
+        checker.delivered(1, (0..5).map(|offset| (0, offset)));
+        let pending = checker.pending_commit(1);
+        checker.delivered(1, (5..10).map(|offset| (0, offset)));
+        checker.committed(1, &pending);
         assert_eq!(checker.violations, Vec::<String>::new());
         checker
     }
 
-    fn goes_on_at(offset: i64) -> AtLeastOnce {
+    fn resumed_at(offset: i64) -> AtLeastOnce {
         let mut checker = half_committed();
-        checker.gone(1, &[0]);
+        checker.released(1, &[0]);
         checker.assigned(2, &[0]);
-        checker.given(2, [(0, offset), (0, offset + 1)]);
+        checker.delivered(2, [(0, offset), (0, offset + 1)]);
         checker
     }
 
     #[test]
-    fn the_next_member_begins_at_what_is_committed_or_at_the_end_of_a_later_poll() {
-        let repeats = goes_on_at(5);
-        assert_eq!((repeats.violations, repeats.again), (vec![], 2));
-        let goes_on = goes_on_at(10);
-        assert_eq!((goes_on.violations, goes_on.again), (vec![], 0));
+    fn a_new_owner_may_start_only_at_the_commit_or_at_the_end_of_a_later_poll() {
+        let repeats = resumed_at(5);
+        assert_eq!((repeats.violations, repeats.redelivered), (vec![], 2));
+        let continues = resumed_at(10);
+        assert_eq!((continues.violations, continues.redelivered), (vec![], 0));
         for wrong in [0, 4, 7, 11] {
-            assert_eq!(goes_on_at(wrong).violations.len(), 1, "{wrong}");
+            assert_eq!(resumed_at(wrong).violations.len(), 1, "{wrong}");
         }
     }
 
     #[test]
-    fn a_gap_or_a_partition_of_another_member_is_found() {
+    fn gaps_and_ownership_violations_are_detected() {
         let mut gap = half_committed();
-        gap.given(1, [(0, 11)]);
+        gap.delivered(1, [(0, 11)]);
         assert_eq!(gap.violations.len(), 1);
         let mut foreign = half_committed();
-        foreign.given(2, [(0, 10)]);
+        foreign.delivered(2, [(0, 10)]);
         assert_eq!(foreign.violations.len(), 1);
         let mut forgotten = half_committed();
         forgotten.ended(1);
@@ -193,13 +201,13 @@ mod tests {
     }
 
     #[test]
-    fn what_was_taken_meanwhile_does_not_count_as_committed() {
+    fn a_commit_does_not_count_for_a_partition_revoked_meanwhile() {
         let mut checker = half_committed();
-        let asked = checker.asks(1);
-        checker.gone(1, &[0]);
+        let pending = checker.pending_commit(1);
+        checker.released(1, &[0]);
         checker.assigned(1, &[0]);
-        checker.committed(1, &asked);
-        checker.given(1, [(0, 5)]);
+        checker.committed(1, &pending);
+        checker.delivered(1, [(0, 5)]);
         assert_eq!(checker.violations, Vec::<String>::new());
     }
 }

@@ -1,4 +1,4 @@
-//! Our consumers, in a thread of their own: one of assigned partitions, and a group of each protocol.
+//! Runs our consumers on a separate thread: one with manual assignment, and a group for each protocol.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,18 +14,18 @@ use super::member::{self, Group};
 use super::reader;
 use super::setup::{Seed, World};
 
-/// What our consumers are to do.
+/// The phase of the run, which controls the consumers' behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Phase {
-    /// Members come and go.
+    /// Members join and leave.
     Churn,
-    /// Nobody goes or rests any more.
+    /// The consumers catch up: they no longer leave, pause or sleep.
     Finish,
-    /// Commit, close, and end.
+    /// The consumers commit and close.
     End,
 }
 
-/// A checker that is asked from another thread.
+/// A checker that the consumers' thread updates and the test's thread reads.
 pub(crate) struct Shared<T>(Arc<Mutex<T>>);
 
 impl<T> Clone for Shared<T> {
@@ -46,7 +46,7 @@ impl<T> Shared<T> {
     }
 }
 
-/// What all of them do in common.
+/// The context that all consumers share.
 #[derive(Clone)]
 pub(crate) struct Common {
     pub(crate) servers: String,
@@ -55,7 +55,7 @@ pub(crate) struct Common {
     pub(crate) world: Arc<World>,
 }
 
-/// The consumers at work.
+/// The running consumers and their checkers.
 pub(crate) struct Clients {
     phase: watch::Sender<Phase>,
     thread: JoinHandle<Result<()>>,
@@ -103,7 +103,7 @@ impl Clients {
         }
     }
 
-    /// An error as soon as something came that must not.
+    /// Fails if a checker has found a violation, or if the consumers have stopped.
     pub(crate) fn check(&self) -> Result<()> {
         ensure!(!self.thread.is_finished(), "a consumer has ended by itself");
         let mut violations = self.reader.lock().violations.clone();
@@ -114,14 +114,14 @@ impl Clients {
         }
         ensure!(
             violations.is_empty(),
-            "{} violations, as\n{}",
+            "{} violations, including\n{}",
             violations.len(),
             violations[..violations.len().min(20)].join("\n")
         );
         Ok(())
     }
 
-    /// Waits until everything before `ends` came to all, and tells after how long it had to whom.
+    /// Waits until the reader and each group have received every record before `ends`. Returns the time that each took.
     pub(crate) fn await_ends(
         &self,
         ends: &BTreeMap<i32, i64>,
@@ -152,7 +152,7 @@ impl Clients {
         }
     }
 
-    /// Has all of them commit and close.
+    /// Makes all consumers commit and close, and returns their checkers.
     pub(crate) fn end(self) -> Result<(Shared<ExactlyOnce>, Vec<Group>)> {
         self.phase.send_replace(Phase::End);
         let ended = self.thread.join();

@@ -1,4 +1,4 @@
-//! What goes wrong: drawn from the seed, carried out in a thread each, until all is well again.
+//! Draws faults from the seed. Each fault runs on its own thread, which also repairs it.
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -16,29 +16,29 @@ use super::setup::{
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
-    /// SIGKILL, and started again.
+    /// The broker receives SIGKILL and is started again.
     Kill,
-    /// SIGTERM, and started again.
+    /// The broker receives SIGTERM and is started again.
     Restart,
-    /// SIGSTOP and SIGCONT.
+    /// The broker receives SIGSTOP and later SIGCONT.
     Freeze,
-    /// The line passes nothing, and then what has waited.
+    /// The proxy holds all traffic back, and then delivers it.
     Delay,
-    /// The line passes nothing, and when it does again its connections are none any more.
+    /// The proxy holds all traffic back, and then resets its connections.
     Cut,
-    /// The line's connections are reset, and so are new ones.
+    /// The proxy resets its connections, and new ones too.
     Refuse,
-    /// The line's connections are reset.
+    /// The proxy resets its connections once.
     Reset,
-    /// The cable to the namespace is pulled.
+    /// The network link into the consumers' namespace goes down.
     Unplug,
     /// Another replica becomes the leader.
     MoveLeader,
 }
 
-/// Which node is meant.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug)]
-enum Whose {
+enum Target {
     Node(i32),
     CoordinatorOf(&'static str),
 }
@@ -46,11 +46,12 @@ enum Whose {
 #[derive(Clone, Copy, Debug)]
 struct Drawn {
     fault: Fault,
-    whose: Whose,
+    target: Target,
     length: Duration,
-    /// How many brokers may be away with this one. With two of three away nothing can be written, and much cannot be read.
-    away_at_most: usize,
-    /// Of a leader that moves: the topic and its partition.
+    /// The most brokers that may be down at once, including this one. With two of three down, nothing can be written
+    /// and much cannot be read.
+    max_brokers_down: usize,
+    /// The topic and partition of a `MoveLeader` fault.
     partition: (&'static str, i32),
 }
 
@@ -65,18 +66,19 @@ impl Drawn {
             faults.extend([Unplug; 6]);
         }
         let fault = random.choice(faults).unwrap_or(Kill);
-        // node 1 is the controller, too
+        // Node 1 is chosen less often, because it is also the controller.
         let node = random.choice([1, 2, 2, 3, 3]).unwrap_or(NODES);
-        let whose = match random.u8(..10) {
-            0 => Whose::CoordinatorOf(CLASSIC),
-            1 => Whose::CoordinatorOf(CONSUMER),
-            _ => Whose::Node(node),
+        let target = match random.u8(..10) {
+            0 => Target::CoordinatorOf(CLASSIC),
+            1 => Target::CoordinatorOf(CONSUMER),
+            _ => Target::Node(node),
         };
         let length = match fault {
             Kill | Restart => 0..4_000,
-            // beyond the 3 s of a broker's session, and the 6 s of a member's, or not
+            // The duration may or may not exceed a broker's session (3 s) and a member's (6 s).
             Freeze | Cut | Unplug => 500..9_000,
-            // shorter than `request.timeout.ms`: an old commit must not come after a newer one on another connection
+            // The delay stays below `request.timeout.ms`, so that an old commit cannot arrive after a newer one that
+            // used another connection.
             Delay => 100..1_500,
             Refuse => 300..5_000,
             Reset | MoveLeader => 0..1,
@@ -88,23 +90,24 @@ impl Drawn {
         };
         Self {
             fault,
-            whose,
+            target,
             length: Duration::from_millis(random.u64(length)),
-            away_at_most: if random.u8(..4) == 0 { 2 } else { 1 },
+            max_brokers_down: if random.u8(..4) == 0 { 2 } else { 1 },
             partition,
         }
     }
 }
 
-/// Has things go wrong for as long as the seed's length, while `check` finds nothing. Returns when all is well again; how many did is said.
-pub(crate) fn trouble(
+/// Injects faults for the length of the run, or until `check` fails. Waits until all are repaired, and returns their
+/// number.
+pub(crate) fn inject_faults(
     world: &Arc<World>,
     seed: Seed,
     check: impl Fn() -> Result<()>,
 ) -> Result<usize> {
     let mut random = seed.rng(0);
     let begin = Instant::now();
-    let mut troubles: Vec<JoinHandle<Result<()>>> = Vec::new();
+    let mut threads: Vec<JoinHandle<Result<()>>> = Vec::new();
     let checked = loop {
         thread::sleep(Duration::from_millis(random.u64(100..2_000)));
         if let Err(wrong) = check() {
@@ -115,53 +118,53 @@ pub(crate) fn trouble(
         }
         let drawn = Drawn::draw(&mut random, &world.network);
         let world = Arc::clone(world);
-        troubles.push(thread::spawn(move || {
-            world.carry_out(drawn).with_context(|| format!("{drawn:?}"))
+        threads.push(thread::spawn(move || {
+            world.inject(drawn).with_context(|| format!("{drawn:?}"))
         }));
     };
-    let count = troubles.len();
-    for trouble in troubles {
-        let ended = trouble.join();
+    let count = threads.len();
+    for thread in threads {
+        let ended = thread.join();
         ended.map_err(|_| anyhow!("the thread of a fault panicked"))??;
     }
     checked.map(|()| count)
 }
 
 impl World {
-    fn carry_out(&self, drawn: Drawn) -> Result<()> {
+    fn inject(&self, drawn: Drawn) -> Result<()> {
         if let Fault::MoveLeader = drawn.fault {
             return self.move_leader(drawn);
         }
-        let node = match drawn.whose {
-            Whose::Node(node) => node,
-            Whose::CoordinatorOf(group) => match self.coordinator_of(group) {
+        let node = match drawn.target {
+            Target::Node(node) => node,
+            Target::CoordinatorOf(group) => match self.coordinator_of(group) {
                 Ok(Some(node)) => node,
                 unknown => {
-                    self.tell(&format!("no coordinator of {group}: {unknown:?}"));
+                    self.log(&format!("no coordinator of {group}: {unknown:?}"));
                     return Ok(());
                 }
             },
         };
         match drawn.fault {
             Fault::Kill | Fault::Restart | Fault::Freeze => self.broker(node, drawn),
-            _ => self.line_or_cable(node, drawn),
+            _ => self.line_or_link(node, drawn),
         }
     }
 
     fn broker(&self, node: i32, drawn: Drawn) -> Result<()> {
-        let Some(_taken) = self.troubled_brokers.take(node, drawn.away_at_most) else {
+        let Some(_taken) = self.affected_brokers.take(node, drawn.max_brokers_down) else {
             return Ok(());
         };
         let (fault, length) = (drawn.fault, drawn.length);
-        self.tell(&format!(
+        self.log(&format!(
             "{fault:?}: node {node} ({:?}) for {length:?}",
-            drawn.whose
+            drawn.target
         ));
         match fault {
             Fault::Freeze => self.kafka.freeze(node)?,
             Fault::Kill => self.kafka.kill(node)?,
-            // the controller is asked for leave, so without it a broker does not end in order
-            _ if self.troubled_brokers.is_alone() => self.kafka.stop(node)?,
+            // A controlled shutdown needs the controller, so it is used only while no other broker is down.
+            _ if self.affected_brokers.is_alone() => self.kafka.stop(node)?,
             _ => self.kafka.kill(node)?,
         }
         thread::sleep(length);
@@ -169,18 +172,18 @@ impl World {
             Fault::Freeze => self.kafka.thaw(node)?,
             _ => self.kafka.start_node(node)?,
         }
-        self.tell(&format!("{fault:?}: node {node} is back"));
+        self.log(&format!("{fault:?}: node {node} is back"));
         Ok(())
     }
 
-    fn line_or_cable(&self, node: i32, drawn: Drawn) -> Result<()> {
-        let Some(_taken) = self.troubled_lines.take(node, usize::MAX) else {
+    fn line_or_link(&self, node: i32, drawn: Drawn) -> Result<()> {
+        let Some(_taken) = self.affected_lines.take(node, usize::MAX) else {
             return Ok(());
         };
         let (fault, length) = (drawn.fault, drawn.length);
-        self.tell(&format!(
+        self.log(&format!(
             "{fault:?}: the line to node {node} ({:?}) for {length:?}",
-            drawn.whose
+            drawn.target
         ));
         let line = self.line(node)?;
         match fault {
@@ -191,28 +194,28 @@ impl World {
         }
         thread::sleep(length);
         match fault {
-            // what was sent meanwhile must not arrive
+            // The reset discards the data that was held back.
             Fault::Cut => line.reset(),
             Fault::Unplug => self.network.set_plugged(node, true)?,
             _ => {}
         }
         line.mend();
-        self.tell(&format!("{fault:?}: the line to node {node} is whole"));
+        self.log(&format!("{fault:?}: the line to node {node} is restored"));
         Ok(())
     }
 
     fn move_leader(&self, drawn: Drawn) -> Result<()> {
         let (topic, partition) = drawn.partition;
-        let Whose::Node(to) = drawn.whose else {
+        let Target::Node(to) = drawn.target else {
             return Ok(());
         };
-        // two that want to move the same one would wait for each other
-        let taken = self.troubled_partitions.take(drawn.partition, usize::MAX);
+        // Two concurrent moves of one partition would wait for each other.
+        let taken = self.affected_partitions.take(drawn.partition, usize::MAX);
         let Some(_taken) = taken else { return Ok(()) };
         match self.kafka.move_leader(topic, partition, to) {
-            Ok(()) => self.tell(&format!("MoveLeader: node {to} leads {topic}-{partition}")),
-            // the node is away, or does not catch up in time
-            Err(Error::Command { kind, .. }) => self.tell(&format!(
+            Ok(()) => self.log(&format!("MoveLeader: node {to} leads {topic}-{partition}")),
+            // The node is down, or has not caught up in time.
+            Err(Error::Command { kind, .. }) => self.log(&format!(
                 "MoveLeader: node {to} does not lead {topic}-{partition}: {kind}"
             )),
             Err(error) => bail!(error),

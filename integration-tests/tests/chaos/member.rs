@@ -1,4 +1,4 @@
-//! Members of our groups, which come and go while all else fails.
+//! Group members that join and leave while the faults occur.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -16,13 +16,13 @@ use super::clients::{Common, Phase, Shared};
 use super::reader::builder;
 use super::setup::{Seed, TOPIC};
 
-/// Members of each group at a time.
+/// The number of concurrent members in each group.
 pub(crate) const SLOTS: u64 = 3;
-/// A member's last commit comes through within this, as no fault comes any more.
+/// The time within which a member's final commit must succeed, since the faults have ended.
 const LAST_COMMIT: Duration = Duration::from_secs(60);
 const CLOSE: Duration = Duration::from_secs(5);
 
-/// A group, and what came to its members.
+/// A group's settings and the checker of its deliveries.
 #[derive(Clone)]
 pub(crate) struct Group {
     pub(crate) name: &'static str,
@@ -34,7 +34,7 @@ pub(crate) struct Group {
 pub(crate) const CLASSIC: &str = "chaos-classic";
 pub(crate) const CONSUMER: &str = "chaos-consumer";
 
-/// One of each protocol.
+/// Returns one group for each group protocol.
 pub(crate) fn groups(seed: Seed) -> Vec<Group> {
     let strategy = if seed.seed.is_multiple_of(2) {
         "range"
@@ -59,27 +59,27 @@ pub(crate) fn groups(seed: Seed) -> Vec<Group> {
     ]
 }
 
-/// One member after the other, until the end.
+/// Runs one member after another until the run ends.
 pub(crate) async fn run(common: Common, group: Group, subject: u64) -> Result<()> {
     let mut random = common.seed.rng(subject);
     while *common.phase.borrow() != Phase::End {
-        life(&common, &group, &mut random).await?;
+        run_member(&common, &group, &mut random).await?;
     }
     Ok(())
 }
 
-/// What a member is like.
+/// The randomly chosen behaviour of a member.
 #[derive(Clone, Copy, Debug)]
-struct Habits {
-    /// By itself if it does not commit: `enable.auto.commit`.
+struct Behaviour {
+    /// The interval of explicit commits, or `None` for `enable.auto.commit`.
     commits_each: Option<Duration>,
     work_ms: u64,
     lives: Duration,
 }
 
-async fn life(common: &Common, group: &Group, random: &mut Rng) -> Result<()> {
+async fn run_member(common: &Common, group: &Group, random: &mut Rng) -> Result<()> {
     let name = group.members.fetch_add(1, Ordering::Relaxed) + 1;
-    let habits = Habits {
+    let behaviour = Behaviour {
         commits_each: random
             .bool()
             .then(|| Duration::from_millis(random.u64(..1_000))),
@@ -87,18 +87,18 @@ async fn life(common: &Common, group: &Group, random: &mut Rng) -> Result<()> {
         lives: Duration::from_secs(random.u64(5..40)),
     };
     let id = format!("{}-{name}", group.name);
-    common.world.tell(&format!("{id} comes: {habits:?}"));
+    common.world.log(&format!("{id} starts: {behaviour:?}"));
     let listener = Listener {
         name,
         checker: group.checker.clone(),
-        commits: habits.commits_each.is_some(),
+        commits: behaviour.commits_each.is_some(),
     };
     let builder = builder(common, random)
         .client_id(&id)
         .group_id(group.name)
         .rebalance_listener(listener)
         .set("auto.commit.interval.ms", "500");
-    let builder = match habits.commits_each {
+    let builder = match behaviour.commits_each {
         Some(_) => builder.set("enable.auto.commit", "false"),
         None => builder,
     };
@@ -111,19 +111,19 @@ async fn life(common: &Common, group: &Group, random: &mut Rng) -> Result<()> {
         checker: group.checker.clone(),
     };
     member.consumer.subscribe([TOPIC]).await?;
-    let end = Instant::now() + habits.lives;
+    let end = Instant::now() + behaviour.lives;
     let mut committed = Instant::now();
     loop {
         let phase = *common.phase.borrow();
         match phase {
             Phase::Churn if Instant::now() < end => {
-                sleep(Duration::from_millis(random.u64(..=habits.work_ms))).await;
+                sleep(Duration::from_millis(random.u64(..=behaviour.work_ms))).await;
             }
             Phase::Finish => {}
             Phase::Churn | Phase::End => break,
         }
         member.poll().await;
-        if habits
+        if behaviour
             .commits_each
             .is_some_and(|each| committed.elapsed() >= each)
         {
@@ -139,7 +139,7 @@ async fn life(common: &Common, group: &Group, random: &mut Rng) -> Result<()> {
     }
     member.consumer.close(CLOSE).await?;
     group.checker.lock().ended(name);
-    common.world.tell(&format!("{} has closed", member.id));
+    common.world.log(&format!("{} has closed", member.id));
     Ok(())
 }
 
@@ -156,30 +156,31 @@ impl Member {
             Ok(records) => {
                 let records = records.iter();
                 let records = records.map(|record| (record.partition(), record.offset()));
-                self.checker.lock().given(self.name, records);
+                self.checker.lock().delivered(self.name, records);
             }
             Err(error) => self.failed("poll", &error),
         }
     }
 
-    /// Whether it was committed.
+    /// Commits, and returns whether the commit succeeded.
     async fn commit(&mut self) -> bool {
-        let asked = self.checker.lock().asks(self.name);
+        let pending = self.checker.lock().pending_commit(self.name);
         let committed = self.consumer.commit().await;
-        // what was taken away before the commit was made is heard of in here
+        // This poll runs the listener for any partition that was revoked before the commit.
         self.poll().await;
         match &committed {
-            Ok(()) => self.checker.lock().committed(self.name, &asked),
+            Ok(()) => self.checker.lock().committed(self.name, &pending),
             Err(error) => self.failed("commit", error),
         }
         committed.is_ok()
     }
 
-    /// Some failures are to be expected of a member that was away; those that nobody can do anything about are not.
+    /// Records an error as a violation, unless it is retriable or a commit failure, which a member that was cut off
+    /// must expect.
     fn failed(&self, what: &str, error: &Error) {
         tracing::info!("{}: {what}: {error}", self.id);
-        let was_away = matches!(error, Error::Group(error) if matches!(**error, GroupError::CommitFailed { .. }));
-        if !error.is_retriable() && !was_away {
+        let is_commit_failure = matches!(error, Error::Group(error) if matches!(**error, GroupError::CommitFailed { .. }));
+        if !error.is_retriable() && !is_commit_failure {
             let violation = format!("{}: {what}: {error}", self.id);
             self.checker.lock().violations.push(violation);
         }
@@ -200,16 +201,20 @@ impl RebalanceListener for Listener {
     }
 
     async fn revoked(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
-        let asked = self.checker.lock().asks(self.name);
-        // what is not committed comes again
+        let pending = self.checker.lock().pending_commit(self.name);
+        // A failed commit is no violation, because the records are redelivered.
         if self.commits && context.commit().await.is_ok() {
-            self.checker.lock().committed(self.name, &asked);
+            self.checker.lock().committed(self.name, &pending);
         }
-        self.checker.lock().gone(self.name, &numbers(partitions));
+        self.checker
+            .lock()
+            .released(self.name, &numbers(partitions));
     }
 
     async fn lost(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
-        self.checker.lock().gone(self.name, &numbers(partitions));
+        self.checker
+            .lock()
+            .released(self.name, &numbers(partitions));
     }
 }
 

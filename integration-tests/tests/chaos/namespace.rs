@@ -1,4 +1,4 @@
-//! A network namespace in which only our consumers are, with a cable to each broker.
+//! A network namespace that contains only our consumers, with one link to each broker.
 
 use std::fs::File;
 use std::net::Ipv4Addr;
@@ -9,9 +9,9 @@ use nix::sched::{CloneFlags, setns};
 
 use super::setup::NODES;
 
-/// Its cables and itself go when it is dropped.
+/// The namespace. Dropping it deletes it and its links.
 pub(crate) struct Namespace {
-    /// Told apart from that of another process.
+    /// Distinguishes this namespace from those of other processes.
     number: u32,
 }
 
@@ -27,7 +27,7 @@ impl Namespace {
         // A link that is down loses its route, and the broker's packets would leave by the default route.
         ip(&format!("route replace blackhole {}", namespace.network()))?;
         for node in 1..=NODES {
-            let (ours, theirs) = (namespace.cable(node), format!("node{node}"));
+            let (ours, theirs) = (namespace.link(node), format!("node{node}"));
             ip(&format!(
                 "link add {ours} type veth peer name {theirs} netns {name}"
             ))?;
@@ -47,26 +47,26 @@ impl Namespace {
         format!("chaos{}", self.number)
     }
 
-    /// The prefix of all its addresses.
+    /// Returns the prefix that covers all addresses of the links.
     fn network(&self) -> String {
         format!("{}/28", Ipv4Addr::from_bits(self.address(0).to_bits() - 1))
     }
 
-    /// The broker's end of a cable.
-    fn cable(&self, node: i32) -> String {
+    /// Returns the interface name of the broker's end of a link.
+    fn link(&self, node: i32) -> String {
         format!("chaos{}-{node}", self.number)
     }
 
-    /// The address of the broker's end.
+    /// Returns the address of the broker's end of a link.
     pub(crate) fn address(&self, node: i32) -> Ipv4Addr {
         let networks = self.number * 4 + u32::try_from(node).unwrap_or_default();
         Ipv4Addr::from_bits(Ipv4Addr::new(10, 200, 0, 1).to_bits() + 4 * networks)
     }
 
-    /// What a cable that is pulled out takes with it is nobody told of: packets are lost.
+    /// Brings a link up or down. A link that is down drops packets silently.
     pub(crate) fn set_plugged(&self, node: i32, plugged: bool) -> Result<()> {
         let state = if plugged { "up" } else { "down" };
-        ip(&format!("link set {} {state}", self.cable(node)))
+        ip(&format!("link set {} {state}", self.link(node)))
     }
 
     pub(crate) fn enter(&self) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The consumer of assigned partitions, which reads all of the topic.
+//! The consumer with manual assignment, which reads the whole topic.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use super::clients::{Common, Phase, Shared};
 use super::exactly_once::ExactlyOnce;
 use super::setup::{PARTITIONS, TOPIC};
 
-/// With settings drawn at random, as far as they have to do with fetching.
+/// Returns a builder with random fetch settings.
 pub(crate) fn builder(common: &Common, random: &mut Rng) -> ConsumerBuilder {
     let mut draw = |from: &[&'static str]| random.choice(from).copied().unwrap_or_default();
     let settings = [
@@ -20,7 +20,7 @@ pub(crate) fn builder(common: &Common, random: &mut Rng) -> ConsumerBuilder {
         ("default.api.timeout.ms", draw(&["8000", "60000"])),
         ("socket.connection.setup.timeout.ms", "2000"),
         ("fetch.max.wait.ms", draw(&["20", "500", "1000"])),
-        // no more than a partition may give: or each fetch takes all of its time
+        // These values stay below every partition limit, or each fetch would wait for the whole `fetch.max.wait.ms`.
         ("fetch.min.bytes", draw(&["1", "1", "2000"])),
         (
             "max.partition.fetch.bytes",
@@ -40,7 +40,7 @@ pub(crate) fn builder(common: &Common, random: &mut Rng) -> ConsumerBuilder {
         .fold(builder, |builder, (key, value)| builder.set(key, value))
 }
 
-/// Reads until the end; what is wrong is the checker's to say.
+/// Reads until the run ends, and passes the records to the checker.
 pub(crate) async fn run(common: Common, checker: Shared<ExactlyOnce>) -> Result<()> {
     let mut random = common.seed.rng(1);
     let builder = builder(&common, &mut random).client_id("reader");
@@ -54,17 +54,17 @@ pub(crate) async fn run(common: Common, checker: Shared<ExactlyOnce>) -> Result<
         if phase == Phase::End {
             break;
         }
-        let patience = Duration::from_millis(random.u64(1..300));
+        let poll_timeout = Duration::from_millis(random.u64(1..300));
         let polled = if random.bool() {
-            Some(consumer.poll(patience).await)
+            Some(consumer.poll(poll_timeout).await)
         } else {
-            // dropped wherever it is
-            let polled = timeout(patience, consumer.poll(10 * patience));
+            // The timeout cancels the poll at an arbitrary point.
+            let polled = timeout(poll_timeout, consumer.poll(10 * poll_timeout));
             polled.await.ok()
         };
         match polled {
             None => {}
-            Some(Ok(records)) => checker.lock().given(&records),
+            Some(Ok(records)) => checker.lock().delivered(&records),
             Some(Err(error)) => {
                 tracing::info!("the reader's poll: {error}");
                 if !error.is_retriable() {
@@ -75,15 +75,15 @@ pub(crate) async fn run(common: Common, checker: Shared<ExactlyOnce>) -> Result<
         if phase == Phase::Finish {
             consumer.resume(&all).await?;
         } else {
-            at_times(&consumer, &all, &checker, &mut random).await?;
+            act_randomly(&consumer, &all, &checker, &mut random).await?;
         }
     }
     consumer.close(Duration::from_secs(10)).await?;
     Ok(())
 }
 
-/// Pauses some, resumes some, seeks to where it is, or rests.
-async fn at_times(
+/// Occasionally pauses or resumes some partitions, seeks to the current position, or sleeps.
+async fn act_randomly(
     consumer: &ConsumerHandle,
     all: &[TopicPartition],
     checker: &Shared<ExactlyOnce>,

@@ -1,4 +1,4 @@
-//! A run: consumers and a producer at work, faults, and what must hold when they are over.
+//! A chaos run: starts the producers and consumers, injects faults, and checks the result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,23 +10,23 @@ use integration_tests::kafka::{
 };
 
 use super::clients::Clients;
-use super::faults::trouble;
+use super::faults::inject_faults;
 use super::setup::{Logs, Network, PARTITIONS, Seed, TOPIC, World};
 
-/// When the faults are over and the producer is done everything comes within this.
+/// The time within which all records must be delivered once the faults and the producers have ended.
 const LIMIT: Duration = Duration::from_secs(60);
-/// Between two runs of a producer.
-const PAUSE: Duration = Duration::from_millis(150);
+/// The interval between two rounds of a producer.
+const PRODUCE_INTERVAL: Duration = Duration::from_millis(150);
 
 #[test]
-fn nothing_is_lost_and_nothing_doubled_whatever_fails() -> Result<()> {
+fn random_broker_and_network_faults_lose_no_record() -> Result<()> {
     run(Network::Lines)
 }
 
 #[cfg(target_os = "linux")]
 #[test]
-#[ignore = "makes a network namespace and cables to it, for which one must be root: see the README"]
-fn nothing_is_lost_and_nothing_doubled_when_cables_are_pulled() -> Result<()> {
+#[ignore = "creates a network namespace, which needs root; see the README"]
+fn random_faults_with_silent_packet_loss_lose_no_record() -> Result<()> {
     run(Network::Namespace(super::namespace::Namespace::make()?))
 }
 
@@ -40,7 +40,7 @@ fn run(network: Network) -> Result<()> {
         logs.folder().display()
     );
     let world = Arc::new(World::start(network)?);
-    let outcome = story(&world, seed);
+    let outcome = run_scenario(&world, seed);
     if outcome.is_err() {
         logs.keep(&world.kafka)?;
         return outcome.with_context(|| {
@@ -56,17 +56,17 @@ fn run(network: Network) -> Result<()> {
     Ok(())
 }
 
-fn story(world: &Arc<World>, seed: Seed) -> Result<()> {
-    // a producer each, so that a partition that cannot be written holds up no other
+fn run_scenario(world: &Arc<World>, seed: Seed) -> Result<()> {
+    // Each partition has its own producer, so that an unwritable partition blocks no other.
     let productions: Vec<Production> = (0..PARTITIONS)
         .map(|partition| {
             let kafka = Arc::clone(&world.kafka);
-            Production::start(kafka, records(seed, partition), PAUSE)
+            Production::start(kafka, records(seed, partition), PRODUCE_INTERVAL)
         })
         .collect();
     let clients = Clients::start(world, seed);
-    let faults = trouble(world, seed, || clients.check())?;
-    world.tell("the faults are over");
+    let faults = inject_faults(world, seed, || clients.check())?;
+    world.log("the faults are over");
     let over = Instant::now();
     let mut acknowledged = BTreeMap::new();
     for production in productions {
@@ -84,7 +84,7 @@ fn story(world: &Arc<World>, seed: Seed) -> Result<()> {
     let mut reader = reader.lock();
     reader.compare(&acknowledged);
     ensure!(reader.violations.is_empty(), "{:#?}", reader.violations);
-    let mut again = Vec::new();
+    let mut redelivered = Vec::new();
     for group in groups {
         let checker = group.checker.lock();
         ensure!(
@@ -103,18 +103,18 @@ fn story(world: &Arc<World>, seed: Seed) -> Result<()> {
             "{}: committed {committed:?}, {ends:?} are the ends",
             group.name
         );
-        again.push(format!("{} to {}", checker.again, group.name));
+        redelivered.push(format!("{} to {}", checker.redelivered, group.name));
     }
     println!(
-        "{faults} faults; {} records, each once to the reader; again came {}; the producers were done {produced:?} after the last \
-         fault, all had come after that: {complete:?}",
+        "{faults} faults; {} records, each once to the reader; redelivered {}; the producers were done {produced:?} after the last \
+         fault, the consumers then caught up in: {complete:?}",
         reader.total().records,
-        again.join(", ")
+        redelivered.join(", ")
     );
     Ok(())
 }
 
-/// What was acknowledged is what the Java consumer reads.
+/// Checks that the Java consumer reads exactly the acknowledged records.
 fn oracle(world: &World, acknowledged: &BTreeMap<i32, Acknowledged>) -> Result<()> {
     let java = world.kafka.java_consume(TOPIC)?;
     let acknowledged: BTreeMap<_, _> = acknowledged

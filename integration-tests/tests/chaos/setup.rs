@@ -1,4 +1,4 @@
-//! What a run is made of: its seed, its cluster, the lines to it, and what is left to read when it fails.
+//! The setup of a run: its seed, its cluster, the proxies to the brokers, and the logs that a failure leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -19,13 +19,14 @@ use super::namespace::Namespace;
 pub(crate) const NODES: i32 = 3;
 pub(crate) const TOPIC: &str = "chaos";
 pub(crate) const PARTITIONS: i32 = 6;
-/// Where the groups' offsets are.
+/// The topic that holds the groups' offsets.
 pub(crate) const OFFSETS: &str = "__consumer_offsets";
 pub(crate) const OFFSETS_PARTITIONS: i32 = 4;
 const LISTENER: &str = "LINE";
 const USUAL: Duration = Duration::from_secs(22);
 
-/// Where a group's offsets are: by the hash that Java has for its name. The partition's leader coordinates the group.
+/// Returns a group's partition of the offsets topic, from Java's hash of the group id. That partition's leader is the
+/// group's coordinator.
 pub(crate) fn offsets_partition_of(group: &str) -> i32 {
     let hash = group.bytes().fold(0i32, |hash, byte| {
         hash.wrapping_mul(31).wrapping_add(i32::from(byte))
@@ -33,16 +34,16 @@ pub(crate) fn offsets_partition_of(group: &str) -> i32 {
     (hash & i32::MAX) % OFFSETS_PARTITIONS
 }
 
-/// What makes a run what it is, as far as a test can say.
+/// The parameters of a run. They fix its random choices, but not its timing.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seed {
     pub(crate) seed: u64,
-    /// How long faults come.
+    /// How long faults are injected.
     pub(crate) length: Duration,
 }
 
 impl Seed {
-    /// From CHAOS_SEED and CHAOS_SECONDS, as far as they are given.
+    /// Reads `CHAOS_SEED` and `CHAOS_SECONDS`. The defaults are a random seed and the usual length.
     pub(crate) fn from_environment() -> Result<Self> {
         let number = |name: &str| match std::env::var(name) {
             Ok(number) => number.parse().map(Some).context(name.to_owned()),
@@ -61,15 +62,15 @@ impl Seed {
 
 /// How clients reach the brokers.
 pub(crate) enum Network {
-    /// Through lines of this machine.
+    /// Clients connect to proxies on the loopback interface.
     Lines,
-    /// Through lines at the other end of cables that lead into a namespace in which only our clients are.
+    /// Clients run in their own network namespace, and reach each proxy over a link that can be taken down.
     #[cfg(target_os = "linux")]
     Namespace(Namespace),
 }
 
 impl Network {
-    /// Where the line to a node is.
+    /// Returns the address of a node's proxy.
     fn address(&self, node: i32) -> IpAddr {
         match self {
             Self::Lines => Ipv4Addr::LOCALHOST.into(),
@@ -78,7 +79,7 @@ impl Network {
         }
     }
 
-    /// Has what this thread opens, and threads that it starts, use this network.
+    /// Moves this thread, and the threads that it starts, into this network.
     pub(crate) fn enter(&self) -> Result<()> {
         match self {
             Self::Lines => Ok(()),
@@ -87,11 +88,11 @@ impl Network {
         }
     }
 
-    /// Pulls the cable to a node, or plugs it in again. There are cables only into a namespace.
+    /// Brings the link to a node up or down. Only a namespace has links.
     pub(crate) fn set_plugged(&self, node: i32, plugged: bool) -> Result<()> {
         match self {
             Self::Lines => {
-                bail!("no cable leads to node {node}, to be plugged in ({plugged}) or not")
+                bail!("cannot set the link to node {node} (up: {plugged}) without a namespace")
             }
             #[cfg(target_os = "linux")]
             Self::Namespace(namespace) => namespace.set_plugged(node, plugged),
@@ -99,15 +100,15 @@ impl Network {
     }
 }
 
-/// Cluster, lines, and who is in trouble.
+/// The cluster, its proxies, and the faults in progress.
 pub(crate) struct World {
     pub(crate) kafka: Arc<Cluster>,
     pub(crate) network: Network,
     lines: BTreeMap<i32, Line>,
-    pub(crate) troubled_brokers: Troubled<i32>,
-    pub(crate) troubled_lines: Troubled<i32>,
-    /// Topics and partitions whose leader is about to move.
-    pub(crate) troubled_partitions: Troubled<(&'static str, i32)>,
+    pub(crate) affected_brokers: Affected<i32>,
+    pub(crate) affected_lines: Affected<i32>,
+    /// The partitions whose leader is being moved.
+    pub(crate) affected_partitions: Affected<(&'static str, i32)>,
     begin: Instant,
 }
 
@@ -116,7 +117,7 @@ impl World {
         let mut lines = BTreeMap::new();
         let mut builder = Cluster::builder()
             .nodes(3)
-            // a broker that is away is noticed, and let in again, soon; and so are members
+            // Short timeouts make the cluster notice and readmit failed brokers and members quickly.
             .property("broker.session.timeout.ms", "3000")
             .property("broker.heartbeat.interval.ms", "300")
             .property("replica.socket.timeout.ms", "3000")
@@ -139,16 +140,16 @@ impl World {
         let kafka = builder.start()?;
         for (node, line) in &lines {
             let target = kafka.listener_address(*node, LISTENER)?;
-            line.connect_to(target.context("a listener was asked for")?);
+            line.connect_to(target.context("the listener is missing")?);
         }
         kafka.create_topic(TOPIC, PARTITIONS, 3, &[("min.insync.replicas", "2")])?;
         Ok(Self {
             kafka: Arc::new(kafka),
             network,
             lines,
-            troubled_brokers: Troubled::default(),
-            troubled_lines: Troubled::default(),
-            troubled_partitions: Troubled::default(),
+            affected_brokers: Affected::default(),
+            affected_lines: Affected::default(),
+            affected_partitions: Affected::default(),
             begin: Instant::now(),
         })
     }
@@ -159,36 +160,36 @@ impl World {
             .context("there is a line to each node")
     }
 
-    /// The lines, as `bootstrap.servers`.
+    /// Returns the proxies' addresses as `bootstrap.servers`.
     pub(crate) fn bootstrap_servers(&self) -> String {
         let addresses = self.lines.values().map(|line| line.address().to_string());
         addresses.collect::<Vec<_>>().join(",")
     }
 
-    /// Tells what happens, here and in the consumers' log.
-    pub(crate) fn tell(&self, what: &str) {
+    /// Writes an event to stdout and to the consumers' log.
+    pub(crate) fn log(&self, what: &str) {
         println!("{:8.3} {what}", self.begin.elapsed().as_secs_f64());
         tracing::info!("{what}");
     }
 }
 
-/// Those to which something happens.
-pub(crate) struct Troubled<T>(Mutex<BTreeSet<T>>);
+/// The brokers, proxies or partitions that a fault currently affects.
+pub(crate) struct Affected<T>(Mutex<BTreeSet<T>>);
 
-impl<T> Default for Troubled<T> {
+impl<T> Default for Affected<T> {
     fn default() -> Self {
         Self(Mutex::default())
     }
 }
 
-impl<T: Copy + Ord> Troubled<T> {
-    /// Takes one until the answer is dropped; `None` if it is taken, or if `at_most` are.
+impl<T: Copy + Ord> Affected<T> {
+    /// Claims `one` until the guard is dropped. Returns `None` if it is already claimed, or if `at_most` others are.
     pub(crate) fn take(&self, one: T, at_most: usize) -> Option<Taken<'_, T>> {
         let mut taken = self.lock();
         (taken.len() < at_most && taken.insert(one)).then(|| Taken { of: self, one })
     }
 
-    /// Whether no more than one is taken.
+    /// Whether at most one item is claimed.
     pub(crate) fn is_alone(&self) -> bool {
         self.lock().len() <= 1
     }
@@ -199,7 +200,7 @@ impl<T: Copy + Ord> Troubled<T> {
 }
 
 pub(crate) struct Taken<'a, T: Copy + Ord> {
-    of: &'a Troubled<T>,
+    of: &'a Affected<T>,
     one: T,
 }
 
@@ -209,11 +210,11 @@ impl<T: Copy + Ord> Drop for Taken<'_, T> {
     }
 }
 
-/// The logs of a run, which stay if it fails.
+/// The log directory of a run, which is kept if the run fails.
 pub(crate) struct Logs(TempDir);
 
 impl Logs {
-    /// Has our consumers log into a file, as RUST_LOG says.
+    /// Sends our consumers' log to a file, filtered by `RUST_LOG`.
     pub(crate) fn begin() -> Result<Self> {
         let mut folder = tempfile::tempdir()?;
         folder.disable_cleanup(true);
@@ -222,10 +223,10 @@ impl Logs {
         let subscriber = tracing_subscriber::fmt()
             .with_env_filter(filter)
             .with_writer(Mutex::new(file))
-            // each consumer has a thread of its own
+            // Each consumer has its own thread, so the thread id identifies it.
             .with_thread_ids(true)
             .with_ansi(false);
-        // another run in this process has begun before: it has the log of both
+        // If another run in this process has set the subscriber, its file receives both logs.
         let _ = subscriber.try_init();
         Ok(Self(folder))
     }
@@ -234,7 +235,7 @@ impl Logs {
         self.0.path()
     }
 
-    /// Adds those of the brokers, which go with their cluster.
+    /// Copies the brokers' logs, which would otherwise be deleted with the cluster.
     pub(crate) fn keep(&self, kafka: &Cluster) -> Result<()> {
         for node in 1..=NODES {
             fs::copy(

@@ -1,4 +1,4 @@
-//! A coordinator whose machine is gone without a word, while a member waits for the answer to its JoinGroup.
+//! The coordinator's host disappears silently while a member waits for its JoinGroup response.
 
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -12,16 +12,16 @@ use super::namespace::Namespace;
 use super::setup::{Network, OFFSETS, PARTITIONS, TOPIC, World, offsets_partition_of};
 
 const GROUP: &str = "silent-join";
-/// JoinGroup is answered when all members have joined, for which they have this time.
+/// The rebalance timeout: the coordinator may hold a JoinGroup request this long while it waits for other members.
 const MAX_POLL_INTERVAL_MS: &str = "150000";
-/// So it is known by then that there is nobody to wait for.
+/// Half of the rebalance timeout, so the member must detect the dead coordinator before the request times out.
 const LIMIT: Duration = Duration::from_secs(75);
-/// The controller is node 1.
+/// Node 1 is the controller, so the test kills node 2.
 const COORDINATOR: i32 = 2;
 
 #[test]
-#[ignore = "makes a network namespace and cables to it, for which one must be root: see the README"]
-fn a_join_ends_though_the_coordinators_machine_is_gone() -> Result<()> {
+#[ignore = "creates a network namespace, which needs root; see the README"]
+fn a_pending_join_recovers_when_the_coordinator_host_disappears() -> Result<()> {
     let world = Arc::new(World::start(Network::Namespace(Namespace::make()?))?);
     let (waits, is_waiting) = mpsc::channel();
     let in_namespace = Arc::clone(&world);
@@ -32,9 +32,9 @@ fn a_join_ends_though_the_coordinators_machine_is_gone() -> Result<()> {
             .build()?;
         runtime.block_on(join(&in_namespace, &waits))
     });
-    // or they have failed
+    // The channel closes without a message if the members have failed.
     if is_waiting.recv().is_ok() {
-        // at this end of the cable, which cannot be seen from the other
+        // The link goes down at the broker's end, which the members cannot detect.
         world.network.set_plugged(COORDINATOR, false)?;
         world.kafka.kill(COORDINATOR)?;
     }
@@ -53,7 +53,7 @@ async fn join(world: &World, waits: &mpsc::Sender<()>) -> Result<()> {
     world.kafka.move_leader(OFFSETS, partition, COORDINATOR)?;
     first.commit().await?;
 
-    // the first does not poll, so the second waits for it
+    // The first member does not poll, so the second member's JoinGroup waits for it.
     let mut second = member(world).await?;
     let begin = Instant::now();
     while !is_preparing(world)? {
@@ -62,19 +62,22 @@ async fn join(world: &World, waits: &mpsc::Sender<()>) -> Result<()> {
     }
     waits.send(())?;
 
-    let gone = Instant::now();
+    let killed = Instant::now();
     while second.assignment().is_empty() {
-        ensure!(gone.elapsed() < LIMIT, "the second still waits");
-        let patience = Duration::from_millis(50);
-        for polled in [first.poll(patience).await, second.poll(patience).await] {
+        ensure!(killed.elapsed() < LIMIT, "the second still waits");
+        let poll_timeout = Duration::from_millis(50);
+        for polled in [
+            first.poll(poll_timeout).await,
+            second.poll(poll_timeout).await,
+        ] {
             if let Err(error) = polled {
                 ensure!(error.is_retriable(), "{error}");
             }
         }
     }
     println!(
-        "the second has joined {:?} after the coordinator went",
-        gone.elapsed()
+        "the second has joined {:?} after the coordinator was killed",
+        killed.elapsed()
     );
     for member in [&mut first, &mut second] {
         member.close(Duration::from_secs(5)).await?;
@@ -100,7 +103,7 @@ async fn member(world: &World) -> Result<Consumer> {
 fn is_preparing(world: &World) -> Result<bool> {
     match world.kafka.describe_group(GROUP) {
         Ok(group) => Ok(group.state == "PreparingRebalance"),
-        // the coordinator has just moved
+        // The request can fail because the coordinator has just moved.
         Err(Error::Command { .. }) => Ok(false),
         Err(error) => Err(error.into()),
     }
