@@ -38,8 +38,8 @@ need_openssl() {
 quick=(
     codecs::b018_b076_a_million_records_zstd records::b0 transactions::b0 gaps:: offsets::b103 quota::
     leaders::b030 elections::b113 elections::b025 recreated::
-    commit_loop:: processor::java_reads mixed::ours resume:: share:: statics:: pattern::b153 wrong::what_is_wrong_with_a_group
-    by_each_mechanism not_trusted wants_a_certificate asks_again
+    commit_loop:: processor::java_reads mixed::our_member resume:: share:: statics:: pattern::b153 wrong::group_errors
+    each_sasl_mechanism wrong_password_or_ca mtls_requires repeated_reauthentication
     oracle::b150
 )
 quick_suites=(--test={data_path,failures,groups,security,assignors})

@@ -1,9 +1,9 @@
-//! What our consumer reads from a real broker, held against what the producer wrote and the Java consumer reads; and how many requests and
-//! bytes that takes.
+//! Compares the records that our consumer reads from Apache Kafka with those that the producer wrote and the Java
+//! consumer reads. Also counts the requests and bytes that this takes.
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "an application that is slow: its thread, and no actor's"
+    reason = "simulates a slow application by blocking its thread, which runs no actor"
 )]
 
 mod data_path {

@@ -1,4 +1,4 @@
-//! What our consumer does when brokers fail, and when what it is given is wrong.
+//! Tests our consumer against broker failures and wrong settings.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,4 +1,4 @@
-//! Groups on a real broker, by both protocols, Java consumers among their members.
+//! Tests groups of both protocols on Apache Kafka, some of them with Java members.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,4 +1,4 @@
-//! The harness itself: each command once, held against a fact that comes from somewhere else.
+//! Tests the harness itself, by checking each command against an independent source.
 
 #![expect(
     clippy::disallowed_methods,

@@ -1,5 +1,4 @@
-//! Encrypted and authenticated connections to Apache Kafka: each mechanism, certificates on both sides, and a broker that wants to know again and
-//! again who somebody is.
+//! Encrypted and authenticated connections to Apache Kafka: each SASL mechanism, mTLS and re-authentication.
 
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -12,13 +11,14 @@ use test_broker::tls::{Authority, Certificate, Validity};
 use tokio::time::Instant;
 
 const PASSWORD: &str = "p\"w;d,=x";
-/// `connections.max.reauth.ms` of the listener `SECURE`. A broker does not look at anybody's credentials twice within a second.
+/// The value of `connections.max.reauth.ms` on the listener `SECURE`. A broker re-authenticates a connection at most
+/// once per second.
 const LIFETIME: Duration = Duration::from_secs(2);
 
 static KAFKA: LazyLock<Secured> =
     LazyLock::new(|| Secured::start().unwrap_or_else(|error| panic!("{error:#}")));
 
-/// A broker with a listener for each way to be secure, and what clients need for it.
+/// A broker with a SASL listener and an mTLS listener, and the certificates that its clients need.
 struct Secured {
     kafka: Cluster,
     authority: String,
@@ -58,7 +58,7 @@ impl Secured {
                 .property(&key("connections.max.reauth.ms"), &lifetime);
         }
         let kafka = builder.start()?;
-        // a broker takes one change of a user at a time
+        // The broker accepts only one change per user in a request.
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
             let password = format!("{mechanism}=[password={PASSWORD}]");
             let mut arguments = vec!["--bootstrap-server", kafka.bootstrap_servers(), "--alter"];
@@ -76,13 +76,13 @@ impl Secured {
     fn consumer(&self, listener: &str) -> Result<ConsumerBuilder> {
         let address = self.kafka.listener_address(1, listener)?;
         Ok(Consumer::builder()
-            .bootstrap_servers(&address.context("it was added")?.to_string())
+            .bootstrap_servers(&address.context("the listener is missing")?.to_string())
             .auto_offset_reset(OffsetReset::Earliest)
             .set("ssl.truststore.certificates", &self.authority)
             .set("default.api.timeout.ms", "10000"))
     }
 
-    /// Somebody at the listener `SECURE`, whom it may know.
+    /// Returns a builder that authenticates as `alice` on the listener `SECURE`.
     fn user(&self, mechanism: &str, password: &str) -> Result<ConsumerBuilder> {
         let user = self
             .consumer("SECURE")?
@@ -97,7 +97,7 @@ impl Secured {
     }
 }
 
-/// Tokens that nobody has signed, which a broker takes unless it is told whose signatures to check: made for a minute.
+/// Issues unsigned tokens that last a minute. A broker accepts them unless it is configured to verify signatures.
 struct Unsigned;
 
 impl TokenSource for Unsigned {
@@ -126,11 +126,14 @@ async fn read(consumer: &mut Consumer, count: i64) -> Result<()> {
     let mut next = 0;
     while next < count {
         let records = consumer.poll(Duration::from_secs(10)).await?;
-        ensure!(!records.is_empty(), "{next} of {count} records came");
+        ensure!(
+            !records.is_empty(),
+            "{next} of {count} records were delivered"
+        );
         for record in &records {
             ensure!(
                 record.offset() == next,
-                "{} came, not {next}",
+                "received offset {}, expected {next}",
                 record.offset()
             );
             next += 1;
@@ -139,7 +142,7 @@ async fn read(consumer: &mut Consumer, count: i64) -> Result<()> {
     Ok(())
 }
 
-async fn refused(builder: ConsumerBuilder) -> Result<String> {
+async fn connection_error(builder: ConsumerBuilder) -> Result<String> {
     let mut consumer = builder.build().await?;
     consumer.assign([TopicPartition::new("any", 0)]).await?;
     let error = loop {
@@ -152,7 +155,7 @@ async fn refused(builder: ConsumerBuilder) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn groups_read_and_commit_by_each_mechanism() -> Result<()> {
+async fn groups_read_and_commit_with_each_sasl_mechanism() -> Result<()> {
     KAFKA.kafka.create_topic("mechanisms", 1, 1, &[])?;
     produce("mechanisms", 1_000)?;
     for mechanism in ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"] {
@@ -172,9 +175,9 @@ async fn groups_read_and_commit_by_each_mechanism() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_not_known_or_not_trusted_is_told_why() -> Result<()> {
+async fn wrong_password_or_ca_is_reported() -> Result<()> {
     for mechanism in ["PLAIN", "SCRAM-SHA-512"] {
-        let error = refused(KAFKA.user(mechanism, "guess")?).await?;
+        let error = connection_error(KAFKA.user(mechanism, "guess")?).await?;
         println!("{mechanism}: {error}");
         ensure!(
             error.contains("rejected the credentials") && !error.contains("guess"),
@@ -182,19 +185,19 @@ async fn who_is_not_known_or_not_trusted_is_told_why() -> Result<()> {
         );
     }
     let unknown = KAFKA.user("PLAIN", PASSWORD)?;
-    let stranger = Authority::new("stranger")?.pem();
-    let error = refused(unknown.set("ssl.truststore.certificates", &stranger)).await?;
+    let other_ca = Authority::new("stranger")?.pem();
+    let error = connection_error(unknown.set("ssl.truststore.certificates", &other_ca)).await?;
     ensure!(error.contains("ssl.truststore."), "{error}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_wants_a_certificate_is_shown_one() -> Result<()> {
+async fn mtls_requires_and_accepts_a_client_certificate() -> Result<()> {
     KAFKA.kafka.create_topic("certificates", 1, 1, &[])?;
     produce("certificates", 1_000)?;
     let builder =
         || Ok::<_, anyhow::Error>(KAFKA.consumer("MUTUAL")?.set("security.protocol", "SSL"));
-    let error = refused(builder()?).await?;
+    let error = connection_error(builder()?).await?;
     println!("without a certificate: {error}");
     ensure!(error.contains("ssl.keystore.location"), "{error}");
     for version in ["TLSv1.2", "TLSv1.3"] {
@@ -211,9 +214,9 @@ async fn a_broker_that_wants_a_certificate_is_shown_one() -> Result<()> {
     Ok(())
 }
 
-/// KIP-368
+/// The broker requires re-authentication (KIP-368) every two seconds.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_broker_that_asks_again_and_again_closes_no_connection() -> Result<()> {
+async fn repeated_reauthentication_closes_no_connection() -> Result<()> {
     const ROUNDS: i64 = 20;
     let renewals = || {
         KAFKA.kafka.metric_sum(
@@ -235,7 +238,7 @@ async fn a_broker_that_asks_again_and_again_closes_no_connection() -> Result<()>
             for record in &records {
                 ensure!(
                     record.offset() == next,
-                    "{} came, not {next}",
+                    "received offset {}, expected {next}",
                     record.offset()
                 );
                 next += 1;
@@ -251,7 +254,7 @@ async fn a_broker_that_asks_again_and_again_closes_no_connection() -> Result<()>
         begun.elapsed(),
         metrics.fetch_connections
     );
-    // several times on each of two: for fetching and for the group
+    // The fetch connection and the coordinator connection each re-authenticate several times.
     ensure!(renewals >= 4.0, "{renewals}");
     ensure!(
         metrics.fetch_connections <= 2,

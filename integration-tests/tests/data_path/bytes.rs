@@ -1,4 +1,5 @@
-//! Bytes that are received for each byte of the log: no more than the batches explain that a broker cuts at the limits of a request.
+//! Checks that the consumer receives no more bytes than the log holds, plus the partial batches that the broker sends
+//! at a request's size limits.
 
 use std::fs;
 use std::thread;
@@ -11,13 +12,13 @@ use integration_tests::{Reading, read_to};
 
 use super::shared::{KAFKA, consumer};
 
-/// `max.partition.fetch.bytes` if it is not set.
+/// The default of `max.partition.fetch.bytes`.
 const PARTITION_LIMIT: u64 = 1 << 20;
 
-/// Header of a response, and what it says of a partition beside the records.
+/// An allowance for the header of a response, and for each partition's fields other than its records.
 const FRAME: u64 = 128;
 
-/// Writes so many records of 1,000 bytes, in batches of about so many bytes, and tells how long the batches of each partition are.
+/// Writes 1,000-byte records in batches of about `batch_size` bytes. Returns the batch lengths of each partition.
 fn fill(topic: &str, partitions: i32, records: u64, batch_size: u32) -> Result<Vec<Vec<u64>>> {
     let limit = [("max.message.bytes", "4000000")];
     KAFKA.create_topic(topic, partitions, 1, &limit)?;
@@ -37,7 +38,8 @@ fn fill(topic: &str, partitions: i32, records: u64, batch_size: u32) -> Result<V
         .collect()
 }
 
-/// Lengths of the batches in a partition's log, out of its only segment: base offset, length of the rest, the rest.
+/// Reads the batch lengths from a partition's only segment. Each batch starts with its base offset and the length of
+/// its remainder.
 fn batches(topic: &str, partition: i32) -> Result<Vec<u64>> {
     let folder = KAFKA.data(1)?.join(format!("{topic}-{partition}"));
     let log = fs::read(folder.join("00000000000000000000.log"))?;
@@ -52,8 +54,8 @@ fn batches(topic: &str, partition: i32) -> Result<Vec<u64>> {
     Ok(lengths)
 }
 
-/// What a broker sends of these batches if each request begins behind the last whole batch of the one before: up to the limit, the
-/// last batch in part, but never less than the first.
+/// Returns the bytes that a broker sends for these batches if each request starts after the last complete batch. A
+/// response is cut off at `limit`, but always includes its first batch.
 fn sent(batches: &[u64], limit: u64) -> u64 {
     let mut sent = 0;
     let mut rest = batches;
@@ -73,15 +75,16 @@ fn sent(batches: &[u64], limit: u64) -> u64 {
 }
 
 #[test]
-fn what_a_broker_sends() {
+fn expected_bytes_include_truncated_batches() {
     assert_eq!(sent(&[], 100), 0);
     assert_eq!(sent(&[40, 40], 100), 80);
-    // 40 + 40 and 20 of the third, which comes again
+    // The first response holds 40 + 40 bytes and 20 of the third batch, which is then sent again.
     assert_eq!(sent(&[40, 40, 40], 100), 100 + 40);
     assert_eq!(sent(&[300, 40], 100), 300 + 40);
 }
 
-/// Reads all of a topic, and holds what was received against what the batches explain.
+/// Reads a whole topic, and checks the received bytes against the bound that its batches imply. Returns the ratio of
+/// received bytes to log bytes.
 async fn check(
     what: &str,
     topic: &str,
@@ -99,7 +102,7 @@ async fn check(
     let log: u64 = logs.iter().flatten().sum();
     let largest = logs.iter().flatten().copied().max().unwrap_or(0);
     let by_partition: u64 = logs.iter().map(|log| sent(log, PARTITION_LIMIT)).sum();
-    // where partitions share a response its own limit cuts one batch more
+    // When partitions share a response, the response's own limit may cut one more batch.
     let by_response = match logs.len() {
         1 => 0,
         _ => metrics.data_bearing_responses * largest,
@@ -108,7 +111,7 @@ async fn check(
     let explained = by_partition + by_response + frames;
     let ratio = metrics.bytes_received as f64 / log as f64;
     println!(
-        "bytes, {what}: {} received for {log} in the log ({ratio:.4}), {:.4} explained; batches of {} on average, {} of {} responses bore data",
+        "bytes, {what}: {} received for {log} in the log ({ratio:.4}), {:.4} explained; batches of {} on average, {} of {} responses carried data",
         metrics.bytes_received,
         explained as f64 / log as f64,
         log / logs.iter().map(Vec::len).sum::<usize>() as u64,
@@ -125,9 +128,9 @@ async fn check(
     Ok(ratio)
 }
 
-/// 105 MB in batches of 64 KiB, by one application that is quick, one that is slow, four that take one record at a time.
+/// Reads 105 MB in 64 KiB batches with a fast application, a slow one, and four that poll one record at a time.
 #[tokio::test]
-async fn batches_of_64_kib_cost_at_most_3_percent() -> Result<()> {
+async fn batches_of_64_kib_add_at_most_3_percent_of_traffic() -> Result<()> {
     let topic = "bytes-64-kib";
     let logs = fill(topic, 1, 105_000, 65_536)?;
     ensure!(logs.iter().flatten().sum::<u64>() > 100_000_000);
@@ -146,7 +149,7 @@ async fn batches_of_64_kib_cost_at_most_3_percent() -> Result<()> {
 }
 
 #[tokio::test]
-async fn smaller_and_larger_batches_cost_what_is_cut_of_them() -> Result<()> {
+async fn only_truncated_batches_are_refetched_at_any_batch_size() -> Result<()> {
     for (what, records, batch_size) in [
         ("16 KiB", 30_000, 16_384),
         ("500 KB", 60_000, 500_000),
@@ -159,9 +162,9 @@ async fn smaller_and_larger_batches_cost_what_is_cut_of_them() -> Result<()> {
     Ok(())
 }
 
-/// An application that is slow and pauses half of the partitions now and then: what was fetched of them is kept.
+/// A slow application repeatedly pauses half of the partitions. Their prefetched records must not be fetched again.
 #[tokio::test]
-async fn several_partitions_and_pauses_cost_what_is_cut() -> Result<()> {
+async fn only_truncated_batches_are_refetched_with_several_partitions_and_pauses() -> Result<()> {
     let topic = "bytes-partitions";
     let logs = fill(topic, 6, 60_000, 65_536)?;
     check("6 partitions", topic, &logs, consumer(), |_| ()).await?;

@@ -1,4 +1,4 @@
-//! A million records of each codec.
+//! Reads a million records in each codec.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use integration_tests::read_to;
 use super::shared::{KAFKA, consumer};
 
 const PARTITIONS: i32 = 6;
-/// The number of records, unless the environment has another one under [`VARIABLE`].
+/// The number of records, unless the environment variable [`VARIABLE`] overrides it.
 const RECORDS: u64 = 1_000_000;
 const VARIABLE: &str = "REAL_KAFKA_RECORDS";
 
@@ -60,7 +60,7 @@ async fn every_offset_once_and_in_order(codec: Codec) -> Result<()> {
     let java = KAFKA.java_consume(topic.as_str())?;
     let metrics = &reading.metrics;
     println!(
-        "{codec:?}: {} records, checksum {}, {} fetch requests of which {} bore data, {} bytes received, \
+        "{codec:?}: {} records, checksum {}, {} fetch requests of which {} carried data, {} bytes received, \
          {} connections, {} sessions lost, {} messages",
         reading.total.records,
         reading.total.checksum(),
@@ -71,7 +71,7 @@ async fn every_offset_once_and_in_order(codec: Codec) -> Result<()> {
         metrics.sessions_lost,
         metrics.messages,
     );
-    assert_eq!(gaps, 0, "{codec:?}: an offset was not the one that follows");
+    assert_eq!(gaps, 0, "{codec:?}: the offsets are not consecutive");
     assert_eq!(reading.total, produced, "{codec:?}");
     assert_eq!(reading.total.checksum(), java.total.checksum(), "{codec:?}");
     assert_eq!(reading.partitions, java.partitions, "{codec:?}");

@@ -1,4 +1,4 @@
-//! Partitions of one node get their turns.
+//! Checks that fetches and polls serve the partitions of one node fairly.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,21 +12,21 @@ use super::shared::{KAFKA, consumer};
 
 const PARTITIONS: i32 = 8;
 
-/// What partitions have been given, in units of `unit` records: how far the first is ahead of the last.
-fn spread(given: &BTreeMap<i32, u64>, unit: u64) -> u64 {
-    let most = given.values().max().copied().unwrap_or(0);
-    let least = given.values().min().copied().unwrap_or(0);
+/// Returns the difference between the most and the fewest delivered records of any partition, in multiples of `unit`.
+fn spread(delivered: &BTreeMap<i32, u64>, unit: u64) -> u64 {
+    let most = delivered.values().max().copied().unwrap_or(0);
+    let least = delivered.values().min().copied().unwrap_or(0);
     (most - least).div_ceil(unit)
 }
 
-/// Records of a batch.
+/// The number of records per batch.
 const BATCH: i64 = 16;
-/// Batches of a partition.
+/// The number of batches per partition.
 const BATCHES: i64 = 50;
 
 #[tokio::test]
-async fn b012_fetches_go_round() -> Result<()> {
-    // the broker tells of each request what it asks for
+async fn b012_fetches_rotate_among_partitions() -> Result<()> {
+    // The broker's request log shows the offsets in each fetch.
     let kafka = Cluster::builder()
         .log_level("kafka.request.logger", "debug")
         .start()?;
@@ -44,8 +44,9 @@ async fn b012_fetches_go_round() -> Result<()> {
     let one_batch = (std::fs::metadata(log)?.len() / BATCHES as u64 + 100).to_string();
     let ends = kafka.end_offsets(topic)?;
 
-    // The request holds one batch. Under the first two limits of a partition it never comes to its read-ahead credit, so its session
-    // alone fetches, in the broker's turn; under the last it often does, and the other lane fetches what the session cannot.
+    // Each response has room for one batch. In the first two runs no partition reaches its prefetch limit, so only the
+    // session fetches, in the broker's rotation. In the last run partitions often reach it, and the second connection
+    // fetches what the session cannot.
     let mebibyte = "1048576";
     for (name, partition_limit, pause) in [
         ("quick", mebibyte, Duration::ZERO),
@@ -90,7 +91,7 @@ async fn b012_fetches_go_round() -> Result<()> {
     Ok(())
 }
 
-/// What a client's requests asked for, as the broker logged them in their order: partitions and offsets.
+/// Parses the partitions and offsets of a client's Fetch requests from the broker's log, in order.
 fn requests(log: &str, client: &str) -> Result<Vec<Vec<(i64, i64)>>> {
     let mut requests = Vec::new();
     for line in log.lines() {
@@ -105,15 +106,15 @@ fn requests(log: &str, client: &str) -> Result<Vec<Vec<(i64, i64)>>> {
         let topics = request["request"]["topics"].as_array();
         let partitions = topics.context("no topics")?.iter();
         let partitions = partitions.filter_map(|topic| topic["partitions"].as_array());
-        let mut asked = Vec::new();
+        let mut requested = Vec::new();
         for partition in partitions.flatten() {
             let number = |field: &str| partition[field].as_i64().context(partition.to_string());
-            // a parked partition is not asked for
+            // A partition with limit 0 only stays in the session, and is not being fetched.
             if number("partitionMaxBytes")? > 0 {
-                asked.push((number("partition")?, number("fetchOffset")?));
+                requested.push((number("partition")?, number("fetchOffset")?));
             }
         }
-        requests.push(asked);
+        requests.push(requested);
     }
     ensure!(
         !requests.is_empty(),
@@ -122,7 +123,7 @@ fn requests(log: &str, client: &str) -> Result<Vec<Vec<(i64, i64)>>> {
     Ok(requests)
 }
 
-/// By how many fetches any partition was ahead of another one at any time.
+/// Returns the largest lead, in batches, that one partition ever had over another.
 fn widest_spread(requests: &[Vec<(i64, i64)>]) -> i64 {
     let mut at: BTreeMap<i64, i64> = BTreeMap::new();
     let mut widest = 0;
@@ -140,7 +141,7 @@ fn widest_spread(requests: &[Vec<(i64, i64)>]) -> i64 {
 }
 
 #[tokio::test]
-async fn polls_go_round() -> Result<()> {
+async fn polls_rotate_among_partitions() -> Result<()> {
     const POLL: u64 = 10;
     let topic = "fair-polls";
     KAFKA.create_topic(topic, PARTITIONS, 1, &[])?;
@@ -154,16 +155,16 @@ async fn polls_go_round() -> Result<()> {
         .build()
         .await?;
     let ends = KAFKA.end_offsets(topic)?;
-    let mut given: BTreeMap<i32, u64> = (0..PARTITIONS).map(|index| (index, 0)).collect();
+    let mut delivered: BTreeMap<i32, u64> = (0..PARTITIONS).map(|index| (index, 0)).collect();
     let (mut widest, mut order) = (0, Vec::new());
     let reading = read_to(&mut consumer, topic, &ends, |_, records| {
         for record in records {
-            *given.entry(record.partition()).or_default() += 1;
+            *delivered.entry(record.partition()).or_default() += 1;
         }
         let mut partitions: Vec<i32> = records.iter().map(|record| record.partition()).collect();
         partitions.dedup();
         order.extend(partitions);
-        widest = widest.max(spread(&given, POLL));
+        widest = widest.max(spread(&delivered, POLL));
     })
     .await?;
     println!(
@@ -188,7 +189,7 @@ async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
     })?;
     let mut consumer = consumer()
         .set("max.poll.records", "10")
-        // a record that had to wait for a long poll would be noticed
+        // A long wait exposes a record that is delayed by a long poll.
         .set("fetch.max.wait.ms", "20000")
         .build()
         .await?;
@@ -198,8 +199,8 @@ async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
     let (mut polls_taken, mut requests_taken) = (Vec::new(), Vec::new());
     for round in 0..20 {
         let quiet = 1 + round % 3;
-        // the hot partition is at its read-ahead credit: nothing comes while nobody polls
-        rest(&mut consumer).await?;
+        // The hot partition reaches its prefetch limit, so no data arrives until the next poll.
+        fill_buffer(&mut consumer).await?;
         let before = consumer.metrics().await?;
         KAFKA.produce_records(
             topic,
@@ -219,7 +220,7 @@ async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
             if records.iter().any(|record| record.partition() == quiet) {
                 break;
             }
-            ensure!(polls < 1000, "the quiet record does not come");
+            ensure!(polls < 1000, "the quiet record was not delivered");
         }
         polls_taken.push(polls);
     }
@@ -229,14 +230,14 @@ async fn b033_a_hot_partition_does_not_hold_up_a_quiet_one() -> Result<()> {
          {} connections, {} sessions lost",
         metrics.fetch_connections, metrics.sessions_lost
     );
-    // the one in progress when it came is over
+    // The first poll after the response must deliver the quiet record.
     assert!(polls_taken.iter().all(|polls| *polls == 1));
     assert!(requests_taken.iter().all(|requests| *requests <= 1));
     Ok(())
 }
 
-/// Polls until the consumer has read ahead as far as it may, and sends nothing more.
-async fn rest(consumer: &mut Consumer) -> Result<()> {
+/// Polls once, and waits until the consumer has filled its prefetch buffer and stopped sending requests.
+async fn fill_buffer(consumer: &mut Consumer) -> Result<()> {
     consumer.poll(Duration::from_secs(10)).await?;
     let mut former = consumer.metrics().await?.fetch_requests;
     loop {

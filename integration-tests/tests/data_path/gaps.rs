@@ -12,7 +12,7 @@ use super::shared::{KAFKA, consumer};
 const KEYS: u64 = 100_000;
 
 #[tokio::test]
-async fn f001_f002_b070_a_compacted_log_costs_what_is_in_it() -> Result<()> {
+async fn f001_f002_b070_a_compacted_log_is_fetched_with_at_most_5_percent_overhead() -> Result<()> {
     let topic = "compacted";
     let configs = [
         ("cleanup.policy", "compact"),
@@ -33,7 +33,7 @@ async fn f001_f002_b070_a_compacted_log_costs_what_is_in_it() -> Result<()> {
         ..ProduceSpec::new(topic, 2 * KEYS)
     })?;
     let left = KAFKA.compact(topic)?;
-    // the last of each key, and a filler that closes the newest segment
+    // Compaction leaves the last record of each key, and a filler that closes the newest segment.
     assert_eq!(left.total.records, KEYS + 1);
     let ends = KAFKA.end_offsets(topic)?;
     let log = log_bytes(topic)?;
@@ -71,7 +71,7 @@ async fn f001_f002_b070_a_compacted_log_costs_what_is_in_it() -> Result<()> {
     Ok(())
 }
 
-/// Sizes of the segments of partition 0.
+/// Returns the total size of partition 0's segments.
 fn log_bytes(topic: &str) -> Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(KAFKA.data(1)?.join(format!("{topic}-0")))? {
@@ -83,9 +83,9 @@ fn log_bytes(topic: &str) -> Result<u64> {
     Ok(bytes)
 }
 
-/// The last offsets of the log are a marker, or whole aborted transactions with theirs.
+/// The log ends with a commit marker, or with a whole aborted transaction and its marker.
 #[tokio::test]
-async fn b013_b014_f007_the_position_reaches_an_end_without_records() -> Result<()> {
+async fn b013_b014_f007_the_position_passes_trailing_markers_and_aborted_records() -> Result<()> {
     for outcome in [Outcome::Commit, Outcome::Abort] {
         for isolation in [Isolation::ReadUncommitted, Isolation::ReadCommitted] {
             let topic = format!("tail-{outcome:?}-{isolation:?}").to_lowercase();
@@ -108,7 +108,7 @@ async fn b013_b014_f007_the_position_reaches_an_end_without_records() -> Result<
                 Isolation::ReadUncommitted => ("read_uncommitted", produced.all),
                 Isolation::ReadCommitted => ("read_committed", produced.committed),
             };
-            // the records and two markers, the last of which may be on its way still
+            // The end covers the records and two markers, the last of which may not be written yet.
             let ends = [(0, 20_002)].into();
             let mut consumer = consumer().set("isolation.level", level).build().await?;
             let reading = read_to(&mut consumer, &topic, &ends, |_, _| ()).await?;

@@ -1,4 +1,4 @@
-//! The two classic labs: what `max.poll.records` and `max.partition.fetch.bytes` do, in polls and fetches.
+//! Shows how `max.poll.records` and `max.partition.fetch.bytes` divide records among polls and fetches.
 
 use anyhow::Result;
 use consumer_app::TopicPartition;
@@ -41,8 +41,8 @@ async fn max_poll_records_divides_polls_and_not_fetches() -> Result<()> {
         metrics.bytes_received,
     );
     let expected: Vec<_> = (1..=20).map(|poll| (5, Some(5 * poll))).collect();
-    let given: Vec<_> = positions.into_iter().filter(|(len, _)| *len > 0).collect();
-    assert_eq!(given, expected);
+    let delivered: Vec<_> = positions.into_iter().filter(|(len, _)| *len > 0).collect();
+    assert_eq!(delivered, expected);
     assert!(metrics.data_bearing_responses <= 2);
     assert_eq!(metrics.fetch_connections, 1);
     Ok(())

@@ -1,4 +1,4 @@
-//! Offsets that the brokers tell, as they tell Java's admin client.
+//! Compares our offset lookups with those of Java's admin client.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::shared::{KAFKA, consumer};
 
 const BEGIN: i64 = 1_700_000_000_000;
 
-/// Times that rise, but for one: the greatest is in the middle.
+/// Returns a record whose timestamp rises with `at`, except that record 20 has the largest.
 fn record(partition: i32, at: i64) -> ExplicitRecord {
     ExplicitRecord {
         partition: Some(partition),
@@ -21,10 +21,10 @@ fn record(partition: i32, at: i64) -> ExplicitRecord {
 }
 
 #[tokio::test]
-async fn b103_each_place_is_the_one_that_java_is_told() -> Result<()> {
+async fn b103_list_offsets_matches_the_java_admin_client() -> Result<()> {
     let topic = "places";
     KAFKA.create_topic(topic, 3, 1, &[])?;
-    // partition 2 stays empty
+    // Partition 2 stays empty.
     for partition in 0..2 {
         for codec in [Codec::None, Codec::Zstd] {
             let records: Vec<_> = (0..50).map(|at| record(partition, at)).collect();
@@ -33,7 +33,7 @@ async fn b103_each_place_is_the_one_that_java_is_told() -> Result<()> {
     }
     KAFKA.delete_records(topic, 0, 7)?;
     let consumer = consumer().build().await?;
-    let mut places = vec![
+    let mut specs = vec![
         (OffsetSpec::Earliest, Offset::Earliest),
         (OffsetSpec::Latest, Offset::Latest),
         (OffsetSpec::MaxTimestamp, Offset::MaxTimestamp),
@@ -48,9 +48,9 @@ async fn b103_each_place_is_the_one_that_java_is_told() -> Result<()> {
         BEGIN + 1_000_000,
         BEGIN + 1_000_001,
     ] {
-        places.push((OffsetSpec::Timestamp(time), Offset::Timestamp(time)));
+        specs.push((OffsetSpec::Timestamp(time), Offset::Timestamp(time)));
     }
-    for (ours, javas) in places {
+    for (ours, javas) in specs {
         let partitions = (0..3).map(|partition| (TopicPartition::new(topic, partition), ours));
         let listed = consumer.list_offsets(partitions).await?.into_iter();
         let listed: BTreeMap<i32, Option<i64>> = listed
@@ -62,7 +62,7 @@ async fn b103_each_place_is_the_one_that_java_is_told() -> Result<()> {
 }
 
 #[tokio::test]
-async fn the_end_is_the_last_stable_offset_where_only_what_is_committed_is_read() -> Result<()> {
+async fn end_offsets_returns_the_last_stable_offset_under_read_committed() -> Result<()> {
     let topic = "open-at-the-end";
     KAFKA.create_topic(topic, 1, 1, &[])?;
     KAFKA.produce(ProduceSpec {

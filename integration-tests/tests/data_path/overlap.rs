@@ -1,4 +1,4 @@
-//! Polls that are dropped all the time.
+//! Checks that frequently cancelled polls neither stall the consumer nor cause repeated fetches.
 
 use std::time::Duration;
 
@@ -7,18 +7,22 @@ use consumer_app::{Consumer, OffsetReset, TopicPartition};
 use integration_tests::kafka::{Cluster, Codec, ProduceSpec, Value};
 use integration_tests::{Proxy, Tally};
 
-/// One way; an answer takes twice as long, four times as long as a poll lives.
+/// The one-way delay. A round trip takes four times as long as a poll lasts before it is cancelled.
 const DELAY: Duration = Duration::from_millis(20);
 const TICK: Duration = Duration::from_millis(10);
 
 #[tokio::test]
-async fn b023_f060_progress_does_not_depend_on_the_callers_patience() -> Result<()> {
+async fn b023_f060_cancelled_polls_neither_stall_nor_repeat_fetches() -> Result<()> {
     let proxy = Proxy::open(DELAY)?;
     let kafka = Cluster::builder()
         .listener("FAR", "PLAINTEXT")
         .advertised(1, "FAR", &proxy.address().to_string())
         .start()?;
-    proxy.connect_to(kafka.listener_address(1, "FAR")?.context("it was added")?);
+    proxy.connect_to(
+        kafka
+            .listener_address(1, "FAR")?
+            .context("the listener is missing")?,
+    );
     let topic = "far";
     kafka.create_topic(topic, 3, 1, &[])?;
     let produced = kafka.produce(ProduceSpec {
@@ -41,7 +45,7 @@ async fn b023_f060_progress_does_not_depend_on_the_callers_patience() -> Result<
         let (tally, ticks) = read(&mut consumer, produced.all.records, impatient).await?;
         let metrics = consumer.metrics().await?;
         println!(
-            "behind {DELAY:?} each way, impatient: {impatient}: {} records, {ticks} polls dropped, {} fetch requests, {} bore data, \
+            "behind {DELAY:?} each way, impatient: {impatient}: {} records, {ticks} polls dropped, {} fetch requests, {} carried data, \
              {} connections, {} messages",
             tally.records,
             metrics.fetch_requests,
@@ -53,7 +57,7 @@ async fn b023_f060_progress_does_not_depend_on_the_callers_patience() -> Result<
         assert_eq!(ticks > 0, impatient);
         fetches.push(metrics.data_bearing_responses);
     }
-    // nothing that was fetched is fetched again because a poll was dropped
+    // A cancelled poll must not cause data to be fetched again.
     assert!(
         fetches[1] <= fetches[0] + fetches[0] / 10 + 1,
         "{fetches:?}"
@@ -61,7 +65,8 @@ async fn b023_f060_progress_does_not_depend_on_the_callers_patience() -> Result<
     Ok(())
 }
 
-/// Reads so many records, each poll in a `select!` with a tick; returns how many polls the tick won.
+/// Reads `records` records. If `impatient`, a tick cancels each pending poll. Returns the tally and the number of
+/// cancelled polls.
 async fn read(consumer: &mut Consumer, records: u64, impatient: bool) -> Result<(Tally, u32)> {
     let mut tally = Tally::default();
     let mut ticks = 0;

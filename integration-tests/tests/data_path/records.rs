@@ -1,4 +1,4 @@
-//! Records that are not like most: every field as the Java consumer gives it.
+//! Compares every field of unusual records with what the Java consumer delivers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,8 @@ async fn b077_f070_log_append_time() -> Result<()> {
     Ok(())
 }
 
-/// Two of each: of what is null or empty, of times, and of headers that repeat names.
+/// Returns, for two partitions, every combination of null, empty and binary keys and values, of timestamps, and of
+/// headers with repeated names.
 fn odd_records() -> Vec<ExplicitRecord> {
     let bytes = [None, Some(Vec::new()), Some(vec![0, 0xff, b'x'])];
     let headers = [
@@ -69,7 +70,7 @@ fn odd_records() -> Vec<ExplicitRecord> {
     records
 }
 
-/// Records of the transaction that is left open.
+/// The number of records in the transaction that is left open.
 const LEFT_OPEN: u64 = 40;
 
 #[tokio::test]
@@ -89,7 +90,7 @@ async fn b088_b089_b096_transactions_under_both_isolation_levels() -> Result<()>
         }),
         ..ProduceSpec::default()
     };
-    // one after the other, and the last one holds the last stable offset back
+    // The producers run in sequence, and the second one's open transaction holds back the last stable offset.
     let closed = KAFKA.produce(spec("closed", 3_000, false))?;
     let open = KAFKA.produce(spec("open", 2_960 + LEFT_OPEN, true))?;
     let expected = closed.all.records + open.all.records;
@@ -103,7 +104,8 @@ async fn b088_b089_b096_transactions_under_both_isolation_levels() -> Result<()>
     assert_equal_to_java("transacted", Isolation::ReadCommitted, stable as usize).await
 }
 
-/// Waits until so many records can be read: the marker of a transaction is written after its end was acknowledged.
+/// Waits until `records` committed records are readable. Kafka writes a transaction's markers after it acknowledges the
+/// commit.
 fn await_committed(topic: &str, records: u64) -> Result<()> {
     for _ in 0..100 {
         let consumed = KAFKA.java_consume(ConsumeSpec {
@@ -115,7 +117,7 @@ fn await_committed(topic: &str, records: u64) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(100));
     }
-    bail!("{records} committed records of {topic} do not come")
+    bail!("{records} committed records of {topic} did not become readable")
 }
 
 #[tokio::test]
@@ -136,7 +138,8 @@ async fn b015_f015_records_of_900_kb() -> Result<()> {
     })?;
     assert_equal_to_java("large-two", Isolation::ReadUncommitted, 2).await?;
 
-    // limits below the size of a record hold it up no longer than they must (KIP-74), and little memory no longer than it takes
+    // Neither fetch limits below the record size (KIP-74) nor a small buffer may stall the consumer or make it discard
+    // a response.
     let java = KAFKA.java_consume("large")?;
     let ends = KAFKA.end_offsets("large")?;
     for (key, value) in [
@@ -148,7 +151,7 @@ async fn b015_f015_records_of_900_kb() -> Result<()> {
         let mut consumer = consumer().set(key, value).build().await?;
         let reading = read_to(&mut consumer, "large", &ends, |_, _| ()).await?;
         println!(
-            "900 KB records with {key}={value}: {} fetch requests, {} bore data, {} bytes received, {} replies read over the budget",
+            "900 KB records with {key}={value}: {} fetch requests, {} carried data, {} bytes received, {} responses read over the budget",
             reading.metrics.fetch_requests,
             reading.metrics.data_bearing_responses,
             reading.metrics.bytes_received,

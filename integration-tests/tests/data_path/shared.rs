@@ -1,11 +1,11 @@
-//! The cluster of one node that these tests share, each with topics of its own, and a consumer of it.
+//! The single-node cluster that these tests share. Each test uses its own topics.
 
 use std::sync::LazyLock;
 
 use consumer_app::{Consumer, ConsumerBuilder, OffsetReset};
 use integration_tests::kafka::Cluster;
 
-/// Starts with the first test that needs it and ends with the process.
+/// The cluster starts on first use and ends with the process.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     Cluster::builder()
         .property("log.cleaner.backoff.ms", "500")

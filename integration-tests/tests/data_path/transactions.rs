@@ -16,7 +16,7 @@ use super::shared::{KAFKA, consumer};
 
 const TOPIC: &str = "transactions";
 const PARTITIONS: i32 = 4;
-/// By producer: so many, in transactions of so many each.
+/// Each producer's id, record count, records per transaction, and codec.
 const PRODUCERS: [(&str, u64, u64, Codec); 3] = [
     ("plain", 66_000, 100, Codec::None),
     ("lz4", 67_000, 50, Codec::Lz4),
@@ -24,11 +24,11 @@ const PRODUCERS: [(&str, u64, u64, Codec); 3] = [
 ];
 
 #[tokio::test]
-async fn b090_three_producers_of_whose_records_two_in_five_are_aborted() -> Result<()> {
+async fn b090_interleaved_transactions_match_java_under_both_isolation_levels() -> Result<()> {
     KAFKA.create_topic(TOPIC, PARTITIONS, 1, &[])?;
     let produced = produce_side_by_side()?;
     let stable = await_stable()?;
-    // of this nothing is given where only what is committed is
+    // This transaction stays open, so `read_committed` must deliver none of its records.
     let open = KAFKA.produce(spec("open", 60, 60, Codec::None, true))?;
     let ends = KAFKA.end_offsets(TOPIC)?;
     assert_eq!(
@@ -74,7 +74,8 @@ async fn b090_three_producers_of_whose_records_two_in_five_are_aborted() -> Resu
     Ok(())
 }
 
-/// The ends, once the markers of all transactions are written, which is after their ends were acknowledged.
+/// Waits until all transaction markers are written, which Kafka does after it acknowledges a transaction's end. Returns
+/// the end offsets.
 fn await_stable() -> Result<BTreeMap<i32, i64>> {
     for _ in 0..100 {
         let stable = KAFKA.list_offsets(TOPIC, Offset::LatestStable)?;

@@ -1,4 +1,4 @@
-//! Our consumer in a process of its own, watched from outside.
+//! Runs our consumer in a separate process and observes its output.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read};
@@ -9,37 +9,38 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Long enough for anything that does not hang.
-const PATIENCE: Duration = Duration::from_secs(90);
+/// A limit that only a hang exceeds.
+const WAIT_LIMIT: Duration = Duration::from_secs(90);
 
-/// The program `follow` at work; ends with this value, or with the test process, whose end closes its stdin.
-pub(crate) struct Follower {
+/// A running `follow` program. It ends when this value is dropped, or when the test process exits and thereby closes
+/// its stdin.
+pub(crate) struct ReaderProcess {
     process: Child,
     seen: Arc<Mutex<Seen>>,
 }
 
-/// What it has printed so far.
+/// The output of the process so far.
 #[derive(Default)]
 pub(crate) struct Seen {
-    /// By partition, the offset after the last.
+    /// The next expected offset of each partition.
     pub(crate) next: BTreeMap<i32, i64>,
-    /// When the last line of records of a partition came.
+    /// The time at which each partition's latest records were printed.
     pub(crate) last: BTreeMap<i32, Instant>,
-    /// Offsets that were not the next ones.
+    /// Descriptions of offsets that were out of sequence, and lines that could not be parsed.
     pub(crate) wrong: Vec<String>,
-    /// Errors of polls.
+    /// The errors that polls returned.
     pub(crate) errors: Vec<String>,
-    /// Its log, line by line, with the times at which the lines came.
+    /// The log lines, with their arrival times.
     pub(crate) log: Vec<(Instant, String)>,
 }
 
 impl Seen {
-    /// Over all partitions.
+    /// Returns the sum of the next offsets of all partitions.
     pub(crate) fn records(&self) -> i64 {
         self.next.values().sum()
     }
 
-    /// The warnings in its log.
+    /// Returns the log lines that are warnings.
     pub(crate) fn warnings(&self) -> impl Iterator<Item = &str> {
         let lines = self.log.iter().map(|(_, line)| line.as_str());
         lines.filter(|line| line.contains(" WARN "))
@@ -65,8 +66,8 @@ impl Seen {
     }
 }
 
-impl Follower {
-    /// Begins to read a topic of so many partitions, resting for `pause` after each poll.
+impl ReaderProcess {
+    /// Starts reading a topic. The process sleeps for `pause` after each poll.
     pub(crate) fn start(
         servers: &str,
         topic: &str,
@@ -97,16 +98,16 @@ impl Follower {
         Ok(Self { process, seen })
     }
 
-    /// What it has printed so far.
+    /// Returns the output so far.
     pub(crate) fn seen(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until what it has printed is as it should be.
-    pub(crate) fn wait(&mut self, what: &str, mut there: impl FnMut(&Seen) -> bool) -> Result<()> {
-        let end = Instant::now() + PATIENCE;
+    /// Waits until the output satisfies a condition.
+    pub(crate) fn wait(&mut self, what: &str, mut is_met: impl FnMut(&Seen) -> bool) -> Result<()> {
+        let end = Instant::now() + WAIT_LIMIT;
         loop {
-            if there(&self.seen()) {
+            if is_met(&self.seen()) {
                 return Ok(());
             }
             if let Some(status) = self.process.try_wait()? {
@@ -114,7 +115,7 @@ impl Follower {
             }
             ensure!(
                 Instant::now() < end,
-                "{what}: not within {PATIENCE:?}; at {:?}\n{}",
+                "{what}: not within {WAIT_LIMIT:?}; at {:?}\n{}",
                 self.seen().next,
                 self.end_of_log()
             );
@@ -122,7 +123,7 @@ impl Follower {
         }
     }
 
-    /// Waits until it has read everything up to `ends`, each offset once and in order.
+    /// Waits until the process has read up to `ends`, and checks that it read each offset once and in order.
     pub(crate) fn wait_for_ends(&mut self, ends: &BTreeMap<i32, i64>) -> Result<()> {
         self.wait(&format!("reading to {ends:?}"), |seen| {
             let at = |partition| seen.next.get(partition).copied().unwrap_or(0);
@@ -134,12 +135,12 @@ impl Follower {
         Ok(())
     }
 
-    /// What it has used of the CPU, in user and kernel mode.
+    /// Returns the CPU time of the process, in user and kernel mode.
     pub(crate) fn cpu(&self) -> Result<Duration> {
-        /// Ticks a second in `/proc`, fixed by the kernel's interface.
+        /// The unit of the times in `/proc`, which the kernel's interface fixes.
         const TICK: Duration = Duration::from_millis(10);
         let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
-        // the name of the program, which may have blanks in it, is in parentheses
+        // The program name is in parentheses and may contain spaces.
         let (_, fields) = stat.rsplit_once(')').context("no name in stat")?;
         let mut ticks = 0;
         for field in fields.split_ascii_whitespace().skip(11).take(2) {
@@ -155,9 +156,9 @@ impl Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for ReaderProcess {
     fn drop(&mut self) {
-        // it has ended by itself
+        // These calls may fail if the process has already exited.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,4 +1,4 @@
-//! A topic is deleted and created again under its name.
+//! A topic is deleted and recreated under the same name.
 
 use std::time::Duration;
 
@@ -6,9 +6,9 @@ use anyhow::{Result, ensure};
 use consumer_app::{Consumer, OffsetReset, TopicPartition};
 use integration_tests::kafka::{Cluster, ProduceSpec};
 
-/// A new topic id is a new topic: its records are read from where the reset policy says, not from where the old one's ended.
+/// A new topic id means a new topic, so the consumer starts where the reset policy says, and not at its old position.
 #[tokio::test]
-async fn f012_b120_a_topic_created_again_is_read_from_its_beginning() -> Result<()> {
+async fn f012_b120_a_recreated_topic_is_read_from_its_beginning() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     for later in [500, 2_000] {
         let topic = format!("again-{later}");
@@ -33,16 +33,16 @@ async fn f012_b120_a_topic_created_again_is_read_from_its_beginning() -> Result<
         kafka.delete_topic(&topic)?;
         kafka.create_topic(&topic, 1, 1, &[])?;
         kafka.produce(spec(later))?;
-        let (mut offsets, mut in_vain) = (Vec::new(), 0);
-        while offsets.len() < later as usize && in_vain < 10 {
-            in_vain += 1;
+        let (mut offsets, mut empty_polls) = (Vec::new(), 0);
+        while offsets.len() < later as usize && empty_polls < 10 {
+            empty_polls += 1;
             match consumer.poll(Duration::from_secs(2)).await {
                 Ok(records) if records.is_empty() => {}
                 Ok(records) => {
-                    in_vain = 0;
+                    empty_polls = 0;
                     offsets.extend(records.iter().map(|record| record.offset()));
                 }
-                // that it is unknown for a while may be told
+                // The consumer may report that the topic is unknown for a while.
                 Err(error) => println!("{topic}: {error}"),
             }
         }

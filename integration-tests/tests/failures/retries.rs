@@ -1,4 +1,4 @@
-//! A partition that cannot be read costs its node little, and the others nothing.
+//! An unreadable partition causes few requests, and does not affect the other partitions.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ const LONG_POLL: u64 = 5;
 const WINDOW: Duration = Duration::from_secs(12);
 
 #[tokio::test]
-async fn b109_an_offset_out_of_range_costs_its_node_little() -> Result<()> {
+async fn b109_an_offset_out_of_range_causes_few_requests() -> Result<()> {
     let kafka = with_two_quiet_partitions()?;
     kafka.create_topic("other", 1, 1, &[])?;
     let lost = TopicPartition::new("other", 0);
@@ -29,17 +29,17 @@ async fn b109_an_offset_out_of_range_costs_its_node_little() -> Result<()> {
     })
     .await?;
     cost.check("out of range")?;
-    // each answer with the error is told: what is left are the long polls of the others
+    // Each response with the error is reported once, so the remaining fetches are the other partitions' long polls.
     let long_polls = cost.fetches.saturating_sub(cost.errors);
     ensure!(
         long_polls <= WINDOW.as_secs() / LONG_POLL + 3,
         "{long_polls} long polls"
     );
-    the_others_go_on(&kafka, &mut consumer).await
+    other_partitions_are_still_read(&kafka, &mut consumer).await
 }
 
 #[tokio::test]
-async fn b120_a_deleted_topic_costs_its_node_little() -> Result<()> {
+async fn b120_a_deleted_topic_causes_few_requests() -> Result<()> {
     let kafka = with_two_quiet_partitions()?;
     kafka.create_topic("doomed", 1, 1, &[])?;
     let doomed = TopicPartition::new("doomed", 0);
@@ -62,8 +62,8 @@ async fn b120_a_deleted_topic_costs_its_node_little() -> Result<()> {
     })
     .await?;
     cost.check("deleted topic")?;
-    ensure!(cost.errors > 0, "the application is not told");
-    the_others_go_on(&kafka, &mut consumer).await
+    ensure!(cost.errors > 0, "no error was reported");
+    other_partitions_are_still_read(&kafka, &mut consumer).await
 }
 
 fn with_two_quiet_partitions() -> Result<Cluster> {
@@ -84,12 +84,12 @@ async fn consumer(kafka: &Cluster, reset: &str) -> Result<Consumer> {
     Ok(consumer.build().await?)
 }
 
-/// What a window of time cost.
+/// The requests and errors counted during the window.
 struct Cost {
     seconds: f64,
     /// `retry.backoff.max.ms`, in seconds.
-    pause: f64,
-    /// Fetch requests, by our counters and by the broker's.
+    max_backoff: f64,
+    /// The Fetch requests by our metrics. `seen_by_broker` is the broker's count.
     fetches: u64,
     seen_by_broker: u64,
     /// All other requests that the broker saw.
@@ -100,13 +100,13 @@ struct Cost {
 impl Cost {
     fn check(&self, what: &str) -> Result<()> {
         println!(
-            "{what}: in {:.1} s {} fetch requests (the broker saw {}), {} other requests, {} errors told",
+            "{what}: in {:.1} s {} fetch requests (the broker saw {}), {} other requests, {} errors reported",
             self.seconds, self.fetches, self.seen_by_broker, self.others, self.errors
         );
-        // one may be on its way at either end of the window
+        // A request may be in flight at either end of the window.
         ensure!(self.fetches.abs_diff(self.seen_by_broker) <= 2);
         let long_polls = self.seconds / LONG_POLL as f64 + 1.0;
-        let allowed = 2.0 * self.seconds / self.pause + long_polls;
+        let allowed = 2.0 * self.seconds / self.max_backoff + long_polls;
         let requests = self.fetches + self.others;
         ensure!(
             requests as f64 <= allowed,
@@ -116,14 +116,16 @@ impl Cost {
     }
 }
 
-/// Polls for the window, which begins when the first error was told; every error must be `expected`, and no record comes.
+/// Waits for the first error, and then counts requests while it polls for [`WINDOW`]. Every error must be `expected`,
+/// and no record may arrive.
 async fn count(
     kafka: &Cluster,
     consumer: &mut Consumer,
     expected: impl Fn(&Error) -> bool,
 ) -> Result<Cost> {
     while consumer.poll(Duration::from_secs(1)).await.is_ok() {}
-    // the broker's counters are read at both ends, and reading them takes a request of another kind
+    // The broker's counters are read at both ends of the window. Reading them takes a kind of request that is not
+    // counted.
     let (fetches, others) = requests(kafka)?;
     let before = consumer.metrics().await?.fetch_requests;
     let begin = Instant::now();
@@ -140,7 +142,7 @@ async fn count(
     let (fetches_after, others_after) = requests(kafka)?;
     Ok(Cost {
         seconds,
-        pause: consumer.config().retry_backoff_max().as_secs_f64(),
+        max_backoff: consumer.config().retry_backoff_max().as_secs_f64(),
         fetches: after - before,
         seen_by_broker: (fetches_after - fetches) as u64,
         others: (others_after - others) as u64,
@@ -148,7 +150,7 @@ async fn count(
     })
 }
 
-/// How many requests of consumers the broker has seen: fetches, and others.
+/// Returns the broker's counts of Fetch requests and of other consumer requests.
 fn requests(kafka: &Cluster) -> Result<(f64, f64)> {
     let count = |request| {
         let pattern = format!(
@@ -168,14 +170,14 @@ fn requests(kafka: &Cluster) -> Result<(f64, f64)> {
     Ok((count("Fetch")?, others))
 }
 
-async fn the_others_go_on(kafka: &Cluster, consumer: &mut Consumer) -> Result<()> {
+async fn other_partitions_are_still_read(kafka: &Cluster, consumer: &mut Consumer) -> Result<()> {
     kafka.produce(ProduceSpec {
         partitioning: Partitioning::RoundRobin,
         ..ProduceSpec::new("quiet", 2)
     })?;
     let mut read = 0;
     while read < 2 {
-        // the error of the one that cannot be read comes in between
+        // Some polls return the unreadable partition's error instead of records.
         if let Ok(records) = consumer.poll(Duration::from_secs(1)).await {
             read += records.len();
         }

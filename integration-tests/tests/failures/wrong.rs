@@ -1,4 +1,4 @@
-//! What is wrong with the address, the topic or the offset: a clear error in time, whatever it is.
+//! A wrong address, topic or offset must produce a clear error within the API timeout.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -11,30 +11,32 @@ use consumer_app::{Consumer, Error, PartitionError, TopicPartition, WireError};
 use integration_tests::kafka::{Cluster, ProduceSpec};
 use tokio::task::JoinSet;
 
-/// `default.api.timeout.ms`
+/// The value of `default.api.timeout.ms`.
 const API_TIMEOUT: Duration = Duration::from_secs(6);
-/// For a machine that is busy.
+/// The extra time allowed on a busy machine.
 const GRACE: Duration = Duration::from_secs(3);
 
-/// One thing that is wrong.
+/// One wrong setting, and the error that it must cause.
 struct Case {
     what: &'static str,
     servers: String,
     reset: &'static str,
     partition: TopicPartition,
-    /// Where to begin; `None`: where the reset policy says.
+    /// The starting offset, or `None` to use the reset policy.
     offset: Option<i64>,
     expected: fn(&Error) -> bool,
-    /// What the error's text must name.
+    /// Text that the error message must contain.
     names: String,
 }
 
 #[tokio::test]
-async fn b193_f077_f078_an_address_where_no_broker_listens() -> Result<()> {
+async fn b193_f077_f078_an_address_without_a_usable_broker_is_reported_in_time() -> Result<()> {
     let folder = std::env::temp_dir().join(format!("key-of-{}", std::process::id()));
     std::fs::create_dir_all(&folder)?;
     let tls = broker_with_tls(&folder)?;
-    let tls_port = tls.listener_address(1, "SECURE")?.context("it was added")?;
+    let tls_port = tls
+        .listener_address(1, "SECURE")?
+        .context("the listener is missing")?;
     let closed = {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         listener.local_addr()?.to_string()
@@ -46,7 +48,7 @@ async fn b193_f077_f078_an_address_where_no_broker_listens() -> Result<()> {
             b"HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n",
         )
     })?;
-    // an alert "unexpected message" (RFC 8446, 6), as OpenSSL sends it
+    // These bytes are the alert "unexpected message" (RFC 8446, section 6), as OpenSSL sends it.
     let alert = serve(|mut stream| {
         stream.read_exact(&mut [0; 8])?;
         stream.write_all(&[21, 3, 3, 0, 2, 2, 10])
@@ -62,7 +64,7 @@ async fn b193_f077_f078_an_address_where_no_broker_listens() -> Result<()> {
     };
     let cases = [
         case(
-            "nobody listens",
+            "a closed port",
             &closed,
             |error| {
                 matches!(
@@ -88,7 +90,7 @@ async fn b193_f077_f078_an_address_where_no_broker_listens() -> Result<()> {
             "no-such-host.invalid",
         ),
         case(
-            "somebody who does not answer",
+            "a server that never responds",
             &silent.local_addr()?,
             |error| {
                 matches!(
@@ -146,13 +148,13 @@ async fn b193_f077_f078_an_address_where_no_broker_listens() -> Result<()> {
             "controller",
         ),
     ];
-    let all = all_complain(cases).await;
+    let all = all_report_errors(cases).await;
     std::fs::remove_dir_all(&folder)?;
     all
 }
 
 #[tokio::test]
-async fn b104_b108_b112_b120_a_topic_or_offset_that_is_not_there() -> Result<()> {
+async fn b104_b108_b112_b120_a_missing_topic_or_offset_is_reported_in_time() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("there", 2, 1, &[])?;
     kafka.produce(ProduceSpec::new("there", 10))?;
@@ -206,7 +208,7 @@ async fn b104_b108_b112_b120_a_topic_or_offset_that_is_not_there() -> Result<()>
             },
         ),
         case(
-            "a name that can be no topic's",
+            "an invalid topic name",
             "earliest",
             "no topic/at all",
             0,
@@ -233,7 +235,7 @@ async fn b104_b108_b112_b120_a_topic_or_offset_that_is_not_there() -> Result<()>
             )
         }),
     ];
-    all_complain(cases).await?;
+    all_report_errors(cases).await?;
 
     let consumer = consumer(kafka.bootstrap_servers(), "earliest").await?;
     for topic in ["not-there", "no topic/at all"] {
@@ -261,13 +263,13 @@ async fn consumer(servers: &str, reset: &str) -> Result<Consumer> {
     Ok(consumer.build().await?)
 }
 
-/// Side by side, since each may take its time.
-async fn all_complain(cases: impl IntoIterator<Item = Case>) -> Result<()> {
+/// Runs the cases concurrently, since each may take the whole API timeout.
+async fn all_report_errors(cases: impl IntoIterator<Item = Case>) -> Result<()> {
     let mut running = JoinSet::new();
     for case in cases {
         running.spawn(async move {
             let what = case.what;
-            complains(case).await.context(what)
+            reports_error(case).await.context(what)
         });
     }
     let mut wrong = Vec::new();
@@ -280,7 +282,7 @@ async fn all_complain(cases: impl IntoIterator<Item = Case>) -> Result<()> {
     Ok(())
 }
 
-async fn complains(case: Case) -> Result<()> {
+async fn reports_error(case: Case) -> Result<()> {
     let mut consumer = consumer(&case.servers, case.reset).await?;
     match case.offset {
         Some(offset) => consumer.assign_at([(case.partition, offset)]).await?,
@@ -304,7 +306,7 @@ async fn complains(case: Case) -> Result<()> {
     if !error.to_string().contains(&case.names) {
         bail!("{error} does not name {}", case.names);
     }
-    // it remains usable, and can be closed
+    // The consumer must remain usable after the error, and close in time.
     let again = consumer.poll(Duration::from_millis(100)).await;
     ensure!(!matches!(again, Err(Error::Failed)), "{again:?}");
     let closing = Instant::now();
@@ -313,14 +315,14 @@ async fn complains(case: Case) -> Result<()> {
     Ok(())
 }
 
-/// A server of one answer to whoever connects.
-fn serve(answer: fn(TcpStream) -> std::io::Result<()>) -> Result<SocketAddr> {
+/// Starts a server that calls `respond` for every connection.
+fn serve(respond: fn(TcpStream) -> std::io::Result<()>) -> Result<SocketAddr> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let address = listener.local_addr()?;
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
-            // a client that hangs up does not end the server
-            let _ = answer(stream);
+            // A client that disconnects must not stop the server.
+            let _ = respond(stream);
         }
     });
     Ok(address)

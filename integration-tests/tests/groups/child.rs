@@ -1,4 +1,5 @@
-//! Members in processes of their own, ours and Kafka's console consumer, whose lines are read.
+//! Runs group members in separate processes, and parses their output. A member is our program or Kafka's console
+//! consumer.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -11,24 +12,25 @@ use integration_tests::kafka::{Cluster, Jars, Process};
 
 use super::member::LIMIT;
 
-/// Whose consumer a member is.
+/// The client implementation of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Client {
     /// The program `member`.
     Ours,
-    /// Kafka's console consumer. It writes each record through to the file before its next poll, and positions are committed in a poll; only
-    /// the membership of KIP-848, which has a thread of its own, may commit what a poll is about to give. So it is not killed here.
+    /// Kafka's console consumer. It flushes each record to the file before its next poll, and commits within a poll.
+    /// Under KIP-848, however, its background thread may commit records that a poll has yet to return, so the tests
+    /// with continuous production never kill it.
     Java,
 }
 
-/// A member of a group, of which the topic has the name; killed when dropped.
+/// A member process whose topic has the name of its group. Dropping it kills the process.
 #[derive(Debug)]
 pub(crate) struct Child {
     name: String,
     client: Client,
     process: Process,
     lines: BufReader<File>,
-    /// A line that was not whole when it was read.
+    /// The start of a line that was incomplete at the last read.
     rest: Vec<u8>,
     faults: Vec<String>,
     frozen_until: Option<Instant>,
@@ -36,18 +38,18 @@ pub(crate) struct Child {
     log: PathBuf,
 }
 
-/// The status of a program that a signal ended.
+/// Returns the exit status of a program that `signal` ended.
 const fn by_signal(signal: i32) -> i32 {
     128 + signal
 }
 
 const KILLED: i32 = by_signal(9);
 const TERMINATED: i32 = by_signal(15);
-/// Kafka's console consumer ends with this, an exception of its poll included.
-const GAVE_UP: i32 = 0;
+/// The exit status of Kafka's console consumer after its poll has thrown an exception.
+const POLL_THREW: i32 = 0;
 
 impl Child {
-    /// Its output goes to two files of its name in the folder.
+    /// Starts a member. Its output and its log go to two files in `folder`, which are named after it.
     pub(crate) fn start(
         kafka: &Cluster,
         group: &str,
@@ -85,7 +87,7 @@ impl Child {
         Self::spawn(&command, client, folder, name)
     }
 
-    /// The same for another program of this client.
+    /// Like [`start`](Self::start), for an arbitrary command.
     pub(crate) fn spawn(
         command: &Command,
         client: Client,
@@ -115,13 +117,13 @@ impl Child {
         &self.name
     }
 
-    /// What ours had to say besides records.
+    /// Returns the faults that our member has printed.
     pub(crate) fn faults(&self) -> impl Iterator<Item = String> {
         let faults = self.faults.iter();
         faults.map(|fault| format!("{}: {fault}", self.name))
     }
 
-    /// Partition and offset of each record that it has printed since this was last asked.
+    /// Returns the partition and offset of each record printed since the last call.
     pub(crate) fn records(&mut self) -> Result<Vec<(i32, i64)>> {
         let lines = self.lines()?;
         let records = lines.iter().map(|line| record(line));
@@ -147,35 +149,36 @@ impl Child {
         Ok(records)
     }
 
-    /// Tells it to commit, to leave and to end, and does not wait for it.
+    /// Sends SIGTERM, which makes the member commit, leave and exit. Does not wait.
     pub(crate) fn leave(&mut self) -> Result<()> {
-        // it may have ended before it is known that the signal was sent: how it ended tells
+        // The process may exit before the signal is confirmed, so only its exit status is checked, in `left`.
         self.process.signal("TERM")?;
         Ok(())
     }
 
-    /// Waits for the end of one that was told to leave.
+    /// Waits for the exit that [`leave`](Self::leave) requested, and checks its status.
     pub(crate) fn left(&mut self) -> Result<()> {
         self.ended(match self.client {
-            // or of the signal, before it listens
+            // The signal terminates our member if it arrives before the handler is installed.
             Client::Ours => &[0, TERMINATED],
-            Client::Java if self.was_frozen => &[TERMINATED, GAVE_UP],
+            Client::Java if self.was_frozen => &[TERMINATED, POLL_THREW],
             Client::Java => &[TERMINATED],
         })
     }
 
-    /// Whether it has ended after it was frozen: then the poll of Java's members of KIP-848 may throw UnknownMemberIdException, or
-    /// IllegalStateException ("No current assignment for partition"), with which the console consumer ends.
-    pub(crate) fn has_given_up(&mut self) -> Result<bool> {
-        let may_give_up = self.client == Client::Java && self.was_frozen;
-        if !may_give_up || self.process.ended()?.is_none() {
+    /// Whether a Java member has exited after it was frozen. Under KIP-848 its poll may then throw
+    /// `UnknownMemberIdException` or `IllegalStateException` ("No current assignment for partition"), which ends the
+    /// console consumer.
+    pub(crate) fn has_exited_after_freeze(&mut self) -> Result<bool> {
+        let may_exit = self.client == Client::Java && self.was_frozen;
+        if !may_exit || self.process.ended()?.is_none() {
             return Ok(false);
         }
-        self.ended(&[GAVE_UP])?;
+        self.ended(&[POLL_THREW])?;
         Ok(true)
     }
 
-    /// SIGKILL.
+    /// Sends SIGKILL, and waits for the exit.
     pub(crate) fn kill(&mut self) -> Result<()> {
         self.process.signal("KILL")?;
         self.ended(&[KILLED])
@@ -193,7 +196,7 @@ impl Child {
         }
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP. The member stays frozen until [`thaw`](Self::thaw) is called for a time at or after `until`.
     pub(crate) fn freeze(&mut self, until: Instant) -> Result<()> {
         self.signal("STOP")?;
         self.frozen_until = Some(until);
@@ -205,7 +208,7 @@ impl Child {
         self.frozen_until.is_some()
     }
 
-    /// SIGCONT, if it was frozen until then.
+    /// Sends SIGCONT if the freeze has expired by `now`.
     pub(crate) fn thaw(&mut self, now: Instant) -> Result<()> {
         if self.frozen_until.take_if(|until| *until <= now).is_some() {
             self.signal("CONT")?;

@@ -1,4 +1,5 @@
-//! Members come and go in order, several at a time, while records are produced: nothing is lost, and nothing comes twice.
+//! Members join and leave gracefully, several at a time, while records are produced. No record may be lost or
+//! duplicated.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use super::child::Client;
 use super::group::{Group, Outcome};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, length, rng};
 
-/// The first two leave first, so both kinds do at the same time.
+/// The first two members leave together, so a Java member and one of ours leave at the same time.
 const MIXED: [Client; 6] = [
     Client::Java,
     Client::Ours,
@@ -20,38 +21,38 @@ const MIXED: [Client; 6] = [
     Client::Ours,
 ];
 const USUAL: Duration = Duration::from_secs(15);
-/// How long the group is left alone at most.
+/// The longest interval between two changes.
 const REST_MS: u64 = 2_000;
 
 #[test]
-fn nothing_is_lost_or_doubled_in_a_classic_group_by_range() -> Result<()> {
+fn graceful_churn_loses_and_duplicates_nothing_with_range() -> Result<()> {
     churn("churn-range", MIXED, &classic(RANGE))?.ensure_each_once()
 }
 
 #[test]
-fn nothing_is_lost_or_doubled_in_a_classic_group_by_cooperative_sticky() -> Result<()> {
+fn graceful_churn_loses_and_duplicates_nothing_with_cooperative_sticky() -> Result<()> {
     let name = "churn-cooperative";
     churn(name, [Client::Ours; 6], &classic(COOPERATIVE))?.ensure_each_once()
 }
 
-/// Java's consumer reads on while it joins, and commits nothing when it is closed then ("Failing OffsetCommit request since the
-/// consumer is not part of an active group" in its log): what it read last comes again.
+/// Java's consumer keeps reading while it rejoins, and commits nothing if it is closed then. Its log says "Failing
+/// OffsetCommit request since the consumer is not part of an active group". Its last records are therefore redelivered.
 #[test]
-fn nothing_is_lost_in_a_mixed_classic_group_by_cooperative_sticky() -> Result<()> {
+fn graceful_churn_beside_java_loses_nothing_with_cooperative_sticky() -> Result<()> {
     let name = "churn-cooperative-mixed";
     churn(name, MIXED, &classic(COOPERATIVE))?.ensure_each_once_to_ours()
 }
 
-/// So it does among its own.
+/// Java's consumer also repeats records in a group without our members.
 #[test]
 #[ignore = "shows, for comparison, that Java's members repeat records by themselves"]
-fn java_alone_in_a_classic_group_by_cooperative_sticky() -> Result<()> {
+fn graceful_churn_of_only_java_members_loses_nothing_with_cooperative_sticky() -> Result<()> {
     let name = "churn-cooperative-java";
     churn(name, [Client::Java; 6], &classic(COOPERATIVE))?.ensure_each_once_to_ours()
 }
 
 #[test]
-fn nothing_is_lost_or_doubled_in_a_group_of_the_consumer_protocol() -> Result<()> {
+fn graceful_churn_loses_and_duplicates_nothing_with_the_consumer_protocol() -> Result<()> {
     churn("churn-consumer", MIXED, &consumer())?.ensure_each_once()
 }
 
@@ -62,7 +63,7 @@ fn churn(name: &str, clients: [Client; 6], settings: &Settings<'_>) -> Result<Ou
     let mut by_listener = settings.clone();
     by_listener.push(("enable.auto.commit", "false"));
     let join = |group: &mut Group, client, rng: &mut Rng| {
-        // of ours some commit in their listener, and some by themselves
+        // Some of our members commit in their listener, and the others commit automatically.
         let is_by_listener = client == Client::Ours && rng.bool();
         group.join(
             client,

@@ -12,10 +12,10 @@ use super::member::{LIMIT, builder};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, rng};
 
 const TOPIC: &str = "commit-loop";
-/// More than the members process until the last one has left.
+/// This is more than the members process before the last one has left.
 const RECORDS: usize = 400_000;
 const JOINS: u32 = 20;
-/// For each poll of 500 records.
+/// The processing time for each poll of 500 records.
 const WORK: Duration = Duration::from_secs(1);
 
 #[tokio::test]

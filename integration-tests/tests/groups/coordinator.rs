@@ -1,4 +1,5 @@
-//! A coordinator that moves, or is down for 30 s: what a member holds is read on, and commits come through afterwards.
+//! The coordinator moves, and then is down for 30 s. Members must keep reading their partitions, and their commits must
+//! succeed afterwards.
 
 use std::time::{Duration, Instant};
 
@@ -20,7 +21,7 @@ fn produce(kafka: &Cluster) -> Result<usize> {
     Ok(usize::try_from(records)?)
 }
 
-/// Reads as many records as were produced, each once.
+/// Polls until `count` records have arrived, and fails if there are more.
 async fn read(consumer: &mut Consumer, count: usize) -> Result<()> {
     let mut read = 0;
     let begin = Instant::now();
@@ -33,8 +34,9 @@ async fn read(consumer: &mut Consumer, count: usize) -> Result<()> {
 }
 
 #[tokio::test]
-async fn b154_b129_the_coordinator_moves_and_is_down_for_30_s() -> Result<()> {
-    // the topic is led by node 1, the group by node 2
+async fn b154_b129_membership_and_commits_survive_coordinator_moves_and_a_30_s_outage() -> Result<()>
+{
+    // Node 1 leads the topic, so it stays readable while the coordinator on node 2 is down.
     let kafka = Cluster::builder()
         .nodes(2)
         .property("group.initial.rebalance.delay.ms", "0")
@@ -60,7 +62,7 @@ async fn b154_b129_the_coordinator_moves_and_is_down_for_30_s() -> Result<()> {
     }
     let mut generations = Vec::new();
     for (_, consumer) in &mut members {
-        // which is told as of the last poll
+        // `group_metadata` returns the state as of the last poll.
         consumer.poll(Duration::ZERO).await?;
         generations.push(consumer.group_metadata().await?);
     }

@@ -1,4 +1,4 @@
-//! A group whose members come and go while records are produced, and what came of it.
+//! Runs a group whose members join and leave while records are produced, and tallies the deliveries.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,8 +14,8 @@ use tempfile::TempDir;
 use super::child::{Child, Client};
 use super::member::LIMIT;
 
-/// What is asked of the broker or read from files is asked again after this.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The interval at which the broker and the output files are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Members in processes of their own, and a producer that produces steadily.
 pub(crate) struct Group {
@@ -23,60 +23,61 @@ pub(crate) struct Group {
     name: String,
     partitions: i32,
     producer: Producer,
-    /// Those that are there.
+    /// The running members.
     pub(crate) members: Vec<Child>,
-    /// Those that were told to leave.
+    /// The members that have received SIGTERM.
     leaving: Vec<Child>,
-    /// Those that have left or were killed.
+    /// The members that have left or were killed.
     gone: Vec<Child>,
-    came: Came,
+    deliveries: Deliveries,
     started: usize,
-    /// Stays where something fails.
+    /// The log directory, which is kept after a failure.
     folder: TempDir,
 }
 
-/// What came, at the end.
+/// The deliveries and faults of a finished run.
 pub(crate) struct Outcome {
-    /// Records that were produced, each of which came.
+    /// The number of produced records, all of which were delivered.
     pub(crate) produced: usize,
-    /// Those that came more than once.
+    /// The number of records that were delivered more than once.
     pub(crate) twice: usize,
-    /// Those of them that came to none of Java's.
+    /// The number of repeated records that no Java member received.
     pub(crate) twice_to_ours: usize,
-    /// To whom those came that came more than once, if any did.
+    /// The repeated records, by the members that received them.
     repeats: BTreeMap<Vec<String>, Vec<(i32, i64)>>,
-    /// What ours had to say besides records.
+    /// The faults that our members printed.
     pub(crate) faults: Vec<String>,
-    /// Stays unless all is well.
+    /// The log directory, which is kept unless the checks pass.
     folder: TempDir,
 }
 
 impl Outcome {
-    /// All changes were in order.
+    /// Checks a run with only graceful changes: no record was repeated, and no member printed a fault.
     pub(crate) fn ensure_each_once(self) -> Result<()> {
         ensure!(
             self.twice == 0,
-            "{} records came twice: {:?}",
+            "{} records were repeated: {:?}",
             self.twice,
             self.repeats
         );
         self.ensure_each_once_to_ours()
     }
 
-    /// The same where Java's repeat.
+    /// Like [`ensure_each_once`](Self::ensure_each_once), but allows repeats that involve a Java member.
     pub(crate) fn ensure_each_once_to_ours(mut self) -> Result<()> {
         ensure!(self.faults.is_empty(), "{:#?}", self.faults);
         let twice = self.twice_to_ours;
         ensure!(
             twice == 0,
-            "{twice} records came twice, none of it to Java's: {:?}",
+            "{twice} records were repeated among our members: {:?}",
             self.repeats
         );
         self.folder.disable_cleanup(false);
         Ok(())
     }
 
-    /// Members were killed and frozen: what they lost by it is no matter, but nothing else failed.
+    /// Checks a run with kills and freezes. Failed commits and lost partitions are allowed, but no poll or close may
+    /// have failed.
     pub(crate) fn ensure_none_failed(mut self) -> Result<()> {
         let failed = |fault: &&String| fault.contains(": poll: ") || fault.contains(": close: ");
         let failed: Vec<&String> = self.faults.iter().filter(failed).collect();
@@ -101,7 +102,7 @@ impl Group {
             members: Vec::new(),
             leaving: Vec::new(),
             gone: Vec::new(),
-            came: Came::default(),
+            deliveries: Deliveries::default(),
             started: 0,
             folder,
         })
@@ -122,7 +123,7 @@ impl Group {
         Ok(())
     }
 
-    /// Tells a member to leave, and does not wait until it has.
+    /// Signals a member to leave, without waiting for it.
     pub(crate) fn leave(&mut self, member: usize) -> Result<()> {
         let mut member = self.members.remove(member);
         member.leave()?;
@@ -138,11 +139,11 @@ impl Group {
         Ok(())
     }
 
-    /// Forgets those that ended after they were frozen, and answers how many they were.
-    pub(crate) fn forget_the_ended(&mut self) -> Result<usize> {
+    /// Removes the members that exited after a freeze, and returns their number.
+    pub(crate) fn remove_exited(&mut self) -> Result<usize> {
         let mut ended = 0;
         for mut member in std::mem::take(&mut self.members) {
-            if member.has_given_up()? {
+            if member.has_exited_after_freeze()? {
                 ended += 1;
                 self.gone.push(member);
             } else {
@@ -152,7 +153,7 @@ impl Group {
         Ok(ended)
     }
 
-    /// Waits until those that were told to leave have left.
+    /// Waits until the leaving members have exited.
     pub(crate) fn await_left(&mut self) -> Result<()> {
         for mut member in self.leaving.drain(..) {
             member.left()?;
@@ -161,7 +162,8 @@ impl Group {
         Ok(())
     }
 
-    /// Waits until the group has exactly the members that are there, all partitions are assigned, some to each, and more is so.
+    /// Waits until the group is stable with exactly the running members, each member has partitions, all partitions are
+    /// assigned, and `more` holds.
     pub(crate) fn await_settled(
         &self,
         what: &str,
@@ -170,7 +172,7 @@ impl Group {
         let begin = Instant::now();
         loop {
             let mut group = match self.kafka.describe_group(&self.name) {
-                // nobody has joined yet
+                // The group does not exist before its first member has joined.
                 Err(Error::Command { kind, .. }) if kind == "GroupIdNotFoundException" => None,
                 group => Some(group?),
             };
@@ -188,28 +190,30 @@ impl Group {
             if begin.elapsed() > LIMIT {
                 bail!("{}: not {what} after {LIMIT:?}: {group:#?}", self.name);
             }
-            thread::sleep(AGAIN);
+            thread::sleep(CHECK_INTERVAL);
         }
     }
 
-    /// Produces no more, waits until all that was produced came, and has all members leave.
+    /// Stops the producer, waits until every record is delivered, and makes all members leave.
     pub(crate) fn end(mut self) -> Result<Outcome> {
         let produced = self.producer.end()?;
         let begin = Instant::now();
         loop {
             self.take_records()?;
-            let missing = self.came.missing(&self.kafka.end_offsets(&self.name)?);
+            let missing = self
+                .deliveries
+                .missing(&self.kafka.end_offsets(&self.name)?);
             if missing.is_empty() {
                 break;
             }
             ensure!(
                 begin.elapsed() < LIMIT,
-                "{}: of {produced} records {} did not come, as {:?}",
+                "{}: of {produced} records {} were not delivered, including {:?}",
                 self.name,
                 missing.len(),
                 &missing[..missing.len().min(20)]
             );
-            thread::sleep(AGAIN);
+            thread::sleep(CHECK_INTERVAL);
         }
         while !self.members.is_empty() {
             self.leave(0)?;
@@ -217,15 +221,15 @@ impl Group {
         self.await_left()?;
         self.take_records()?;
         ensure!(
-            self.came.len() == produced,
-            "{} of {produced} came",
-            self.came.len()
+            self.deliveries.len() == produced,
+            "{} of {produced} were delivered",
+            self.deliveries.len()
         );
         Ok(Outcome {
             produced,
-            twice: self.came.twice(),
-            twice_to_ours: self.came.twice_to_ours(),
-            repeats: self.came.repeats(),
+            twice: self.deliveries.twice(),
+            twice_to_ours: self.deliveries.twice_to_ours(),
+            repeats: self.deliveries.repeats(),
             faults: self.gone.iter().flat_map(Child::faults).collect(),
             folder: self.folder,
         })
@@ -236,21 +240,21 @@ impl Group {
         for member in members.into_iter().flatten() {
             let records = member.records()?;
             let (client, name) = (member.client(), member.name());
-            self.came.add(client, name, records);
+            self.deliveries.add(client, name, records);
         }
         Ok(())
     }
 }
 
-/// To whom each record came.
+/// The members that received each record.
 #[derive(Default)]
-pub(crate) struct Came {
+pub(crate) struct Deliveries {
     members: Vec<(Client, String)>,
-    /// By partition and offset, the places of those members.
+    /// Indexes into `members`, by partition and offset.
     to: BTreeMap<(i32, i64), Vec<usize>>,
 }
 
-impl Came {
+impl Deliveries {
     pub(crate) fn add(
         &mut self,
         client: Client,
@@ -271,7 +275,7 @@ impl Came {
         self.to.len()
     }
 
-    /// How many came more than once.
+    /// Returns the number of records that were delivered more than once.
     pub(crate) fn twice(&self) -> usize {
         self.more_than_once().count()
     }
@@ -283,7 +287,7 @@ impl Came {
             .count()
     }
 
-    /// Those that came more than once, by the members to whom they came.
+    /// Groups the repeated records by the members that received them.
     fn repeats(&self) -> BTreeMap<Vec<String>, Vec<(i32, i64)>> {
         let mut repeats: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (record, places) in self.more_than_once() {
@@ -307,7 +311,7 @@ impl Came {
     }
 }
 
-/// Some thousand records a second, in turn over the partitions.
+/// Produces a few thousand records per second, round-robin over the partitions.
 struct Producer {
     is_over: Arc<AtomicBool>,
     thread: Option<JoinHandle<Result<usize>>>,
@@ -344,7 +348,7 @@ impl Producer {
         }
     }
 
-    /// How many records it produced.
+    /// Stops the producer, and returns the number of records that it produced.
     fn end(&mut self) -> Result<usize> {
         self.is_over.store(true, Ordering::Relaxed);
         match self.thread.take().map(JoinHandle::join) {
@@ -356,7 +360,7 @@ impl Producer {
 
 impl Drop for Producer {
     fn drop(&mut self) {
-        // where the test failed before its end
+        // The thread is still running if the test failed early.
         self.is_over.store(true, Ordering::Relaxed);
     }
 }

@@ -1,4 +1,4 @@
-//! From a leave in order to the first record at the new owner.
+//! Measures the time from a graceful leave to the first record at the new owner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,9 +25,10 @@ async fn start(kafka: &Cluster, group: &str, protocol: &str) -> Result<Consumer>
     Ok(consumer)
 }
 
-/// One leaves, over and over; the other polls every 50 ms. Printed: how long what the one had was read by nobody.
+/// In each round one member leaves while the other polls every 50 ms. The test prints how long the moved partitions
+/// went unread.
 #[tokio::test]
-async fn the_time_from_a_leave_to_the_first_record_at_the_new_owner() -> Result<()> {
+async fn the_remaining_member_takes_over_after_a_graceful_leave() -> Result<()> {
     let kafka = Arc::new(
         Cluster::builder()
             .property("group.initial.rebalance.delay.ms", "0")
@@ -77,7 +78,7 @@ async fn the_time_from_a_leave_to_the_first_record_at_the_new_owner() -> Result<
             loop {
                 ensure!(
                     begin.elapsed() < LIMIT,
-                    "{protocol}: nothing of {moves:?} comes"
+                    "{protocol}: no record of {moves:?} was delivered"
                 );
                 let records = stays.poll(Duration::from_millis(50)).await?;
                 if records

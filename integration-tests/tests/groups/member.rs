@@ -1,4 +1,4 @@
-//! Our members, as the suites here need them.
+//! Builders, poll loops and a listener for members that run in the test process.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use consumer_app::{
 };
 use integration_tests::kafka::Cluster;
 
-/// Longer than anything takes that is not broken.
+/// A limit that only a fault exceeds.
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);
 
 pub(crate) const PROTOCOLS: [&str; 2] = ["classic", "consumer"];
@@ -41,17 +41,18 @@ pub(crate) async fn poll_until(
     Ok(())
 }
 
-/// Commits what was given before it goes, and notes what should not happen where all changes are in order.
+/// A listener that commits on revocation. It records failed commits and lost partitions, which graceful changes must
+/// not cause.
 #[derive(Clone, Default)]
 pub(crate) struct CommitOnRevoke(Arc<Mutex<Vec<String>>>);
 
 impl CommitOnRevoke {
     fn note(&self, fault: String) {
-        self.0.lock().expect("nobody panics with it").push(fault);
+        self.0.lock().expect("the lock is not poisoned").push(fault);
     }
 
     pub(crate) fn check(&self) -> Result<()> {
-        let faults = self.0.lock().expect("nobody panics with it");
+        let faults = self.0.lock().expect("the lock is not poisoned");
         ensure!(faults.is_empty(), "{faults:?}");
         Ok(())
     }

@@ -1,4 +1,5 @@
-//! A living group changes its protocol, and its assignor, while records are produced: nothing is lost, and nothing comes twice to ours.
+//! A running group changes its protocol or its assignor while records are produced. No record may be lost, and our
+//! members may repeat none among themselves.
 
 use anyhow::{Result, ensure};
 use integration_tests::kafka::GroupDescription;
@@ -7,10 +8,10 @@ use super::child::Client;
 use super::group::{Group, Outcome};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer};
 
-/// Ours and Java's in turn, so that each kind is at some time the first and the last of its protocol.
+/// The clients alternate, so that each is at some time the first and the last member of its protocol.
 const MIXED: [Client; 4] = [Client::Ours, Client::Java, Client::Ours, Client::Java];
 
-/// Replaces all members, each by one with other settings, which joins before the former leaves.
+/// Replaces every member with one that has the new settings. Each new member joins before the old one leaves.
 fn replace(group: &mut Group, settings: &Settings<'_>) -> Result<()> {
     for client in MIXED {
         group.join(client, settings)?;
@@ -39,7 +40,8 @@ fn conclude(name: &str, group: Group) -> Result<Outcome> {
     Ok(outcome)
 }
 
-/// KIP-848, "Online migration": the first member of the new protocol converts the group, the last one's leaving converts it back.
+/// Follows KIP-848, "Online migration": the first member of the new protocol converts the group, and the last one
+/// converts it back when it leaves.
 fn to_the_consumer_protocol_and_back(name: &str, strategy: &str) -> Result<Outcome> {
     let mut group = Group::start(&KAFKA, name, 12)?;
     join_all(&mut group, &classic(strategy))?;
@@ -61,21 +63,21 @@ fn to_the_consumer_protocol_and_back(name: &str, strategy: &str) -> Result<Outco
 }
 
 #[test]
-fn a_group_by_range_migrates_to_the_consumer_protocol_and_back() -> Result<()> {
+fn a_range_group_migrates_to_the_consumer_protocol_and_back() -> Result<()> {
     to_the_consumer_protocol_and_back("migrate-range", RANGE)?.ensure_each_once()
 }
 
-/// Java's consumer commits when it begins to join, and a cooperative one reads on while it does: what it reads then of a partition that the
-/// new assignment takes from it is not committed, and comes again.
+/// Java's consumer commits when it begins to rejoin, and a cooperative one keeps reading meanwhile. If the rebalance
+/// revokes a partition, the records read since that commit are redelivered.
 #[test]
-fn a_group_by_cooperative_sticky_migrates_to_the_consumer_protocol_and_back() -> Result<()> {
+fn a_cooperative_sticky_group_migrates_to_the_consumer_protocol_and_back() -> Result<()> {
     let name = "migrate-cooperative";
     to_the_consumer_protocol_and_back(name, COOPERATIVE)?.ensure_each_once_to_ours()
 }
 
 /// KIP-429, "Compatibility and upgrade path": one rolling restart adds the cooperative assignor, a second one removes the eager one.
 #[test]
-fn a_group_by_range_becomes_cooperative_in_two_rolling_restarts() -> Result<()> {
+fn a_range_group_becomes_cooperative_in_two_rolling_restarts() -> Result<()> {
     let name = "rolling";
     let mut group = Group::start(&KAFKA, name, 12)?;
     join_all(&mut group, &classic(RANGE))?;
@@ -91,7 +93,7 @@ fn a_group_by_range_becomes_cooperative_in_two_rolling_restarts() -> Result<()> 
     conclude(name, group)?.ensure_each_once_to_ours()
 }
 
-/// As services are restarted: each member leaves, and comes again with other settings.
+/// Performs a rolling restart: each member leaves, and then rejoins with the new settings.
 fn restart(group: &mut Group, settings: &Settings<'_>) -> Result<()> {
     for client in MIXED {
         group.leave(0)?;

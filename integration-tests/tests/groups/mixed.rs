@@ -1,4 +1,4 @@
-//! Our members and Java's in one group: Kafka's own console consumer, whose lines are read.
+//! Our consumer shares a group with Kafka's console consumer.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use consumer_app::{Consumer, TopicPartition};
 use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec};
 
 use super::child::{Child, Client};
-use super::group::Came;
+use super::group::Deliveries;
 use super::member::{CommitOnRevoke, LIMIT, builder, poll_until};
 
 const RECORDS: u64 = 6_000;
@@ -20,7 +20,8 @@ fn produce(kafka: &Cluster, topic: &str) -> Result<()> {
     Ok(())
 }
 
-/// Ours leaves in order, comes back, and then Java's does; each time the others go on where it was.
+/// Our member leaves gracefully and rejoins, and then the Java member leaves. Each time, the remaining member must
+/// continue at the other's position.
 async fn share(
     kafka: &Cluster,
     group: &str,
@@ -39,7 +40,7 @@ async fn share(
         consumer.subscribe([group]).await?;
         anyhow::Ok(consumer)
     };
-    let mut came = Came::default();
+    let mut deliveries = Deliveries::default();
     let has_half = |consumer: &Consumer| consumer.assignment().len() == 3;
 
     let mut consumer = start().await?;
@@ -52,7 +53,7 @@ async fn share(
         &mut consumer,
         |partition, offset| {
             by_ours += 1;
-            came.add(Client::Ours, "ours", [(partition, offset)]);
+            deliveries.add(Client::Ours, "ours", [(partition, offset)]);
         },
         |_| {
             by_java.extend(member.records().expect("its output is read"));
@@ -63,7 +64,7 @@ async fn share(
     while by_ours < half {
         for record in &consumer.poll(Duration::from_secs(10)).await? {
             by_ours += 1;
-            came.add(
+            deliveries.add(
                 Client::Ours,
                 "ours",
                 [(record.partition(), record.offset())],
@@ -72,7 +73,7 @@ async fn share(
     }
     consumer.close(Duration::from_secs(5)).await?;
 
-    // Java's has all of them now
+    // The Java member now takes over all partitions.
     produce(kafka, group)?;
     let begin = Instant::now();
     while by_java.len() < half + 2 * half {
@@ -86,7 +87,7 @@ async fn share(
     }
 
     let mut consumer = start().await?;
-    let mut add = |partition, offset| came.add(Client::Ours, "ours", [(partition, offset)]);
+    let mut add = |partition, offset| deliveries.add(Client::Ours, "ours", [(partition, offset)]);
     poll_until(&mut consumer, &mut add, has_half).await?;
     produce(kafka, group)?;
     member.leave()?;
@@ -101,17 +102,17 @@ async fn share(
     poll_until(&mut consumer, &mut add, has_all).await?;
     consumer.close(Duration::from_secs(5)).await?;
     member.left()?;
-    came.add(Client::Java, "java", by_java);
-    came.add(Client::Java, "java", member.records()?);
+    deliveries.add(Client::Java, "java", by_java);
+    deliveries.add(Client::Java, "java", member.records()?);
     listener.check()?;
-    let twice = came.twice();
-    println!("{group}: {} records, {twice} twice", came.len());
-    ensure!(came.len() == usize::try_from(3 * RECORDS)? && twice == 0);
+    let twice = deliveries.twice();
+    println!("{group}: {} records, {twice} twice", deliveries.len());
+    ensure!(deliveries.len() == usize::try_from(3 * RECORDS)? && twice == 0);
     Ok(())
 }
 
 #[tokio::test]
-async fn ours_and_javas_share_a_classic_group() -> Result<()> {
+async fn our_member_and_a_java_member_share_a_classic_group() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     for (ours, java) in [
         ("range", "RangeAssignor"),
@@ -127,7 +128,7 @@ async fn ours_and_javas_share_a_classic_group() -> Result<()> {
 }
 
 #[tokio::test]
-async fn ours_and_javas_share_a_group_of_the_consumer_protocol() -> Result<()> {
+async fn our_member_and_a_java_member_share_a_consumer_protocol_group() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     for assignor in ["uniform", "range"] {
         let settings = [

@@ -1,4 +1,5 @@
-//! An application that sleeps with a full buffer: below max.poll.interval.ms it stays a member, above it does not.
+//! An application sleeps with a full buffer. It stays in the group only if it sleeps for less than
+//! `max.poll.interval.ms`.
 
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -11,24 +12,24 @@ use super::member::{LIMIT, PROTOCOLS, builder, poll_until};
 
 const RECORDS: u64 = 2_000;
 
-/// What it was told, in order.
+/// A listener that records each callback's name and partition count, in order.
 #[derive(Clone, Default)]
-struct Told(Arc<Mutex<Vec<(&'static str, usize)>>>);
+struct Callbacks(Arc<Mutex<Vec<(&'static str, usize)>>>);
 
-impl Told {
+impl Callbacks {
     fn add(&self, what: &'static str, partitions: &[TopicPartition]) {
         if !partitions.is_empty() {
-            let mut told = self.0.lock().expect("nobody panics with it");
-            told.push((what, partitions.len()));
+            let mut callbacks = self.0.lock().expect("the lock is not poisoned");
+            callbacks.push((what, partitions.len()));
         }
     }
 
     fn take(&self) -> Vec<(&'static str, usize)> {
-        std::mem::take(&mut self.0.lock().expect("nobody panics with it"))
+        std::mem::take(&mut self.0.lock().expect("the lock is not poisoned"))
     }
 }
 
-impl RebalanceListener for Told {
+impl RebalanceListener for Callbacks {
     async fn assigned(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
         self.add("assigned", partitions);
     }
@@ -59,12 +60,12 @@ fn kafka() -> Result<Cluster> {
     Ok(kafka)
 }
 
-/// A member of a group of its own with one record in hand and a full buffer.
+/// Returns the only member of a new group, after it has delivered one record. Its buffer is small enough to fill up.
 async fn busy(
     kafka: &Cluster,
     protocol: &str,
     max_poll_interval: &str,
-    told: &Told,
+    callbacks: &Callbacks,
 ) -> Result<Consumer> {
     let mut settings = vec![
         ("group.protocol", protocol),
@@ -79,7 +80,7 @@ async fn busy(
         settings.push(("heartbeat.interval.ms", "1000"));
     }
     let group = format!("pace-{protocol}-{max_poll_interval}");
-    let builder = builder(kafka, &group, &settings).rebalance_listener(told.clone());
+    let builder = builder(kafka, &group, &settings).rebalance_listener(callbacks.clone());
     let mut consumer = builder.build().await?;
     consumer.subscribe(["t"]).await?;
     let mut read = 0;
@@ -92,14 +93,14 @@ async fn busy(
 }
 
 async fn sleeps(kafka: &Cluster, protocol: &str) -> Result<()> {
-    let told = Told::default();
-    let mut consumer = busy(kafka, protocol, "300000", &told).await?;
+    let callbacks = Callbacks::default();
+    let mut consumer = busy(kafka, protocol, "300000", &callbacks).await?;
     let before = consumer.group_metadata().await?;
     tokio::time::sleep(Duration::from_secs(60)).await;
     let after = consumer.group_metadata().await?;
     ensure!(before == after, "{protocol}: {before:?} {after:?}");
     consumer.commit().await?;
-    // the one it had at first is given already
+    // `busy` has already received the first record.
     let mut read = 1;
     poll_until(
         &mut consumer,
@@ -111,8 +112,8 @@ async fn sleeps(kafka: &Cluster, protocol: &str) -> Result<()> {
     )
     .await?;
     println!(
-        "{protocol}: 60 s asleep with a full buffer, {read} records, told {:?}",
-        told.take()
+        "{protocol}: 60 s asleep with a full buffer, {read} records, callbacks {:?}",
+        callbacks.take()
     );
     ensure!(read == RECORDS);
     consumer.close(Duration::from_secs(5)).await?;
@@ -120,9 +121,9 @@ async fn sleeps(kafka: &Cluster, protocol: &str) -> Result<()> {
 }
 
 async fn oversleeps(kafka: &Cluster, protocol: &str) -> Result<()> {
-    let told = Told::default();
-    let mut consumer = busy(kafka, protocol, "7000", &told).await?;
-    told.take();
+    let callbacks = Callbacks::default();
+    let mut consumer = busy(kafka, protocol, "7000", &callbacks).await?;
+    callbacks.take();
     tokio::time::sleep(Duration::from_secs(12)).await;
     let error = match consumer.commit().await {
         Ok(()) => anyhow::bail!("{protocol}: committed in the name of a member that left"),
@@ -135,14 +136,17 @@ async fn oversleeps(kafka: &Cluster, protocol: &str) -> Result<()> {
     let mut first = None;
     let begin = Instant::now();
     while first.is_none() {
-        ensure!(begin.elapsed() < LIMIT, "{protocol}: it does not come back");
+        ensure!(
+            begin.elapsed() < LIMIT,
+            "{protocol}: the member did not rejoin"
+        );
         let records = consumer.poll(Duration::from_millis(100)).await?;
         first = records.iter().next().map(|record| record.offset());
     }
-    let calls = told.take();
-    println!("{protocol}: 12 s asleep, told {calls:?}: {error}");
+    let calls = callbacks.take();
+    println!("{protocol}: 12 s asleep, callbacks {calls:?}: {error}");
     ensure!(calls == [("lost", 2), ("assigned", 2)]);
-    // nothing was committed: from the start again
+    // Nothing was committed, so the member restarts at offset 0.
     ensure!(first == Some(0), "{protocol}: {first:?}");
     consumer.commit().await?;
     consumer.close(Duration::from_secs(5)).await?;
@@ -150,7 +154,7 @@ async fn oversleeps(kafka: &Cluster, protocol: &str) -> Result<()> {
 }
 
 #[tokio::test]
-async fn f024_b163_whoever_sleeps_stays_a_member_until_max_poll_interval_ms() -> Result<()> {
+async fn f024_b163_a_member_that_stops_polling_stays_until_max_poll_interval_ms() -> Result<()> {
     let kafka = kafka()?;
     let [classic, consumer] = PROTOCOLS;
     tokio::try_join!(

@@ -1,4 +1,4 @@
-//! Subscriptions by pattern follow topics that come later, and partitions.
+//! Pattern subscriptions follow new topics, new partitions and deleted topics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ async fn owns(consumer: &mut Consumer, count: usize) -> Result<()> {
 }
 
 #[tokio::test]
-async fn b153_a_pattern_finds_topics_that_come_later() -> Result<()> {
+async fn b153_a_pattern_follows_created_grown_and_deleted_topics() -> Result<()> {
     let kafka = Cluster::builder()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
@@ -88,11 +88,11 @@ async fn a_pattern_matches_internal_topics_only_if_they_are_not_excluded() -> Re
 }
 
 const TOPICS: usize = 300;
-/// Of the topic that grows, before and after.
+/// The initial partition count of the growing topic. `AFTER` is its final count.
 const BEFORE: i32 = 4;
 const AFTER: i32 = BEFORE + 200;
 
-/// Works at the cluster while the consumer polls.
+/// Runs a blocking cluster operation while the consumer polls.
 fn meanwhile<T: Send + 'static>(
     kafka: &Arc<Cluster>,
     work: impl FnOnce(&Cluster) -> Result<T> + Send + 'static,
@@ -108,14 +108,14 @@ fn records(topic: &str, records: u64) -> ProduceSpec {
     }
 }
 
-/// What was given, each offset the one after the last.
+/// Counts the delivered records, and checks that their offsets are consecutive.
 #[derive(Default)]
-struct Given {
+struct Delivered {
     next: BTreeMap<TopicPartition, i64>,
     records: u64,
 }
 
-impl Given {
+impl Delivered {
     /// Polls until `done`.
     async fn poll_until(
         &mut self,
@@ -150,16 +150,17 @@ impl Given {
     }
 }
 
-/// Metadata requests that the broker answered, of whomever.
+/// Returns the number of Metadata requests that the broker has served for all clients.
 fn metadata_requests(kafka: &Cluster) -> Result<f64> {
     let bean = "kafka.network:type=RequestMetrics,name=RequestsPerSec,request=Metadata,version=*";
     Ok(kafka.metric_sum(1, bean, "Count")?)
 }
 
-/// Each record comes once, also of partitions that come while the others are read, and metadata is asked for by the clock, not by the
-/// partition or the topic.
+/// Each record is delivered once, including those of partitions that are added during the read. The number of Metadata
+/// requests depends on the elapsed time, and not on the number of topics or partitions.
 #[tokio::test]
-async fn b032_b153_a_pattern_over_300_topics_of_which_one_grows_by_200_partitions() -> Result<()> {
+async fn b032_b153_a_pattern_over_300_topics_finds_200_new_partitions_with_few_metadata_requests()
+-> Result<()> {
     let kafka = Cluster::builder()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
@@ -185,7 +186,7 @@ async fn b032_b153_a_pattern_over_300_topics_of_which_one_grows_by_200_partition
                 .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     })?;
-    // some of the others have records, too
+    // Some of the other topics have records too.
     let mut expected = 0;
     for topic in others.iter().step_by(60) {
         expected += kafka.produce(records(topic, 100))?.all.records;
@@ -196,26 +197,28 @@ async fn b032_b153_a_pattern_over_300_topics_of_which_one_grows_by_200_partition
         let settings = [
             ("group.protocol", protocol),
             ("metadata.max.age.ms", "1000"),
-            // an eager rebalance takes all away, and gives it back where it was committed
+            // An eager rebalance revokes all partitions and resumes them at their committed offsets.
             ("enable.auto.commit", "true"),
         ];
         let mut consumer = builder(&kafka, protocol, &settings).build().await?;
         consumer.subscribe_pattern("many-.*").await?;
-        let mut given = Given::default();
+        let mut delivered = Delivered::default();
         let all = |consumer: &Consumer, records| {
             records == expected && consumer.assignment().len() == partitions
         };
-        given
-            .poll_until(&mut consumer, "what is there", all)
+        delivered
+            .poll_until(&mut consumer, "the existing records", all)
             .await?;
 
         let (begun, before) = (Instant::now(), metadata_requests(&kafka)?);
         let second = begun + Duration::from_secs(5);
         let rest = |_: &Consumer, _| Instant::now() > second;
-        given.poll_until(&mut consumer, "a rest", rest).await?;
-        let (rested, asked) = (begun.elapsed(), metadata_requests(&kafka)? - before);
-        println!("{protocol}: {asked} metadata requests in {rested:?} of rest");
-        ensure!(asked <= rested.as_secs_f64() + 5.0, "{asked} at rest");
+        delivered
+            .poll_until(&mut consumer, "an idle period", rest)
+            .await?;
+        let (rested, requests) = (begun.elapsed(), metadata_requests(&kafka)? - before);
+        println!("{protocol}: {requests} metadata requests in {rested:?} of rest");
+        ensure!(requests <= rested.as_secs_f64() + 5.0, "{requests} at rest");
 
         let (begun, before) = (Instant::now(), metadata_requests(&kafka)?);
         let spec = records(&topic, 20_000);
@@ -230,8 +233,8 @@ async fn b032_b153_a_pattern_over_300_topics_of_which_one_grows_by_200_partition
         let all = |consumer: &Consumer, records| {
             records == expected && consumer.assignment().len() == partitions
         };
-        given
-            .poll_until(&mut consumer, "what is there now", all)
+        delivered
+            .poll_until(&mut consumer, "the new records", all)
             .await?;
         let mut written = BTreeMap::new();
         for produced in [early.await??, late.await??] {
@@ -247,16 +250,20 @@ async fn b032_b153_a_pattern_over_300_topics_of_which_one_grows_by_200_partition
         );
         for (partition, end) in written {
             let partition = TopicPartition::new(topic.as_str(), partition);
-            let next = given.next.get(&partition).context("a new partition")?;
+            let next = delivered.next.get(&partition).context("a new partition")?;
             ensure!(*next == end, "{partition}: {next} of {end}");
         }
-        let (grown, asked) = (begun.elapsed(), metadata_requests(&kafka)? - before);
+        let (grown, requests) = (begun.elapsed(), metadata_requests(&kafka)? - before);
         println!(
-            "{protocol}: {} records of {} partitions; {asked} metadata requests in {grown:?} of growing",
-            given.records, partitions
+            "{protocol}: {} records of {} partitions; {requests} metadata requests in {grown:?} of growing",
+            delivered.records, partitions
         );
-        // two producers, whoever waits for the new leaders, and ours once a second
-        ensure!(asked <= grown.as_secs_f64() + 40.0, "{asked} while growing");
+        // The bound allows one request per second from our consumer, plus those of the two producers and of the wait
+        // for new leaders.
+        ensure!(
+            requests <= grown.as_secs_f64() + 40.0,
+            "{requests} while growing"
+        );
         consumer.close(Duration::from_secs(5)).await?;
     }
     Ok(())

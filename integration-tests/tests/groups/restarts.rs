@@ -167,7 +167,7 @@ fn a_crash_after_idling_beyond_the_offset_retention_loses_nothing() -> Result<()
             service.kill()?;
             service.produce("new", 3)?;
             service.wait_for_empty_group()?;
-            // Several retention checks.
+            // The sleep covers several retention checks.
             thread::sleep(Duration::from_secs(9));
             restart(service, "latest", "new", 3)
         },

@@ -1,4 +1,4 @@
-//! A group goes on where it committed.
+//! A group resumes at its committed offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::member::{PROTOCOLS, builder, poll_until};
 const RECORDS: u64 = 100_000;
 
 #[tokio::test]
-async fn the_next_member_goes_on_where_the_last_one_committed() -> Result<()> {
+async fn the_next_member_resumes_at_the_committed_offsets() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("t", 6, 1, &[])?;
     kafka.produce(ProduceSpec::new("t", RECORDS))?;
@@ -29,7 +29,7 @@ async fn the_next_member_goes_on_where_the_last_one_committed() -> Result<()> {
                 let records = consumer.poll(Duration::from_secs(10)).await?;
                 ensure!(
                     !records.is_empty() || read == 0,
-                    "nothing comes after {read}"
+                    "the read stalled after {read} records"
                 );
                 read += records.len();
                 for record in &records {
@@ -40,9 +40,9 @@ async fn the_next_member_goes_on_where_the_last_one_committed() -> Result<()> {
                 }
             }
             consumer.commit().await?;
-            let told = consumer.group_metadata().await?;
-            ensure!(told.generation_id > 0, "{told:?}");
-            // what the broker says, by the Java client
+            let metadata = consumer.group_metadata().await?;
+            ensure!(metadata.generation_id > 0, "{metadata:?}");
+            // The Java client reads the committed offsets independently.
             let committed = kafka.committed(&group)?;
             let committed: BTreeMap<i32, i64> = committed
                 .into_iter()
@@ -63,7 +63,7 @@ async fn the_next_member_goes_on_where_the_last_one_committed() -> Result<()> {
 }
 
 #[tokio::test]
-async fn what_was_processed_is_committed_without_being_asked_for() -> Result<()> {
+async fn auto_commit_covers_only_processed_records() -> Result<()> {
     let kafka = Cluster::builder().start()?;
     kafka.create_topic("t", 1, 1, &[])?;
     kafka.produce(ProduceSpec::new("t", 100))?;
@@ -77,15 +77,15 @@ async fn what_was_processed_is_committed_without_being_asked_for() -> Result<()>
         let group = format!("auto-{protocol}");
         let mut consumer = builder(&kafka, &group, &settings).build().await?;
         consumer.subscribe(["t"]).await?;
-        let mut given = 0;
+        let mut delivered = 0;
         poll_until(
             &mut consumer,
-            |_, _| given += 1,
+            |_, _| delivered += 1,
             |consumer| consumer.position(&consumer_app::TopicPartition::new("t", 0)) == Some(30),
         )
         .await?;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        // the last ten are still in hand
+        // The last poll's ten records count as unprocessed until the next poll or the close.
         ensure!(kafka.committed(&group)?[0].offset == 20, "{protocol}");
         consumer.close(Duration::from_secs(5)).await?;
         ensure!(kafka.committed(&group)?[0].offset == 30, "{protocol}");

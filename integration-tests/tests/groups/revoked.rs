@@ -1,4 +1,4 @@
-//! A revocation costs what is revoked, and nothing else.
+//! A revocation does not disturb the partitions that the member retains.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ fn settings(protocol: &str) -> Vec<(&str, &str)> {
 }
 
 #[tokio::test]
-async fn partitions_that_stay_are_not_fetched_again() -> Result<()> {
+async fn retained_partitions_are_not_fetched_again() -> Result<()> {
     let kafka = Cluster::builder()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
@@ -67,46 +67,46 @@ async fn partitions_that_stay_are_not_fetched_again() -> Result<()> {
         let bytes = after.bytes_received - before.bytes_received;
         let requests = after.fetch_requests - before.fetch_requests;
         println!(
-            "{protocol}: {half} of {PARTITIONS} stayed, {read} records came again, {bytes} bytes in {requests} answers, {} sessions lost",
+            "{protocol}: {half} of {PARTITIONS} stayed, {read} records were redelivered, {bytes} bytes in {requests} fetches, {} sessions lost",
             after.sessions_lost - before.sessions_lost
         );
         ensure!(read == 0);
         ensure!(after.sessions_lost == before.sessions_lost);
         ensure!(after.data_bearing_responses == before.data_bearing_responses);
-        // and both go on, each with what it has
+        // Both members must keep reading their own partitions.
         kafka.produce(ProduceSpec {
             partitioning: Partitioning::RoundRobin,
             ..ProduceSpec::new("t", 5_000)
         })?;
-        let mut came = BTreeMap::new();
+        let mut deliveries = BTreeMap::new();
         for consumer in [&mut first, &mut second] {
             let mut read = 0;
             while read < 2_500 {
                 let records = consumer.poll(Duration::from_secs(10)).await?;
                 ensure!(
                     !records.is_empty(),
-                    "{protocol}: nothing comes after {read}"
+                    "{protocol}: the read stalled after {read} records"
                 );
                 read += records.len();
                 for record in &records {
-                    *came
+                    *deliveries
                         .entry((record.partition(), record.offset()))
                         .or_insert(0) += 1;
                 }
             }
             consumer.commit().await?;
         }
-        ensure!(came.len() == 5_000 && came.values().all(|count| *count == 1));
+        ensure!(deliveries.len() == 5_000 && deliveries.values().all(|count| *count == 1));
         first.close(Duration::from_secs(5)).await?;
         second.close(Duration::from_secs(5)).await?;
     }
     Ok(())
 }
 
-/// A member comes that has so much of its own that one partition is all it takes. Records are produced all the while: those of the
-/// 499 that stay go on without a gap, and nothing is fetched twice.
+/// A second member also subscribes to a topic so large that it takes only one partition from the first. Records are
+/// produced throughout. The 499 retained partitions must continue without a gap or a duplicate.
 #[tokio::test]
-async fn one_of_500_goes_and_the_others_notice_nothing() -> Result<()> {
+async fn revoking_one_of_500_partitions_does_not_disturb_the_others() -> Result<()> {
     let kafka = Arc::new(
         Cluster::builder()
             .property("group.initial.rebalance.delay.ms", "0")
@@ -128,7 +128,7 @@ async fn one_of_500_goes_and_the_others_notice_nothing() -> Result<()> {
             |first| first.assignment().len() == all,
         )
         .await?;
-        // what was there before
+        // The member first drains the records of the previous round.
         while !first.poll(Duration::from_secs(2)).await?.is_empty() {}
         first.commit().await?;
         let is_over = Arc::new(AtomicBool::new(false));
@@ -144,24 +144,24 @@ async fn one_of_500_goes_and_the_others_notice_nothing() -> Result<()> {
             }
             Ok(produced)
         });
-        let mut came: BTreeMap<(i32, i64), u32> = BTreeMap::new();
+        let mut deliveries: BTreeMap<(i32, i64), u32> = BTreeMap::new();
         let before = first.metrics().await?;
         let mut second = member().build().await?;
         second.subscribe(["t", "u"]).await?;
         let (end, mut ending) = tokio::sync::watch::channel(());
         let others = tokio::spawn(async move {
-            let mut came = Vec::new();
+            let mut deliveries = Vec::new();
             while !ending.has_changed()? {
                 for record in &second.poll(Duration::from_millis(50)).await? {
-                    came.push((record.partition(), record.offset()));
+                    deliveries.push((record.partition(), record.offset()));
                 }
             }
             ending.mark_unchanged();
-            anyhow::Ok((second, came))
+            anyhow::Ok((second, deliveries))
         });
         let begin = Instant::now();
         let (mut last, mut longest, mut settled) = (Instant::now(), Duration::ZERO, None);
-        // for a second after the partition is gone
+        // The loop runs until one second after the revocation.
         while settled.is_none_or(|at: Instant| at.elapsed() < Duration::from_secs(1)) {
             ensure!(begin.elapsed() < LIMIT, "{protocol}: nothing is revoked");
             let records = first.poll(Duration::from_millis(50)).await?;
@@ -170,7 +170,7 @@ async fn one_of_500_goes_and_the_others_notice_nothing() -> Result<()> {
                 last = Instant::now();
             }
             for record in &records {
-                *came
+                *deliveries
                     .entry((record.partition(), record.offset()))
                     .or_default() += 1;
             }
@@ -183,31 +183,31 @@ async fn one_of_500_goes_and_the_others_notice_nothing() -> Result<()> {
         end.send(())?;
         let (mut second, others) = others.await??;
         for record in others {
-            *came.entry(record).or_default() += 1;
+            *deliveries.entry(record).or_default() += 1;
         }
         let begin = Instant::now();
-        while came.len() < produced {
+        while deliveries.len() < produced {
             ensure!(
                 begin.elapsed() < LIMIT,
                 "{protocol}: {} of {produced}",
-                came.len()
+                deliveries.len()
             );
             for consumer in [&mut first, &mut second] {
                 for record in &consumer.poll(Duration::from_millis(50)).await? {
-                    *came
+                    *deliveries
                         .entry((record.partition(), record.offset()))
                         .or_default() += 1;
                 }
             }
         }
         let after = first.metrics().await?;
-        let twice = came.values().filter(|count| **count > 1).count();
+        let twice = deliveries.values().filter(|count| **count > 1).count();
         println!(
-            "{protocol}: 1 of {PARTITIONS} went, {produced} records meanwhile, {twice} twice, longest time without any {longest:?}, {} sessions lost",
+            "{protocol}: 1 of {PARTITIONS} revoked, {produced} records meanwhile, {twice} twice, longest time without any {longest:?}, {} sessions lost",
             after.sessions_lost - before.sessions_lost
         );
         ensure!(first.assignment().len() == all - 1);
-        ensure!(twice == 0 && came.len() == produced);
+        ensure!(twice == 0 && deliveries.len() == produced);
         ensure!(after.sessions_lost == before.sessions_lost);
         listener.check()?;
         first.close(Duration::from_secs(5)).await?;

@@ -1,4 +1,5 @@
-//! Members are killed, frozen beyond their session, closed and added, one change upon the other: nothing is lost.
+//! Members are killed, frozen beyond their session timeout, closed and added in quick succession. No record may be
+//! lost.
 
 use std::sync::LazyLock;
 use std::thread;
@@ -16,18 +17,18 @@ const PARTITIONS: i32 = 12;
 const MEMBERS: usize = 6;
 const JAVA: usize = 2;
 const USUAL: Duration = Duration::from_secs(20);
-/// So many are awake at any time.
+/// The least number of members that are running and not frozen.
 const AWAKE: usize = 2;
 const SESSION_MS: &str = "3000";
-/// A frozen member's session has run out before it is thawed.
+/// The length of a freeze, which always exceeds the session timeout.
 const FROZEN_MS: std::ops::Range<u64> = 3_500..6_000;
 const FROZEN_AT_MOST: Duration = Duration::from_millis(FROZEN_MS.end);
-/// So that the group may settle, and those that are disturbed next have partitions.
+/// An occasional interval that lets the group settle, so that the next disturbed members own partitions.
 const CALM: Duration = Duration::from_secs(4);
-/// Between two changes, where one does not follow the other at once.
+/// The usual interval between two changes, unless they follow each other immediately.
 const PAUSE_MS: std::ops::Range<u64> = 0..1_500;
 
-/// Sessions of members end soon, whichever the protocol.
+/// A cluster that allows short session timeouts under both protocols.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     Cluster::builder()
         .property("group.min.session.timeout.ms", "1000")
@@ -40,21 +41,21 @@ pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
 });
 
 #[test]
-fn nothing_is_lost_in_a_rough_classic_group_by_range() -> Result<()> {
-    rough("rough-range", classic_with_short_sessions(RANGE))
+fn kills_and_freezes_lose_nothing_with_range() -> Result<()> {
+    run("rough-range", classic_with_short_sessions(RANGE))
 }
 
 #[test]
-fn nothing_is_lost_in_a_rough_classic_group_by_cooperative_sticky() -> Result<()> {
-    rough(
+fn kills_and_freezes_lose_nothing_with_cooperative_sticky() -> Result<()> {
+    run(
         "rough-cooperative",
         classic_with_short_sessions(COOPERATIVE),
     )
 }
 
 #[test]
-fn nothing_is_lost_in_a_rough_group_of_the_consumer_protocol() -> Result<()> {
-    rough("rough-consumer", consumer())
+fn kills_and_freezes_lose_nothing_with_the_consumer_protocol() -> Result<()> {
+    run("rough-consumer", consumer())
 }
 
 pub(crate) fn classic_with_short_sessions(strategy: &str) -> Settings<'_> {
@@ -69,11 +70,11 @@ struct Changes {
     closed: u32,
     killed: u32,
     frozen: u32,
-    /// Java's that ended when they were thawed.
+    /// The number of Java members that exited after they were thawed.
     ended: usize,
 }
 
-fn rough(name: &str, settings: Settings<'_>) -> Result<()> {
+fn run(name: &str, settings: Settings<'_>) -> Result<()> {
     let mut rng = rng(name)?;
     let length = length(USUAL)?;
     let mut group = Group::start(&KAFKA, name, PARTITIONS)?;
@@ -85,7 +86,7 @@ fn rough(name: &str, settings: Settings<'_>) -> Result<()> {
     let begin = Instant::now();
     while begin.elapsed() < length {
         thaw(&mut group, Instant::now())?;
-        changes.ended += group.forget_the_ended()?;
+        changes.ended += group.remove_exited()?;
         if group.members.len() < MEMBERS && rng.bool() {
             add(&mut group, &settings, &mut rng)?;
             changes.added += 1;
@@ -100,17 +101,17 @@ fn rough(name: &str, settings: Settings<'_>) -> Result<()> {
     }
     thaw(&mut group, Instant::now() + FROZEN_AT_MOST)?;
     group.await_left()?;
-    // by then they have heard that they were away
+    // The thawed members need time to learn that their sessions have expired.
     thread::sleep(CALM);
-    changes.ended += group.forget_the_ended()?;
+    changes.ended += group.remove_exited()?;
     while group.members.len() < MEMBERS {
         add(&mut group, &settings, &mut rng)?;
     }
-    // those that were frozen have their share again
+    // The thawed members must own partitions again.
     group.await_settled("settled", |_| true)?;
     let outcome = group.end()?;
     println!(
-        "{name}: {length:?}, {changes:?}; of {} records none was lost, {} came more than once; {} notes",
+        "{name}: {length:?}, {changes:?}; of {} records none was lost, {} were repeated; {} faults",
         outcome.produced,
         outcome.twice,
         outcome.faults.len()
@@ -118,7 +119,7 @@ fn rough(name: &str, settings: Settings<'_>) -> Result<()> {
     outcome.ensure_none_failed()
 }
 
-/// Of ours every other one commits by itself.
+/// Adds a member. About half of our members commit automatically, and the others in their listener.
 fn add(group: &mut Group, settings: &Settings<'_>, rng: &mut Rng) -> Result<()> {
     let java = group.members.iter();
     let java = java
@@ -138,12 +139,12 @@ fn add(group: &mut Group, settings: &Settings<'_>, rng: &mut Rng) -> Result<()> 
     group.join(client, &settings)
 }
 
-/// Closes, kills or freezes one, as long as enough are awake.
+/// Closes, kills or freezes a random member, unless too few would stay running.
 fn disturb(group: &mut Group, changes: &mut Changes, rng: &mut Rng) -> Result<()> {
     let awake = group.members.iter();
     let awake = awake.filter(|member| !member.is_frozen()).count();
     if awake <= AWAKE {
-        // the others are coming
+        // The caller will soon add or thaw members.
         thread::sleep(Duration::from_millis(200));
         return Ok(());
     }

@@ -16,7 +16,7 @@ use super::shared::Settings;
 /// The README's processor or, as the control, a Java poll loop with automatic commits.
 pub(crate) struct Service {
     pub(crate) kafka: &'static Cluster,
-    /// Of the group and its first topic.
+    /// The name of the group and of its first topic.
     pub(crate) name: String,
     /// The subscription of the next run.
     pub(crate) topics: Vec<String>,

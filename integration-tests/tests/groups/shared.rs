@@ -1,4 +1,4 @@
-//! What the tests with members in processes of their own have in common.
+//! The cluster and settings that the tests with member processes share.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 use fastrand::Rng;
 use integration_tests::kafka::Cluster;
 
-/// Members of both protocols hear of changes soon; their sessions are as long as usual. Each test has a group and a topic of its own.
+/// A cluster with frequent heartbeats and the default session timeouts. Each test uses its own group and topic.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     Cluster::builder()
         .property("group.consumer.min.heartbeat.interval.ms", "300")
@@ -18,13 +18,13 @@ pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
         .unwrap_or_else(|error| panic!("{error}"))
 });
 
-/// The names of Java, which ours knows, too.
+/// Java's class name for the assignor, which our client accepts too.
 pub(crate) const RANGE: &str = "org.apache.kafka.clients.consumer.RangeAssignor";
 pub(crate) const COOPERATIVE: &str = "org.apache.kafka.clients.consumer.CooperativeStickyAssignor";
 
 pub(crate) type Settings<'a> = Vec<(&'a str, &'a str)>;
 
-/// A member of the classic protocol.
+/// Returns the settings of a member of the classic protocol.
 pub(crate) fn classic(strategies: &str) -> Settings<'_> {
     vec![
         ("group.protocol", "classic"),
@@ -34,12 +34,12 @@ pub(crate) fn classic(strategies: &str) -> Settings<'_> {
     ]
 }
 
-/// A member of the protocol of KIP-848.
+/// Returns the settings of a KIP-848 member.
 pub(crate) fn consumer() -> Settings<'static> {
     vec![("group.protocol", "consumer"), ("max.poll.records", "50")]
 }
 
-/// How long members come and go, if CHURN_SECONDS does not say it.
+/// Returns how long members join and leave: `CHURN_SECONDS`, or else `usual`.
 pub(crate) fn length(usual: Duration) -> Result<Duration> {
     match std::env::var("CHURN_SECONDS") {
         Ok(seconds) => Ok(Duration::from_secs(
@@ -49,7 +49,7 @@ pub(crate) fn length(usual: Duration) -> Result<Duration> {
     }
 }
 
-/// From CHURN_SEED, or from a seed that is printed.
+/// Returns a generator seeded from `CHURN_SEED` or at random, and prints the seed.
 pub(crate) fn rng(name: &str) -> Result<Rng> {
     let seed = match std::env::var("CHURN_SEED") {
         Ok(seed) => seed.parse().context("CHURN_SEED")?,

@@ -1,4 +1,4 @@
-//! Static members (KIP-345): a restart is no rebalance, and of two with one name one is told.
+//! Static members (KIP-345): a restart causes no rebalance, and a duplicate instance id causes an error.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ async fn start(kafka: &Cluster, group: &str, protocol: &str, instance: &str) -> 
     Ok(consumer)
 }
 
-/// Polls both until each has half, for good.
+/// Polls both members until each owns half of the partitions.
 async fn divide(one: &mut Consumer, two: &mut Consumer) -> Result<()> {
     let half = |consumer: &Consumer| consumer.assignment().len() == 3;
     let begin = Instant::now();
@@ -41,7 +41,7 @@ fn owned(consumer: &Consumer) -> BTreeSet<TopicPartition> {
 }
 
 #[tokio::test]
-async fn b152_a_static_member_restarts_and_the_other_one_sees_nothing_of_it() -> Result<()> {
+async fn b152_restarting_a_static_member_causes_no_rebalance() -> Result<()> {
     let kafka = Cluster::builder()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
@@ -52,14 +52,14 @@ async fn b152_a_static_member_restarts_and_the_other_one_sees_nothing_of_it() ->
         let mut two = start(&kafka, &group, protocol, "two").await?;
         divide(&mut one, &mut two).await?;
         let before = (owned(&one), owned(&two));
-        // of which generation it is, it is told as of its last poll
+        // `group_metadata` returns the state as of the last poll.
         one.poll(Duration::ZERO).await?;
         let generation = one.group_metadata().await?.generation_id;
         two.close(Duration::from_secs(5)).await?;
         one.poll(Duration::from_secs(2)).await?;
         let mut two = start(&kafka, &group, protocol, "two").await?;
         divide(&mut one, &mut two).await?;
-        // a rebalance would have come to it by now
+        // This poll is long enough for any rebalance to reach the member.
         one.poll(Duration::from_secs(6)).await?;
         let after = (owned(&one), owned(&two));
         ensure!(after == before, "{protocol}: {before:?} {after:?}");
@@ -73,7 +73,7 @@ async fn b152_a_static_member_restarts_and_the_other_one_sees_nothing_of_it() ->
 }
 
 #[tokio::test]
-async fn f023_b152_of_two_with_one_name_one_is_told() -> Result<()> {
+async fn f023_b152_a_duplicate_instance_id_is_reported_to_one_of_the_members() -> Result<()> {
     let kafka = Cluster::builder()
         .property("group.initial.rebalance.delay.ms", "0")
         .start()?;
@@ -85,9 +85,12 @@ async fn f023_b152_of_two_with_one_name_one_is_told() -> Result<()> {
         poll_until(&mut older, |_, _| (), has_all).await?;
         let mut newer = start(&kafka, &group, protocol, "one").await?;
         let begin = Instant::now();
-        // the classic protocol fences the older one, KIP-848 refuses the newer one
+        // The classic protocol fences the older member, whereas KIP-848 rejects the newer one.
         let (fenced, error) = loop {
-            ensure!(begin.elapsed() < LIMIT, "{protocol}: nobody is told");
+            ensure!(
+                begin.elapsed() < LIMIT,
+                "{protocol}: neither member received an error"
+            );
             if let Err(error) = newer.poll(Duration::from_millis(50)).await {
                 break ("newer", error.to_string());
             }

@@ -1,4 +1,4 @@
-//! Groups that cannot be joined: an error that names what is wrong, in time, and no flood of requests.
+//! A consumer that cannot join its group must report the cause in time, without flooding the broker with requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,12 +10,12 @@ use integration_tests::kafka::Cluster;
 
 use super::member::{LIMIT, builder, poll_until};
 
-/// How long the application goes on polling after the first error.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// Requests that members send in that time: one per call, and what a retry or two take.
-const FEW: f64 = 12.0;
+/// How long the application keeps polling after the first error.
+const WINDOW: Duration = Duration::from_secs(3);
+/// The most requests that a member may send in that time: one per call, plus a retry or two.
+const MAX_REQUESTS: f64 = 12.0;
 
-/// Gives each partition to everybody.
+/// A faulty assignor that assigns the same partition twice to every member.
 #[derive(Debug)]
 struct ToAll;
 
@@ -29,7 +29,7 @@ impl Assignor for ToAll {
     }
 }
 
-/// A broker that does not let anybody into group `secret`, nor read topic `hidden`.
+/// Starts a broker that denies the Read operation on the group `secret` and the topic `hidden`.
 fn kafka() -> Result<Cluster> {
     let kafka = Cluster::builder()
         .property(
@@ -77,10 +77,10 @@ fn requests(kafka: &Cluster) -> Result<f64> {
     )
 }
 
-/// Polls until there is an error, and on for a while; returns it.
-async fn told(kafka: &Cluster, consumer: &mut Consumer) -> Result<String> {
+/// Polls until an error occurs, checks that further polls cause few requests, and returns the error's text.
+async fn first_error(kafka: &Cluster, consumer: &mut Consumer) -> Result<String> {
     let begin = Instant::now();
-    let told = loop {
+    let message = loop {
         ensure!(begin.elapsed() < LIMIT, "no error in time");
         match consumer.poll(Duration::from_millis(100)).await {
             Ok(records) => ensure!(records.is_empty()),
@@ -89,27 +89,27 @@ async fn told(kafka: &Cluster, consumer: &mut Consumer) -> Result<String> {
     };
     let before = requests(kafka)?;
     let begin = Instant::now();
-    while begin.elapsed() < PATIENCE {
+    while begin.elapsed() < WINDOW {
         if let Ok(records) = consumer.poll(Duration::from_millis(100)).await {
             ensure!(records.is_empty());
         }
     }
     let more = requests(kafka)? - before;
-    ensure!(more <= FEW, "{told}: {more} requests");
-    Ok(told)
+    ensure!(more <= MAX_REQUESTS, "{message}: {more} requests");
+    Ok(message)
 }
 
-/// What is wrong, the topic, the member, and what its error has to name.
+/// A description, the topic, the member's settings, and the texts that its error must contain.
 type Case<'a> = (&'a str, &'a str, ConsumerBuilder, &'a [&'a str]);
 
 #[tokio::test]
-async fn what_is_wrong_with_a_group_is_told_by_its_name() -> Result<()> {
+async fn group_errors_name_their_cause_and_cause_few_requests() -> Result<()> {
     let kafka = kafka()?;
     let with = |group: &str, settings: &[(&str, &str)]| builder(&kafka, group, settings);
     let strategy = "partition.assignment.strategy";
     let by_broker = ("group.protocol", "consumer");
     let too_long = "g".repeat(40_000);
-    // somebody is there already, with another rule and by the classic protocol
+    // The group `taken` already has a member, which uses the classic protocol and `roundrobin`.
     let mut other = with("taken", &[(strategy, "roundrobin")]).build().await?;
     other.subscribe(["t"]).await?;
     poll_until(
@@ -120,7 +120,7 @@ async fn what_is_wrong_with_a_group_is_told_by_its_name() -> Result<()> {
     .await?;
     let cases: Vec<Case<'_>> = vec![
         (
-            "no right to the group",
+            "an ACL denies the group",
             "t",
             with("secret", &[]),
             &["secret", "GROUP_AUTHORIZATION_FAILED"],
@@ -171,7 +171,7 @@ async fn what_is_wrong_with_a_group_is_told_by_its_name() -> Result<()> {
             &["broken", "to-all", "t-0 twice"],
         ),
         (
-            "no right to the topic",
+            "an ACL denies the topic",
             "hidden",
             with("h", &[]),
             &["hidden"],
@@ -183,9 +183,9 @@ async fn what_is_wrong_with_a_group_is_told_by_its_name() -> Result<()> {
         let error = match consumer {
             Ok(mut consumer) => {
                 consumer.subscribe([topic]).await?;
-                let told = told(&kafka, &mut consumer).await.context(what)?;
+                let message = first_error(&kafka, &mut consumer).await.context(what)?;
                 consumer.close(Duration::from_secs(2)).await?;
-                told
+                message
             }
             Err(error) => error.to_string(),
         };
@@ -196,23 +196,23 @@ async fn what_is_wrong_with_a_group_is_told_by_its_name() -> Result<()> {
             "{what}: {names:?} in {shown}"
         );
     }
-    // the other protocol, while somebody is there and the broker does not convert groups
+    // A KIP-848 member cannot join the active classic group, because migration is disabled.
     let mut consumer = with("taken", &[by_broker]).build().await?;
     consumer.subscribe(["t"]).await?;
-    let error = told(&kafka, &mut consumer).await?;
+    let error = first_error(&kafka, &mut consumer).await?;
     println!("a group of the classic protocol: {error}");
     ensure!(
         error.contains("taken") && error.contains("group.protocol"),
         "{error}"
     );
-    // patterns
+    // Both protocols must report an invalid pattern.
     for settings in [&[][..], &[by_broker]] {
         let mut consumer = with("pattern", settings).build().await?;
         let error = match consumer.subscribe_pattern("t(").await {
-            Ok(()) => told(&kafka, &mut consumer).await?,
+            Ok(()) => first_error(&kafka, &mut consumer).await?,
             Err(error) => error.to_string(),
         };
-        println!("a pattern that is none: {error}");
+        println!("an invalid pattern: {error}");
         ensure!(error.contains("pattern"), "{error}");
     }
     other.close(Duration::from_secs(2)).await?;

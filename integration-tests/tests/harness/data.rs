@@ -1,4 +1,4 @@
-//! Producing and consuming.
+//! Tests the harness's producer and consumer.
 
 use integration_tests::Tally;
 use integration_tests::kafka::{
@@ -16,7 +16,7 @@ fn committed(topic: &str) -> ConsumeSpec {
 }
 
 #[test]
-fn what_the_producer_wrote_is_what_the_consumer_reads_in_every_codec() -> Result<()> {
+fn the_java_consumer_reads_the_produced_records_in_every_codec() -> Result<()> {
     for codec in Codec::ALL {
         let topic = format!("codec-{codec:?}").to_lowercase();
         KAFKA.create_topic(&topic, 6, 1, &[])?;
@@ -55,7 +55,7 @@ fn what_the_producer_wrote_is_what_the_consumer_reads_in_every_codec() -> Result
             assert_eq!(end as u64, consumed.partitions[&partition].records);
             assert_eq!(end, produced.partitions[&partition].last_offset + 1);
         }
-        // the batches really carry the codec
+        // The segment dump confirms that the batches use the codec.
         let segment = format!(
             "{}/{topic}-0/00000000000000000000.log",
             KAFKA.data(1)?.display()
@@ -76,7 +76,7 @@ fn what_the_producer_wrote_is_what_the_consumer_reads_in_every_codec() -> Result
 }
 
 #[test]
-fn partitions_are_those_asked_for() -> Result<()> {
+fn fixed_and_round_robin_partitioning_are_applied() -> Result<()> {
     KAFKA.create_topic("fixed", 3, 1, &[])?;
     let spec = ProduceSpec::new("fixed", 90);
     KAFKA.produce(ProduceSpec {
@@ -99,7 +99,7 @@ fn partitions_are_those_asked_for() -> Result<()> {
 }
 
 #[test]
-fn batches_have_exactly_as_many_records_as_asked_for() -> Result<()> {
+fn batches_have_exactly_the_requested_record_count() -> Result<()> {
     KAFKA.create_topic("batches", 2, 1, &[])?;
     KAFKA.produce(ProduceSpec {
         keys: vec![Key::Numbered {
@@ -221,7 +221,8 @@ fn transactions_commit_abort_and_stay_open() -> Result<()> {
         }),
         ..ProduceSpec::new("transactions", 35)
     })?;
-    // offsets: 0..=9 committed, marker 10, 11..=20 aborted, marker 21, 22..=31 committed, marker 32, 33..=37 open
+    // Offsets 0..=9 are committed, 11..=20 aborted, 22..=31 committed and 33..=37 open. Offsets 10, 21 and 32 are
+    // markers.
     assert_eq!((produced.all.records, produced.committed.records), (35, 20));
     assert_eq!(
         KAFKA.list_offsets("transactions", Offset::LatestStable)?,
@@ -250,7 +251,7 @@ fn transactions_commit_abort_and_stay_open() -> Result<()> {
 }
 
 #[test]
-fn records_given_in_full_come_back_in_full() -> Result<()> {
+fn explicit_records_are_read_back_unchanged() -> Result<()> {
     KAFKA.create_topic("explicit", 2, 1, &[])?;
     let headers = vec![
         ("h".into(), None),
@@ -297,7 +298,7 @@ fn records_given_in_full_come_back_in_full() -> Result<()> {
 }
 
 #[test]
-fn the_brokers_clock_is_told_from_the_producers() -> Result<()> {
+fn log_append_time_replaces_the_producer_timestamp() -> Result<()> {
     KAFKA.create_topic(
         "appended",
         1,
@@ -336,17 +337,14 @@ fn a_compacted_topic_has_the_last_record_of_each_key() -> Result<()> {
     })?;
     let left = KAFKA.compact("compacted")?;
     assert_eq!(produced.all.records, 20_000);
-    // the last of each key, and one filler per partition
+    // Compaction leaves the last record of each key, and one filler per partition.
     assert_eq!(left.total.records, 10_000 + 2);
     let ends: i64 = KAFKA.end_offsets("compacted")?.values().sum();
     assert_eq!(ends, 20_000 + 2, "compaction does not move the end");
 
     KAFKA.create_topic("plain", 1, 1, &[])?;
-    let refused = KAFKA.compact("plain").unwrap_err().to_string();
-    assert!(
-        refused.contains("its cleanup.policy is delete"),
-        "{refused}"
-    );
+    let error = KAFKA.compact("plain").unwrap_err().to_string();
+    assert!(error.contains("its cleanup.policy is delete"), "{error}");
     Ok(())
 }
 

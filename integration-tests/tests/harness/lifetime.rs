@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use integration_tests::kafka::{Cluster, Result};
 
-/// Prints its processes when it has started its cluster and holds it until its stdin ends.
+/// A program that starts a cluster, prints its process ids, and runs until its stdin closes.
 const REAL_KAFKA: &str = env!("CARGO_BIN_EXE_real-kafka");
 
 /// Whether a process exists and is no zombie.
@@ -53,7 +53,7 @@ fn a_test_process_that_is_killed_leaves_no_process_behind() {
     let (mut child, pids) = start();
     assert_eq!(pids.len(), 2, "a broker and the helper");
     assert!(pids.iter().all(|pid| lives(pid)));
-    // the hard case: a stopped process does not notice anything
+    // A stopped process is the hardest case, because it cannot notice that its parent has died.
     assert!(
         Command::new("kill")
             .args(["-STOP", &pids[0]])
@@ -67,7 +67,7 @@ fn a_test_process_that_is_killed_leaves_no_process_behind() {
 }
 
 #[test]
-fn the_end_of_its_input_ends_the_cluster_in_order() {
+fn closing_stdin_stops_the_cluster_gracefully() {
     let (mut child, pids) = start();
     drop(child.stdin.take());
     assert!(child.wait().unwrap().success());
@@ -93,20 +93,20 @@ fn a_test_that_panics_leaves_no_process_and_no_data_behind() -> Result<()> {
 
 #[test]
 fn a_node_that_cannot_start_shows_its_log() {
-    let refused = Cluster::builder()
+    let error = Cluster::builder()
         .property("num.io.threads", "none")
         .start()
         .unwrap_err()
         .to_string();
-    assert!(refused.contains("num.io.threads"), "{refused}");
-    let refused = Cluster::builder()
+    assert!(error.contains("num.io.threads"), "{error}");
+    let error = Cluster::builder()
         .jvm_option("-XX:NoSuchOption")
         .start()
         .unwrap_err()
         .to_string();
     assert!(
-        refused.starts_with("node 1 ended by itself") && refused.contains("NoSuchOption"),
-        "{refused}"
+        error.starts_with("node 1 ended by itself") && error.contains("NoSuchOption"),
+        "{error}"
     );
 }
 
@@ -121,14 +121,15 @@ fn without_tools(program: &Path) -> String {
 
 #[test]
 fn a_missing_java_or_maven_is_a_failure_that_says_what_to_install() -> Result<()> {
-    drop(Cluster::builder().start()?); // the jars are there now, what is missing is java
+    // Starting a cluster downloads the jars, so that only Java is missing below.
+    drop(Cluster::builder().start()?);
     let message = without_tools(Path::new(REAL_KAFKA));
     assert!(
         message.contains("`java` was not found: install a JDK of version 17"),
         "{message}"
     );
 
-    // a program in a target folder without jars needs maven first
+    // In a target directory without jars, the program needs Maven before it needs Java.
     let target =
         Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("empty-{}", std::process::id()));
     fs::create_dir_all(&target).unwrap();

@@ -5,15 +5,15 @@ use std::time::Duration;
 use integration_tests::Proxy;
 use integration_tests::kafka::{Cluster, ConsumeSpec, Error, ProduceSpec, Result, Value};
 
-/// Long enough for a broker to answer on any machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The time that a broker gets to respond, on any machine.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
-fn two_nodes_through_everything() -> Result<()> {
+fn two_nodes_can_be_proxied_frozen_killed_and_stopped() -> Result<()> {
     let proxy = Proxy::open(Duration::ZERO).unwrap();
     let kafka = Cluster::builder()
         .nodes(2)
-        // so that a node is let in again soon after it has gone
+        // Short sessions let a killed node rejoin quickly.
         .property("broker.session.timeout.ms", "3000")
         .property("broker.heartbeat.interval.ms", "300")
         .node_property(2, "broker.rack", "far")
@@ -24,15 +24,15 @@ fn two_nodes_through_everything() -> Result<()> {
         kafka.bootstrap_servers(),
         format!("{},{}", kafka.address(1)?, kafka.address(2)?)
     );
-    clients_go_where_they_are_told(&kafka, &proxy)?;
+    clients_use_the_advertised_address(&kafka, &proxy)?;
     leaders_move(&kafka)?;
-    a_frozen_node_answers_when_it_is_thawed(&kafka)?;
+    a_frozen_node_responds_after_it_is_thawed(&kafka)?;
     a_killed_node_keeps_its_data(&kafka)?;
     a_stopped_node_hands_over(&kafka)?;
     Ok(())
 }
 
-fn clients_go_where_they_are_told(kafka: &Cluster, proxy: &Proxy) -> Result<()> {
+fn clients_use_the_advertised_address(kafka: &Cluster, proxy: &Proxy) -> Result<()> {
     let listener = |node| {
         kafka
             .listener_address(node, "PROXIED")
@@ -47,7 +47,7 @@ fn clients_go_where_they_are_told(kafka: &Cluster, proxy: &Proxy) -> Result<()> 
         "the harness itself goes through the proxy"
     );
     let mut spec = ConsumeSpec::new("proxied");
-    // node 1 tells where node 2 is
+    // Node 1 advertises the proxy as the address of node 2.
     spec.properties
         .insert("bootstrap.servers".into(), listener(1)?.to_string());
     assert_eq!(kafka.java_consume(spec)?.total, produced.all);
@@ -72,7 +72,7 @@ fn leaders_move(kafka: &Cluster) -> Result<()> {
         [2, 1]
     );
 
-    // with a single replica the data moves along
+    // Moving the leader of a single replica also moves the data.
     kafka.create_topic_on("single", &[&[1]], &[])?;
     let produced = kafka.produce(ProduceSpec::new("single", 500))?;
     kafka.move_leader("single", 0, 2)?;
@@ -93,25 +93,25 @@ fn leaders_move(kafka: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn a_frozen_node_answers_when_it_is_thawed(kafka: &Cluster) -> Result<()> {
-    assert!(kafka.ask(2)?.is_answered(PATIENCE)?);
+fn a_frozen_node_responds_after_it_is_thawed(kafka: &Cluster) -> Result<()> {
+    assert!(kafka.ask(2)?.is_answered(RESPONSE_TIMEOUT)?);
     kafka.freeze(2)?;
     assert!(!kafka.is_running(2)?);
-    let mut asked = kafka.ask(2)?;
+    let mut request = kafka.ask(2)?;
     assert!(
-        !asked.is_answered(Duration::from_secs(1))?,
-        "a frozen node answered"
+        !request.is_answered(Duration::from_secs(1))?,
+        "a frozen node responded"
     );
     assert!(
-        kafka.ask(1)?.is_answered(PATIENCE)?,
-        "the other one does not answer"
+        kafka.ask(1)?.is_answered(RESPONSE_TIMEOUT)?,
+        "the other node does not respond"
     );
     let twice = kafka.freeze(2).unwrap_err();
     assert_eq!(twice.to_string(), "cannot freeze node 2: it is frozen");
     kafka.thaw(2)?;
     assert!(
-        asked.is_answered(PATIENCE)?,
-        "the request of before was lost"
+        request.is_answered(RESPONSE_TIMEOUT)?,
+        "the request sent during the freeze was lost"
     );
     Ok(())
 }
@@ -127,7 +127,7 @@ fn a_killed_node_keeps_its_data(kafka: &Cluster) -> Result<()> {
     assert_eq!(kafka.pids().len(), before.len() - 1);
     assert!(
         kafka.ask(2).is_err(),
-        "somebody listens at the port of a node that was killed"
+        "the port of a killed node is still open"
     );
     assert!(matches!(
         kafka.kill(2).unwrap_err(),
@@ -151,7 +151,7 @@ fn a_stopped_node_hands_over(kafka: &Cluster) -> Result<()> {
     );
     kafka.start_node(2)?;
     kafka.restart(2)?;
-    assert!(kafka.ask(2)?.is_answered(PATIENCE)?);
+    assert!(kafka.ask(2)?.is_answered(RESPONSE_TIMEOUT)?);
     assert_eq!(
         kafka.ask(3).unwrap_err().to_string(),
         "there is no node 3: the cluster has the nodes 1 to 2"

@@ -1,10 +1,10 @@
-//! The cluster of one node that most tests share, each with topics of its own.
+//! The single-node cluster that most tests share. Each test uses its own topics.
 
 use std::sync::LazyLock;
 
 use integration_tests::kafka::Cluster;
 
-/// Starts with the first test that needs it and ends with the process.
+/// The cluster starts on first use and ends with the process.
 pub(crate) static KAFKA: LazyLock<Cluster> = LazyLock::new(|| {
     Cluster::builder()
         .property("log.cleaner.backoff.ms", "500")

@@ -1,4 +1,4 @@
-//! Topics, offsets, groups, metrics, tools, listeners.
+//! Tests the harness's commands for topics, offsets, groups, metrics, tools and listeners.
 
 use integration_tests::kafka::{
     Codec, ConsumeSpec, ExplicitRecord, Offset, ProduceSpec, Result, Value,
@@ -7,7 +7,7 @@ use integration_tests::kafka::{
 use super::shared::KAFKA;
 
 #[test]
-fn a_topic_created_again_is_another_topic() -> Result<()> {
+fn a_recreated_topic_has_a_new_id_and_an_empty_log() -> Result<()> {
     KAFKA.create_topic("again", 1, 1, &[])?;
     let first = KAFKA.describe_topic("again")?;
     let taken = KAFKA.create_topic("again", 1, 1, &[]).unwrap_err();
@@ -85,11 +85,11 @@ fn settings_change_and_change_back() -> Result<()> {
         ..ProduceSpec::new("altered", 1)
     };
     KAFKA.alter_topic_configs("altered", &[("max.message.bytes", Some("300"))])?;
-    let refused = KAFKA.produce(large.clone()).unwrap_err();
+    let error = KAFKA.produce(large.clone()).unwrap_err();
     assert_eq!(
-        refused.java_kind(),
+        error.java_kind(),
         Some("RecordTooLargeException"),
-        "{refused}"
+        "{error}"
     );
     KAFKA.alter_topic_configs("altered", &[("max.message.bytes", None)])?;
     assert_eq!(KAFKA.produce(large)?.all.records, 1);
@@ -123,7 +123,7 @@ fn settings_change_and_change_back() -> Result<()> {
 }
 
 #[test]
-fn metrics_count_what_was_done() -> Result<()> {
+fn broker_metrics_count_bytes_and_requests() -> Result<()> {
     KAFKA.create_topic("counted", 1, 1, &[])?;
     let requests = "kafka.network:type=RequestMetrics,name=RequestsPerSec,request=Fetch,version=*";
     let bytes_in = "kafka.server:type=BrokerTopicMetrics,name=BytesInPerSec,topic=counted";
@@ -157,7 +157,7 @@ fn metrics_count_what_was_done() -> Result<()> {
 }
 
 #[test]
-fn tools_and_groups() -> Result<()> {
+fn kafka_tools_run_and_committed_offsets_are_readable() -> Result<()> {
     KAFKA.create_topic("console", 1, 1, &[])?;
     let hello = ExplicitRecord {
         value: Some(b"hello".to_vec()),
@@ -189,7 +189,7 @@ fn tools_and_groups() -> Result<()> {
         ),
         ("console", 0, 2)
     );
-    assert!(KAFKA.committed("nobody")?.is_empty());
+    assert!(KAFKA.committed("unused")?.is_empty());
 
     let wrong = KAFKA
         .tool("kafka.tools.StorageTool", &["format", "--no-such-option"])
@@ -228,11 +228,11 @@ fn an_added_listener_has_its_own_address_and_rules() -> Result<()> {
         KAFKA.java_consume(spec)
     };
     assert_eq!(consume_as_guest("right")?.total, produced.all);
-    let refused = consume_as_guest("wrong").unwrap_err();
+    let error = consume_as_guest("wrong").unwrap_err();
     assert_eq!(
-        refused.java_kind(),
+        error.java_kind(),
         Some("SaslAuthenticationException"),
-        "{refused}"
+        "{error}"
     );
     Ok(())
 }

@@ -184,9 +184,9 @@ async fn mistakes_are_reported_with_a_remedy(realm: &mut Realm) -> Result<()> {
         (keytab("stale"), Step::Sasl, "current key"),
         (keytab("garbage"), Step::Sasl, "klist -k"),
         (
-            jaas("useKeyTab=true keyTab=\"valid.keytab\" principal=nobody"),
+            jaas("useKeyTab=true keyTab=\"valid.keytab\" principal=absent"),
             Step::Sasl,
-            "as nobody",
+            "as absent",
         ),
         (
             keytab("valid") + other_service,
