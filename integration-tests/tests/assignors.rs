@@ -2,6 +2,6 @@
 
 mod assignors {
     pub(crate) mod cases;
-    pub(crate) mod judge;
     pub(crate) mod oracle;
+    pub(crate) mod quality;
 }

@@ -6,11 +6,11 @@
 )]
 
 mod failures {
-    pub(crate) mod away;
+    pub(crate) mod broker_outage;
     pub(crate) mod elections;
-    pub(crate) mod follower;
     pub(crate) mod leaders;
+    pub(crate) mod misconfiguration;
+    pub(crate) mod reader_process;
     pub(crate) mod recreated;
     pub(crate) mod retries;
-    pub(crate) mod wrong;
 }

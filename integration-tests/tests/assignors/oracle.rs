@@ -11,7 +11,7 @@ use integration_tests::kafka::{Assigned as JavaAssigned, JavaAssignors, Result};
 use record_batch::TopicPartition;
 
 use crate::assignors::cases::Case;
-use crate::assignors::judge::{self, Assigned, Cost};
+use crate::assignors::quality::{self, Assigned, Cost};
 
 const CASES: u64 = 2_000;
 
@@ -90,7 +90,7 @@ fn assert_same_as_java(assignor: &dyn Assignor) -> Result<()> {
             theirs.as_ref(),
             "ours and Java's differ: {case:?}"
         );
-        judge::check_complete(&case, &ours);
+        quality::check_complete(&case, &ours);
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ impl Tally {
         let Some(theirs) = theirs
             .as_ref()
             .ok()
-            .filter(|theirs| judge::is_possible(case, theirs))
+            .filter(|theirs| quality::is_possible(case, theirs))
         else {
             assert!(
                 case.is_inconsistent(),
@@ -164,8 +164,8 @@ impl Tally {
 fn f022_b148_sticky_is_no_worse_than_java_in_balance_rack_locality_and_stickiness() -> Result<()> {
     let mut tally = Tally::default();
     for (case, ours, theirs) in both(&Sticky)? {
-        judge::check_complete(&case, &ours);
-        judge::check_balanced(&case, &ours);
+        quality::check_complete(&case, &ours);
+        quality::check_balanced(&case, &ours);
         tally.count(&case, &ours, &theirs);
     }
     tally.check_enough();
@@ -181,7 +181,7 @@ fn f022_b148_sticky_is_no_worse_than_java_in_balance_rack_locality_and_stickines
 fn f022_b148_cooperative_sticky_withholds_partitions_that_another_member_owns() -> Result<()> {
     let mut withheld = 0;
     for (case, ours, _) in both(&CooperativeSticky)? {
-        let owners = judge::owners(&case);
+        let owners = quality::owners(&case);
         let whole: Assigned = {
             // The eager assignor yields the complete assignment for the same claims.
             let group = case.group(&Sticky);
@@ -248,8 +248,8 @@ fn f022_b148_cooperative_sticky_is_no_worse_than_java_after_two_rebalances() -> 
             .map(|member| member.id.clone())
             .zip(assigned)
             .collect();
-        judge::check_complete(case, &assigned);
-        judge::check_balanced(case, &assigned);
+        quality::check_complete(case, &assigned);
+        quality::check_balanced(case, &assigned);
         for member in &ours.members {
             let revoked = member
                 .owned

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec, Production, Value};
 
-use super::follower::ReaderProcess;
+use super::reader_process::ReaderProcess;
 
 /// The number of leader changes, half of them to each node.
 const MOVES: usize = 50;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec, Value};
 
-use super::follower::ReaderProcess;
+use super::reader_process::ReaderProcess;
 
 const TOPIC: &str = "moving";
 const PARTITIONS: i32 = 3;

@@ -13,9 +13,9 @@ use integration_tests::{Call, KeyOrder};
 use tokio::time::{sleep, timeout};
 
 use super::child::{Child, Client};
+use super::crashes::{self, classic_with_short_sessions};
 use super::group::{Group, Outcome};
 use super::member::{LIMIT, PROTOCOLS, builder};
-use super::rough::{self, classic_with_short_sessions};
 use super::shared::{COOPERATIVE, KAFKA, RANGE, Settings, classic, consumer, rng};
 
 const MEMBERS: usize = 3;
@@ -50,7 +50,7 @@ fn graceful_changes_repeat_nothing_with_the_consumer_protocol() -> Result<()> {
 }
 
 fn killed(name: &str, settings: Settings) -> Result<()> {
-    let outcome = replace_members(&rough::KAFKA, name, settings, Group::kill)?;
+    let outcome = replace_members(&crashes::KAFKA, name, settings, Group::kill)?;
     ensure!(outcome.twice > 0, "no kill interrupted uncommitted work");
     outcome.ensure_none_failed()
 }

@@ -2,8 +2,8 @@
 //! errors. It must deliver every record once and in order, and catch up soon after the last fault.
 
 mod consumer;
+mod director;
 mod faults;
-mod story;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -37,7 +37,7 @@ fn simulate(seed: u64) -> Outcome {
     world.host(CONSUMER, move || {
         consumer::run(seed, cuts.clone(), Rc::clone(&of_consumer))
     });
-    let ran = world.run(story::direct(seed, net, Rc::clone(&checker)));
+    let ran = world.run(director::direct(seed, net, Rc::clone(&checker)));
     let mut checker = checker.replace(OrderChecker::new(0));
     if let Err(error) = ran {
         checker.journal.violation(error);

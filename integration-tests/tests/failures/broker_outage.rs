@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use integration_tests::kafka::{Cluster, Codec, Partitioning, ProduceSpec, Value};
 
-use super::follower::ReaderProcess;
+use super::reader_process::ReaderProcess;
 
 const TOPIC: &str = "read-on";
 const PARTITIONS: i32 = 4;
