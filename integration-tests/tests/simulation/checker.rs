@@ -1,4 +1,4 @@
-//! What must hold of the delivered records, and the journal of all events.
+//! The checkers of the delivered records, and the journal of all events.
 
 pub(crate) mod group;
 pub(crate) mod journal;

@@ -1,4 +1,4 @@
-//! What must hold of a group of processors:
+//! Checks these rules for a group of processors:
 //!
 //! - every record that its [`Log`] owes is handled, and no commit passes one;
 //! - handlers run only while their member owns the partition, and in [`KeyOrder`];

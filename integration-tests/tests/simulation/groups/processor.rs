@@ -30,7 +30,7 @@ const DEAD_LETTERS: &str = "dead";
 /// Most of a run's CPU time is spent per tick.
 const TICK: Duration = Duration::from_millis(10);
 
-/// What can go wrong in a run. Each level includes the previous ones.
+/// The level of faults in a run. Each level includes the previous ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Trouble {
     /// Handlers are slow or fail, and nothing else.
@@ -41,7 +41,7 @@ enum Trouble {
     Faults,
 }
 
-/// What a seed simulates.
+/// The scenario that a seed selects.
 #[derive(Clone, Copy, Debug)]
 struct Plan {
     trouble: Trouble,

@@ -19,7 +19,7 @@ use crate::groups::member::{State, connected};
 
 const HANDLER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a shutdown may take beyond `drain_timeout`, according to the guide.
+/// The time that a shutdown may take beyond `drain_timeout`, according to the guide.
 const SHUTDOWN_MARGIN: Duration = Duration::from_secs(10);
 
 /// Each of the consecutive timers of a shutdown is rounded up to a millisecond.
@@ -27,7 +27,7 @@ const TIMER_SLACK: Duration = Duration::from_millis(5);
 
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
-/// What one processor's handlers and listener share.
+/// The state that one processor's handlers and listener share.
 pub(super) struct Member {
     pub(super) name: String,
     pub(super) plan: Plan,

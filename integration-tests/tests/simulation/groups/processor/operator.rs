@@ -1,4 +1,5 @@
-//! What operators and retention do to logs, topics and offsets. Each action changes the broker and the oracle in one step.
+//! Changes logs, topics and offsets as operators and retention do.
+//! Each action changes the broker and the oracle in one step.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
