@@ -10,10 +10,10 @@ mod health;
 mod known_identity;
 mod membership;
 mod offsets;
+mod ownership;
 mod parts;
 mod report;
 mod requests;
-mod seat;
 #[cfg(test)]
 mod tests;
 

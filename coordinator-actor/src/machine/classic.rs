@@ -22,7 +22,7 @@ use self::topics::Topics;
 use super::context::{Context, Retry};
 use super::finder::{is_transient, refused};
 use super::membership::{Membership, poll_deadline};
-use super::seat::Seat;
+use super::ownership::Seat;
 use crate::assign::{AssignError, Assignor, RebalanceProtocol, common_protocol};
 use crate::config::GroupConfig;
 use crate::error::GroupError;

@@ -1,7 +1,7 @@
 //! Membership by the protocol of KIP-848: the coordinator assigns, the member reconciles and says so with its heartbeats.
 
 mod names;
-mod said;
+mod sent_fields;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use metadata_actor::messages::WatchTopics;
 use uuid::Uuid;
 
 use self::names::TopicNames;
-use self::said::Said;
+use self::sent_fields::Said;
 use super::context::{Context, Retry};
 use super::finder::{is_transient, refused};
 use super::membership::{Membership, poll_deadline};
-use super::seat::Seat;
+use super::ownership::Seat;
 use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{

@@ -10,7 +10,7 @@ use kafka_wire::WireError;
 use metadata_actor::messages::WatchTopics;
 
 use super::context::Context;
-use super::seat::Seat;
+use super::ownership::Seat;
 use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{Answer, AskId, Identity, LastPoll, LeaveOption, Request, Subscription};
