@@ -1,4 +1,5 @@
-//! The shell of the coordinator: messages and answers in, the machine's effects out, on a connection of its own.
+//! The actor around the state machine. It passes messages and broker responses to the machine, and performs the
+//! machine's effects on a dedicated connection to the group coordinator.
 
 mod commits;
 mod report;
@@ -36,37 +37,37 @@ use crate::messages::{
     Close, Committed, Confirm, EnforceRebalance, FetchCommitted, GetGroupCounts, GetGroupMetadata,
     GroupFailed, Rebalance, Subscribe, Unsubscribe,
 };
-use crate::model::{Answer, AskId, CallId, Connection, Effect, LeaveOption, Note, Request};
+use crate::model::{CallId, Connection, Effect, LeaveOption, Note, Request, RequestId, Response};
 use crate::poll_clock::PollClock;
 
-/// A close takes no longer, whatever it is given.
+/// The upper limit for the timeout of a close.
 const LONGEST_CLOSE: Duration = Duration::from_secs(3600);
 
-/// The spare connection is needed only during a long rebalance.
+/// The idle time after which the spare connection is closed. It is needed only during a long rebalance.
 const SPARE_IDLE: Duration = Duration::from_secs(30);
 
-/// Whom the coordinator tells.
+/// The recipients of the coordinator actor's messages.
 #[derive(Debug, Clone)]
 pub struct Neighbours {
-    /// Buffer.
+    /// The buffer, which receives each new assignment.
     pub assign: Recipient<Assign>,
-    /// Buffer.
+    /// The buffer, which receives the committed offsets that it requested.
     pub found: Recipient<CommittedFound>,
-    /// Buffer.
+    /// The buffer, which receives the errors of offset lookups.
     pub report: Recipient<ReportError>,
-    /// Buffer.
+    /// The buffer, which wakes a waiting poll after a rebalance event or a failure.
     pub wake_reader: Recipient<WakeReader>,
-    /// Metadata.
+    /// The metadata actor, which receives the topics that the group needs.
     pub watch: Recipient<WatchTopics>,
-    /// Facade.
+    /// The consumer's facade, which receives the errors that fail one poll.
     pub failed: Recipient<GroupFailed>,
-    /// The reader.
+    /// The group errors that the reader checks in every poll.
     pub lasting: LastingFailure,
-    /// The reader.
+    /// The channel that carries rebalance events to the reader.
     pub events: mpsc::UnboundedSender<Rebalance>,
 }
 
-/// Takes part in a group, or just commits for one.
+/// The actor that manages group membership and offsets. With manual assignment it only commits and fetches offsets.
 pub struct CoordinatorActor {
     machine: CoordinatorMachine,
     config: Arc<GroupConfig>,
@@ -80,8 +81,8 @@ pub struct CoordinatorActor {
     /// Holds the [`Connection::Spare`].
     spare_pool: Pool,
     max_idle: Option<Duration>,
-    /// Requests on their way to the coordinator.
-    in_flight: BTreeMap<AskId, (SpawnHandle, Peer)>,
+    /// The requests in flight to the coordinator.
+    in_flight: BTreeMap<RequestId, (SpawnHandle, Peer)>,
     holdings: Holdings,
     calls: u64,
     commits: HashMap<CallId, commits::Call>,
@@ -89,12 +90,13 @@ pub struct CoordinatorActor {
     closing: Option<oneshot::Sender<()>>,
     alarm: Alarm,
     vital: Vital,
-    /// To a task that outlives a panic of this actor, and leaves the group for it.
+    /// Passes the leave request to a task that outlives a panic of this actor.
     last_request: Option<oneshot::Sender<(Peer, Request)>>,
 }
 
 impl CoordinatorActor {
-    /// `member_id` is the one with which a member of the protocol of KIP-848 joins; `seed` makes jitter.
+    /// Creates the actor. `member_id` is the id with which the member joins under KIP-848, and `seed` seeds the backoff
+    /// jitter.
     ///
     /// # Errors
     /// The assignors have no protocol in common.
@@ -131,7 +133,7 @@ impl CoordinatorActor {
         })
     }
 
-    /// The same, and whom `vital` tells hears if it ends unasked.
+    /// Makes the actor report a panic through `vital`.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -168,7 +170,7 @@ impl CoordinatorActor {
         self.machine.polled(self.poll_clock.last());
         let mut effects = Vec::new();
         let result = event(&mut self.machine, now, &mut effects);
-        // what is performed may cause more
+        // Performing an effect can produce further effects.
         while !effects.is_empty() {
             for effect in std::mem::take(&mut effects) {
                 self.perform(effect, now, &mut effects, ctx);
@@ -198,13 +200,13 @@ impl CoordinatorActor {
         ctx: &mut Context<Self>,
     ) {
         match effect {
-            Effect::Ask {
+            Effect::SendRequest {
                 id,
                 peer,
                 connection,
                 request,
                 limit,
-            } => self.ask(id, peer, connection, request, limit, ctx),
+            } => self.send(id, peer, connection, request, limit, ctx),
             Effect::Disconnect => {
                 self.pool = Pool::default();
                 self.turnstile = Arc::default();
@@ -212,7 +214,7 @@ impl CoordinatorActor {
                 for (id, (handle, peer)) in std::mem::take(&mut self.in_flight) {
                     ctx.cancel_future(handle);
                     let gone = Err(WireError::ShutDown { peer });
-                    self.machine.answered(now, id, gone, more);
+                    self.machine.handle_response(now, id, gone, more);
                 }
             }
             Effect::Assign(partitions) => self.assign(partitions),
@@ -224,7 +226,7 @@ impl CoordinatorActor {
                     self.shared.notify();
                     self.neighbours.wake_reader.do_send(WakeReader);
                 } else {
-                    // nobody polls any more
+                    // The reader has been dropped, so no poll will confirm the event.
                     self.machine.confirmed(now, id, more);
                 }
             }
@@ -260,12 +262,13 @@ impl CoordinatorActor {
                 error: no_position(&partition, error),
                 partition,
             }),
-            Effect::Complain(error) => {
+            Effect::ReportOnce(error) => {
                 warn!(%error, "consumer group error; retrying with backoff");
                 self.neighbours.failed.do_send(GroupFailed(error));
             }
             Effect::Report(error) => {
-                // The next poll returns it, and it repeats while the failure lasts.
+                // This is only a debug message, because the next poll returns the error, and it repeats while the
+                // failure lasts.
                 debug!(%error, "consumer group error; retrying with backoff");
                 self.neighbours.lasting.set_retried(Some(error));
                 self.neighbours.wake_reader.do_send(WakeReader);
@@ -320,9 +323,9 @@ impl CoordinatorActor {
         }
     }
 
-    fn ask(
+    fn send(
         &mut self,
-        id: AskId,
+        id: RequestId,
         peer: Peer,
         connection: Connection,
         request: Request,
@@ -335,24 +338,25 @@ impl CoordinatorActor {
         let link = self.pool_of(connection).link(peer.clone(), &options);
         let kept = (!finds).then(|| link.clone());
         if let Some(link) = &kept {
-            // at once, so that all requests to the coordinator share one connection and keep their order
+            // The link is pooled at once, so that all requests to the coordinator share one connection and keep their
+            // order.
             self.pool_of(connection).keep(now(), link.clone());
         }
         let turnstile = match connection {
             Connection::Main => Arc::clone(&self.turnstile),
             Connection::Spare => Arc::default(),
         };
-        let asking = call(link, turnstile, request, limit, config);
-        let handle = ctx.spawn(wrap_future::<_, Self>(asking).map(
-            move |answer: Result<Answer, WireError>, actor, ctx| {
+        let sending = call(link, turnstile, request, limit, config);
+        let handle = ctx.spawn(wrap_future::<_, Self>(sending).map(
+            move |response: Result<Response, WireError>, actor, ctx| {
                 if let Some((_, link)) = actor.in_flight.remove(&id).zip(kept) {
                     actor.pool_of(connection).keep(now(), link);
                 }
-                if let Err(error) = &answer {
+                if let Err(error) = &response {
                     debug!(%error, "coordinator request failed");
                 }
                 actor.run(ctx, |machine, now, effects| {
-                    machine.answered(now, id, answer, effects);
+                    machine.handle_response(now, id, response, effects);
                 });
             },
         ));
@@ -381,9 +385,9 @@ async fn call(
     request: Request,
     limit: Duration,
     config: Arc<GroupConfig>,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let client = link.client().await?;
-    codec::ask(client, &turnstile, request, &config, limit).await
+    codec::send(client, &turnstile, request, &config, limit).await
 }
 
 fn now() -> Instant {

@@ -62,7 +62,7 @@ pub struct Member {
     pub id: String,
     /// The `group.instance.id` of a static member (KIP-345).
     pub instance_id: Option<String>,
-    /// Its subscription.
+    /// The subscription with which the member joined.
     pub subscription: Subscription,
 }
 

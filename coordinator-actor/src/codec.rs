@@ -1,4 +1,5 @@
-//! Between the machine's requests and answers and those of the wire, in whatever version the coordinator has.
+//! Converts the state machine's requests and responses to and from Kafka's messages, in the version that the broker
+//! supports.
 
 mod commit;
 
@@ -27,23 +28,23 @@ use tokio::task::coop::unconstrained;
 
 use crate::config::GroupConfig;
 use crate::model::{
-    Answer, ConsumerHeartbeat, ConsumerHeartbeatAnswer, Fetched, Identity, JoinGroup, Joined,
-    OffsetAndMetadata, Request, SyncGroup,
+    ConsumerHeartbeat, ConsumerHeartbeatResponse, Fetched, Identity, JoinGroup, Joined,
+    OffsetAndMetadata, Request, Response, SyncGroup,
 };
 
-/// The type of the groups that consumers form.
+/// The protocol type of consumer groups.
 const PROTOCOL_TYPE: &str = "consumer";
-/// FindCoordinator asks for several groups from here on (KIP-699).
+/// The first version of FindCoordinator that takes several groups (KIP-699).
 const BATCHED_FIND: i16 = 4;
 /// The first version of JoinGroup that responds to a new dynamic member at once, with its id (KIP-394).
 const TWO_STEP_JOIN: i16 = 4;
 /// The first version of JoinGroup that carries `group.instance.id` (KIP-345).
 const STATIC_JOIN: i16 = 5;
-/// LeaveGroup names members from here on (KIP-345).
+/// The first version of LeaveGroup that takes a list of members (KIP-345).
 const MEMBERS_LEAVE: i16 = 3;
-/// OffsetFetch asks for several groups from here on (KIP-709).
+/// The first version of OffsetFetch that takes several groups (KIP-709).
 const BATCHED_FETCH: i16 = 8;
-/// OffsetFetch names the member from here on (KIP-848).
+/// The first version of OffsetFetch that carries the member id and epoch (KIP-848).
 const MEMBER_FETCHES: i16 = 9;
 
 /// Keeps the requests to the coordinator in order. A commit may need a Metadata request first, and a JoinGroup request that
@@ -51,13 +52,13 @@ const MEMBER_FETCHES: i16 = 9;
 pub(crate) type Turnstile = Mutex<()>;
 
 /// Sends a request and decodes the response.
-pub(crate) async fn ask(
+pub(crate) async fn send(
     client: &ControlClient,
     turnstile: &Turnstile,
     request: Request,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     // FindCoordinator has its own connection.
     if !matches!(
         request,
@@ -68,7 +69,7 @@ pub(crate) async fn ask(
     match request {
         Request::FindCoordinator => find_coordinator(client, &config.group_id, limit)
             .await
-            .map(Answer::Coordinator),
+            .map(Response::Coordinator),
         Request::JoinGroup(join) => join_group(client, join, config, limit).await,
         Request::SyncGroup(sync) => sync_group(client, sync, config, limit).await,
         Request::Heartbeat(identity) => heartbeat(client, &identity, config, limit).await,
@@ -123,7 +124,7 @@ fn coordinator(response: FindCoordinatorResponse, version: i16) -> Result<Peer, 
         (found.error_code, found.node_id, found.host, found.port)
     };
     checked(error)?;
-    // a broker that knows of nobody says so by a port that there is not
+    // A broker that knows no coordinator returns an invalid port.
     let port = u16::try_from(port).map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
     Ok(Peer {
         node: Some(node.0),
@@ -136,7 +137,7 @@ async fn join_group(
     join: JoinGroup,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let mut versions = JoinGroupRequest::VERSIONS;
     if config.instance_id.is_some() {
         versions.min = STATIC_JOIN;
@@ -166,7 +167,7 @@ async fn join_group(
         request.reason = Some(text(&join.reason));
     }
     let response = client.call_version(version, &request, limit).await?;
-    Ok(Answer::JoinGroup(joined(response)))
+    Ok(Response::JoinGroup(joined(response)))
 }
 
 fn joined(response: JoinGroupResponse) -> Result<Joined, (ErrorCode, Arc<str>)> {
@@ -194,7 +195,7 @@ async fn sync_group(
     sync: SyncGroup,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let version = client.version::<SyncGroupRequest>()?;
     let assignments = sync.assignments.into_iter().map(|(member, assignment)| {
         SyncGroupRequestAssignment::default()
@@ -215,7 +216,7 @@ async fn sync_group(
     }
     let response = client.call_version(version, &request, limit).await?;
     let assignment = checked(response.error_code).map(|()| response.assignment);
-    Ok(Answer::SyncGroup(assignment))
+    Ok(Response::SyncGroup(assignment))
 }
 
 async fn heartbeat(
@@ -223,7 +224,7 @@ async fn heartbeat(
     identity: &Identity,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let version = client.version::<HeartbeatRequest>()?;
     let mut request = HeartbeatRequest::default()
         .with_group_id(group(config))
@@ -233,7 +234,7 @@ async fn heartbeat(
         request.group_instance_id = instance_id(config);
     }
     let response = client.call_version(version, &request, limit).await?;
-    Ok(Answer::Done(ErrorCode(response.error_code)))
+    Ok(Response::Done(ErrorCode(response.error_code)))
 }
 
 async fn leave_group(
@@ -242,7 +243,7 @@ async fn leave_group(
     reason: &'static str,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let version = client.version::<LeaveGroupRequest>()?;
     let request = LeaveGroupRequest::default().with_group_id(group(config));
     let request = if version < MEMBERS_LEAVE {
@@ -256,7 +257,7 @@ async fn leave_group(
         request.with_members(vec![member])
     };
     let response = client.call_version(version, &request, limit).await?;
-    Ok(Answer::Done(ErrorCode(response.error_code)))
+    Ok(Response::Done(ErrorCode(response.error_code)))
 }
 
 async fn consumer_heartbeat(
@@ -264,7 +265,7 @@ async fn consumer_heartbeat(
     heartbeat: ConsumerHeartbeat,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let version = client.version::<ConsumerGroupHeartbeatRequest>()?;
     let owned = heartbeat.owned.map(|owned| {
         let owned = owned.into_iter();
@@ -294,8 +295,8 @@ async fn consumer_heartbeat(
     }
     request.subscribed_topic_regex = heartbeat.regex.as_deref().map(text);
     let response = client.call_version(version, &request, limit).await?;
-    let answer = match checked(response.error_code) {
-        Ok(()) => Ok(ConsumerHeartbeatAnswer {
+    let result = match checked(response.error_code) {
+        Ok(()) => Ok(ConsumerHeartbeatResponse {
             member_id: response.member_id.map(|id| id.as_str().into()),
             epoch: response.member_epoch,
             interval: Duration::from_millis(
@@ -317,7 +318,7 @@ async fn consumer_heartbeat(
                 .to_owned(),
         )),
     };
-    Ok(Answer::ConsumerHeartbeat(answer))
+    Ok(Response::ConsumerHeartbeat(result))
 }
 
 async fn offset_fetch(
@@ -326,7 +327,7 @@ async fn offset_fetch(
     partitions: Option<Vec<TopicPartition>>,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let version = client.version::<OffsetFetchRequest>()?;
     let topics = partitions.map(|partitions| {
         let mut topics: BTreeMap<Arc<str>, Vec<i32>> = BTreeMap::new();
@@ -338,7 +339,7 @@ async fn offset_fetch(
     });
     let mut request = OffsetFetchRequest::default();
     if version >= 7 {
-        // KIP-447: not what an open transaction may still take back
+        // The broker must not return offsets while an open transaction may still change them (KIP-447).
         request.require_stable = true;
     }
     if version < BATCHED_FETCH {
@@ -352,8 +353,8 @@ async fn offset_fetch(
             topics.collect()
         });
     } else {
-        let mut asked = OffsetFetchRequestGroup::default().with_group_id(group(config));
-        asked.topics = topics.map(|topics| {
+        let mut group_request = OffsetFetchRequestGroup::default().with_group_id(group(config));
+        group_request.topics = topics.map(|topics| {
             let topics = topics.into_iter().map(|(name, indexes)| {
                 OffsetFetchRequestTopics::default()
                     .with_name(TopicName(text(&name)))
@@ -364,13 +365,13 @@ async fn offset_fetch(
         if version >= MEMBER_FETCHES
             && let Some(identity) = identity
         {
-            asked.member_id = Some(text(&identity.member_id));
-            asked.member_epoch = identity.epoch;
+            group_request.member_id = Some(text(&identity.member_id));
+            group_request.member_epoch = identity.epoch;
         }
-        request.groups = vec![asked];
+        request.groups = vec![group_request];
     }
     let response = client.call_version(version, &request, limit).await?;
-    Ok(Answer::OffsetFetch(fetched(response, version)))
+    Ok(Response::OffsetFetch(fetched(response, version)))
 }
 
 fn fetched(response: OffsetFetchResponse, version: i16) -> Result<Fetched, ErrorCode> {
@@ -378,7 +379,7 @@ fn fetched(response: OffsetFetchResponse, version: i16) -> Result<Fetched, Error
     let mut found = |topic: &TopicName, index, error, offset, epoch, metadata: Option<StrBytes>| {
         let name = TopicPartition::new(topic.as_str(), index);
         let offset = checked(error).map(|()| {
-            // -1 is none
+            // An offset of -1 means that none is committed.
             (offset >= 0).then(|| OffsetAndMetadata {
                 offset,
                 leader_epoch: (epoch >= 0).then_some(epoch),
@@ -441,7 +442,7 @@ fn text(value: &str) -> StrBytes {
     StrBytes::from_string(value.to_owned())
 }
 
-/// As the protocol has it: the largest number is as good as any larger.
+/// Converts to the protocol's milliseconds, saturating at `i32::MAX`.
 fn millis(duration: Duration) -> i32 {
     i32::try_from(duration.as_millis()).unwrap_or(i32::MAX)
 }

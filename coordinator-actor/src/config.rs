@@ -1,4 +1,4 @@
-//! What the coordinator needs to know of the configuration. Names are those of the Java client's keys.
+//! The coordinator actor's settings, with the Java client's keys.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use kafka_types::Address;
 
 use crate::assign::Assignor;
 
-/// The configuration of a group's member.
+/// The configuration of a group member.
 #[derive(Debug, Clone)]
 pub struct GroupConfig {
     /// `group.id`.
@@ -24,7 +24,7 @@ pub struct GroupConfig {
     pub rack: Option<Arc<str>>,
     /// `auto.commit.interval.ms`; `None` without `enable.auto.commit`.
     pub auto_commit: Option<Duration>,
-    /// A rebalance listener wants to be called.
+    /// Whether the application has a rebalance listener.
     pub has_listener: bool,
     /// `exclude.internal.topics`: patterns leave Kafka's own topics out.
     pub exclude_internal_topics: bool,
@@ -36,14 +36,15 @@ pub struct GroupConfig {
     pub request_timeout: Duration,
     /// `default.api.timeout.ms`.
     pub api_timeout: Duration,
-    /// `bootstrap.servers`, to be asked for the coordinator before metadata is there.
+    /// `bootstrap.servers`, which receive FindCoordinator before metadata is available or when no known broker
+    /// responds.
     pub bootstrap: Vec<Address>,
 }
 
-/// `group.protocol`: who computes the assignment.
+/// `group.protocol`, which decides where the assignment is computed.
 #[derive(Clone)]
 pub enum GroupProtocol {
-    /// The members.
+    /// The member that leads the group computes the assignment.
     Classic {
         /// `partition.assignment.strategy`, the preferred one first; not empty.
         assignors: Vec<Arc<dyn Assignor>>,
@@ -52,7 +53,7 @@ pub enum GroupProtocol {
         /// `heartbeat.interval.ms`.
         heartbeat_interval: Duration,
     },
-    /// The coordinator (KIP-848).
+    /// The group coordinator computes the assignment (KIP-848).
     Consumer {
         /// `group.remote.assignor`; `None` leaves it to the coordinator.
         remote_assignor: Option<Arc<str>>,

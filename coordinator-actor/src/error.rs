@@ -1,4 +1,4 @@
-//! What can go wrong with a group, and what to do about it.
+//! The errors of group membership and offsets, with their remedies.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use crate::model::Subscription;
 #[non_exhaustive]
 pub enum GroupError {
     /// The broker rejected the member, typically because of a setting or an ACL.
+    #[doc(alias = "Rejected")]
     #[error("group {group} rejected this member: {error}; {advice}")]
     Refused {
         /// `group.id`.
@@ -49,8 +50,9 @@ pub enum GroupError {
         /// The JoinGroup versions that the coordinator supports.
         source: WireError,
     },
-    /// The connection to the coordinator fails for a reason that needs an operator, such as rejected credentials or an untrusted
-    /// certificate. The consumer keeps retrying, and reports the error again every `default.api.timeout.ms`.
+    /// The connection to the coordinator fails for a reason that needs an operator, such as rejected credentials or an
+    /// untrusted certificate. The consumer keeps retrying, and reports the error again every `default.api.timeout.ms`.
+    #[doc(alias = "CoordinatorUnavailable")]
     #[error("group {group}: the coordinator is unavailable: {source}")]
     #[non_exhaustive]
     CoordinatorUnusable {
@@ -76,7 +78,7 @@ pub enum GroupError {
     /// The client is not authorized to read a subscribed topic.
     #[error(
         "group {group}: not authorized to read all of {subscription} (TOPIC_AUTHORIZATION_FAILED){}; grant Read and Describe on each topic",
-        in_words(reason)
+        reason_suffix(reason)
     )]
     TopicAuthorizationFailed {
         /// `group.id`.
@@ -110,7 +112,7 @@ pub enum GroupError {
     #[error(
         "group {group}: offsets were not committed because this member is no longer in the group{}, and its partitions may \
          have been reassigned; poll more often, lower max.poll.records or raise max.poll.interval.ms",
-        says(*error)
+        code_suffix(*error)
     )]
     CommitFailed {
         /// `group.id`.
@@ -130,6 +132,7 @@ pub enum GroupError {
         partition: TopicPartition,
     },
     /// OffsetCommit returned an error for a partition.
+    #[doc(alias = "OffsetCommitFailed")]
     #[error("group {group}: OffsetCommit for {partition} failed: {error}")]
     OffsetRefused {
         /// `group.id`.
@@ -164,6 +167,7 @@ pub enum GroupError {
         source: Box<Self>,
     },
     /// OffsetFetch returned an error.
+    #[doc(alias = "OffsetFetchFailed")]
     #[error("group {group}: OffsetFetch failed: {error}")]
     OffsetsUnreadable {
         /// `group.id`.
@@ -173,7 +177,7 @@ pub enum GroupError {
     },
     /// A call reached its deadline or, when `poll` returns it, requests to the coordinator have failed for `default.api.timeout.ms`
     /// and are still being retried.
-    #[error("group {group}: coordinator request timed out{}", because(last.as_ref()))]
+    #[error("group {group}: coordinator request timed out{}", cause_suffix(last.as_ref()))]
     TimedOut {
         /// `group.id`.
         group: Arc<str>,
@@ -192,7 +196,10 @@ pub enum GroupError {
     #[error("this operation requires a consumer group: set group.id")]
     NoGroup,
     /// The subscription pattern is not a valid regular expression.
-    #[error("the subscription pattern {pattern} is not valid{}", in_words(reason))]
+    #[error(
+        "the subscription pattern {pattern} is not valid{}",
+        reason_suffix(reason)
+    )]
     InvalidPattern {
         /// The pattern.
         pattern: Arc<str>,
@@ -249,20 +256,20 @@ fn fenced(group: &str, instance_id: Option<&str>) -> String {
     )
 }
 
-fn says(error: ErrorCode) -> String {
+fn code_suffix(error: ErrorCode) -> String {
     match error {
         ErrorCode::NONE => String::new(),
         error => format!(" ({error})"),
     }
 }
 
-fn in_words(reason: &str) -> String {
+fn reason_suffix(reason: &str) -> String {
     match reason {
         "" => String::new(),
         reason => format!(": {reason}"),
     }
 }
 
-fn because(last: Option<&WireError>) -> String {
+fn cause_suffix(last: Option<&WireError>) -> String {
     last.map_or_else(String::new, |error| format!(": {error}"))
 }

@@ -1,4 +1,4 @@
-//! Which partitions are this member's, and what may be committed of them.
+//! Tracks the member's assigned and revoked partitions, to decide which offsets may be committed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -11,15 +11,16 @@ use crate::error::GroupError;
 use crate::messages::Selection;
 use crate::model::{CallId, Offsets, RebalanceEvent};
 
-/// What the length of a string is written in. A broker may close the connection for one that it cannot read.
+/// The longest string that the protocol can encode. A broker may close the connection on a request that it cannot
+/// decode.
 const LONGEST_METADATA: usize = i16::MAX as usize;
 
 pub(crate) struct Holdings {
     group: Arc<str>,
     shared: SharedState,
-    /// What the group assigned.
+    /// The partitions that the group has assigned to this member.
     assigned: BTreeSet<TopicPartition>,
-    /// Partitions that were taken away and that the application has not let go.
+    /// Revoked or lost partitions that the application has not released yet.
     leaving: BTreeMap<TopicPartition, Arc<PartitionState>>,
     /// Partitions that were released with uncommitted records, which no commit has reported yet.
     released: BTreeMap<TopicPartition, Arc<PartitionState>>,
@@ -39,7 +40,7 @@ impl Holdings {
         }
     }
 
-    /// The group assigns these from now on, and no others.
+    /// Replaces the assignment, and revokes the partitions that are no longer in it.
     pub(crate) fn assign(&mut self, assigned: BTreeSet<TopicPartition>) {
         for gone in self.assigned.difference(&assigned) {
             if let Some(state) = self.shared.revoke(gone) {
@@ -52,7 +53,8 @@ impl Holdings {
         self.assigned = assigned;
     }
 
-    /// The application may start no more commits for these partitions. What it gave up by unsubscribing is not reported.
+    /// Releases revoked partitions, so that the application can start no more commits for them. If `reports` is false,
+    /// as after an unsubscribe, no later commit reports their uncommitted records.
     pub(crate) fn release(&mut self, partitions: &[TopicPartition], reports: bool) {
         for name in partitions {
             self.shared.release(name);
@@ -73,7 +75,7 @@ impl Holdings {
         states.any(|state| state.has_uncommitted())
     }
 
-    /// The coordinator has stored these offsets.
+    /// Records that the coordinator has stored these offsets.
     pub(crate) fn acknowledge(&self, offsets: &BoundOffsets) {
         for (name, offset) in offsets {
             self.shared.committed(name);
@@ -92,9 +94,9 @@ impl Holdings {
         }
     }
 
-    /// A commit of all delivered records begins.
+    /// Begins a commit of all delivered records, and notes the released partitions that it cannot cover.
     pub(crate) fn begin_commit(&mut self, call: CallId) {
-        // A partition that came back delivers its records again, and the commit covers those.
+        // A partition that was assigned again redelivers its records, and the commit covers those.
         let is_redelivered = |name: &_, released: &Arc<_>| {
             let state = self.shared.get(name);
             state.is_some_and(|state| !Arc::ptr_eq(&state, released) && state.has_delivered())
@@ -141,7 +143,7 @@ impl Holdings {
         (Err(error), uncovered)
     }
 
-    /// What an event takes from the application.
+    /// The states of the partitions that an event revokes or reports as lost.
     pub(crate) fn going(&self, event: &RebalanceEvent) -> Vec<Arc<PartitionState>> {
         match event {
             RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
@@ -152,7 +154,7 @@ impl Holdings {
         }
     }
 
-    /// Offsets that were processed of these, or of all.
+    /// The offsets for an automatic commit of these partitions, or of all assigned ones if `None`.
     pub(crate) fn processed(&self, partitions: Option<&[TopicPartition]>) -> BoundOffsets {
         let states = match partitions {
             None => {
@@ -173,10 +175,10 @@ impl Holdings {
         BoundOffset::read(&states, PartitionState::auto_commit_offset)
     }
 
-    /// The offsets that a commit of the application is of.
+    /// Resolves the application's selection to the offsets to commit.
     ///
     /// # Errors
-    /// It chose a partition that is not this member's, or metadata that no request can carry.
+    /// The application chose a partition that this member does not own, or metadata that is too long for a request.
     pub(crate) fn to_commit(
         &self,
         wanted: Selection,
@@ -190,11 +192,11 @@ impl Holdings {
             Selection::Delivered(offsets) => offsets,
             Selection::DeliveredByNow => BoundOffset::delivered(&self.shared.all()),
         };
-        // what was taken away does not move any more
+        // Revoked partitions deliver no more records, so their current offsets are the right ones.
         for (name, offset) in BoundOffset::delivered(self.leaving.values()) {
             offsets.entry(name).or_insert(offset);
         }
-        // the buffer may not have heard yet of what was taken away
+        // The buffer may not have removed the revoked partitions yet.
         let is_released = |name: &TopicPartition| {
             !self.leaving.contains_key(name)
                 && self
@@ -253,8 +255,9 @@ impl Holdings {
     }
 }
 
-/// Offsets that were given of these. Who commits them says that they are processed; else the next automatic commit would take that
-/// back.
+/// Returns the offsets after the delivered records of these partitions, for a manual commit. The records are marked as
+/// processed, because the next automatic commit would otherwise undo this one.
+#[doc(alias = "delivered")]
 pub fn given<'a>(states: impl IntoIterator<Item = &'a Arc<PartitionState>>) -> Offsets {
     let offsets = BoundOffset::delivered(states).into_iter();
     offsets.map(|(name, bound)| (name, bound.next)).collect()

@@ -1,11 +1,12 @@
-//! Why the group is of no use: written by the coordinator, read by every poll, no message between them.
+//! Shares group errors between the coordinator actor, which writes them, and every poll, which reads them without a
+//! message.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::error::GroupError;
 
-/// Shared by the reader and the coordinator, which alone sets it: when a subscription is answered, what the one before failed with
-/// is gone. Cheap to clone.
+/// The group's current errors, shared with the reader. Only the coordinator actor sets them, so a fatal error of the
+/// previous subscription is cleared by the time that `subscribe` returns. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct LastingFailure(Arc<Mutex<Failures>>);
 

@@ -1,4 +1,38 @@
-//! The coordinator's decisions: who coordinates the group, membership, commits, committed offsets. No clock, no I/O.
+//! The coordinator state machine. It finds the group coordinator, keeps the membership under either group protocol,
+//! commits offsets and fetches committed ones. It has no clock and does no I/O.
+//!
+//! # Inputs
+//!
+//! Each input is a method of [`CoordinatorMachine`]. All but `polled` and `assigned` take the current time and append
+//! to a list of effects.
+//!
+//! - From the application: `subscribe`, `unsubscribe`, `enforce_rebalance`, `commit`, `fetch_committed`, `close`,
+//!   `confirmed` and `polled`.
+//! - From other actors: `cluster_changed` and `look_up`.
+//! - From the shell: `handle_response`, `collected`, `inspected`, `assigned` and `timeout`.
+//!
+//! # Effects
+//!
+//! An [`Effect`] is a request to send, a message for another actor, a rebalance event, a query of the application's
+//! progress, the result of a call, or a failure to report. Each `commit` and `fetch_committed` gets one result, within
+//! `default.api.timeout.ms`.
+//!
+//! # The caller must
+//!
+//! - Call [`CoordinatorMachine::polled`] before each input, so that `max.poll.interval.ms` counts from the latest poll.
+//! - Perform the effects in order, and send the requests of one connection in that order.
+//! - Report the result of every `SendRequest` once to `handle_response`, including failures and timeouts. The machine
+//!   does not time requests out. On `Disconnect`, fail the requests in flight, except FindCoordinator, with
+//!   `WireError::ShutDown`.
+//! - Call `collected` after `Collect`, `inspected` after `Inspect`, `assigned` when the assignment changes, and
+//!   `confirmed` when the application has handled an `Event`.
+//! - Read [`CoordinatorMachine::poll_timeout`] after each input, and call [`CoordinatorMachine::timeout`] at that time.
+//!
+//! # Parts
+//!
+//! `finder` finds the coordinator. `classic` and `consumer` implement `membership`, and both pass partitions to and
+//! from the application through `ownership`. `commits` and `auto_commit` write offsets, and `offsets` reads them.
+//! `health` decides which failures reach the application. `parts` runs them all after each input.
 
 mod auto_commit;
 mod classic;
@@ -29,7 +63,7 @@ use metadata_actor::messages::WatchTopics;
 
 use self::auto_commit::AutoCommit;
 use self::classic::Classic;
-use self::commits::{Commits, Who};
+use self::commits::{Commits, Requester};
 use self::consumer::Consumer;
 use self::context::{Context, Verdict};
 use self::finder::Finder;
@@ -44,12 +78,12 @@ use crate::commit::BoundOffsets;
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{
-    Answer, AskId, CallId, Effect, EventId, GroupMetadata, LastPoll, LeaveOption, Request,
+    CallId, Effect, EventId, GroupMetadata, LastPoll, LeaveOption, Request, RequestId, Response,
     Subscription,
 };
 use crate::stats::{GroupCounts, GroupStats};
 
-/// See the [module's documentation](self).
+/// The state of one consumer in its group. The [module's documentation](self) has the calling contract.
 #[derive(Debug)]
 pub(crate) struct CoordinatorMachine {
     config: GroupConfig,
@@ -59,17 +93,17 @@ pub(crate) struct CoordinatorMachine {
     committed: CommittedOffsets,
     cluster: Arc<ClusterSnapshot>,
     watched: WatchTopics,
-    /// Who this member is.
-    shown: GroupMetadata,
-    /// Who it is to the application.
+    /// The member's current id and generation.
+    current_identity: GroupMetadata,
+    /// The identity that the application sees, which can lag until its next poll.
     known: KnownIdentity,
     last_poll: LastPoll,
     /// When the application last subscribed, or waited in a commit for a rebalance. Both show that it is alive, like a poll.
     alive_at: Instant,
     auto_commit: Option<AutoCommit>,
-    /// Topics of the subscription that the application has heard it cannot read, and why.
-    refused: BTreeMap<Arc<str>, ErrorCode>,
-    /// Nothing goes on in the group before the application subscribes anew.
+    /// The subscribed topics that were reported to the application as unreadable, with their errors.
+    rejected_topics: BTreeMap<Arc<str>, ErrorCode>,
+    /// A fatal error has stopped the membership until the application subscribes again.
     has_failed: bool,
     closing: Option<Closing>,
     jitter: Jitter,
@@ -81,14 +115,14 @@ pub(crate) struct CoordinatorMachine {
 #[derive(Debug, Clone, Copy)]
 struct Closing {
     until: Instant,
-    /// What is to be committed was asked for and is not known yet.
+    /// The machine is waiting for the result of the [`Effect::Collect`] for the final commit.
     collects: bool,
     is_over: bool,
 }
 
 impl CoordinatorMachine {
-    /// `now` is when the application last showed itself; `member_id` is the id with which a member of the protocol of KIP-848
-    /// joins (KIP-1082).
+    /// Creates the machine. `now` counts as the time of the last poll, and `member_id` is the id with which the member
+    /// joins under KIP-848 (KIP-1082).
     pub(crate) fn new(
         config: GroupConfig,
         now: Instant,
@@ -118,7 +152,7 @@ impl CoordinatorMachine {
                 .map(bootstrap_peer)
                 .collect(),
         );
-        let nobody = GroupMetadata {
+        let no_member = GroupMetadata {
             group_id: Arc::clone(&config.group_id),
             generation_id: -1,
             member_id: "".into(),
@@ -131,14 +165,14 @@ impl CoordinatorMachine {
             committed: CommittedOffsets::default(),
             cluster: Arc::default(),
             watched: WatchTopics::default(),
-            known: KnownIdentity::new(nobody.clone(), now),
-            shown: nobody,
+            known: KnownIdentity::new(no_member.clone(), now),
+            current_identity: no_member,
             last_poll: LastPoll::At(now),
             alive_at: now,
             auto_commit: config
                 .auto_commit
                 .map(|interval| AutoCommit::new(interval, now)),
-            refused: BTreeMap::new(),
+            rejected_topics: BTreeMap::new(),
             has_failed: false,
             closing: None,
             jitter: Jitter::new(seed),
@@ -149,9 +183,10 @@ impl CoordinatorMachine {
         })
     }
 
-    /// Commits carry only stored offsets (`enable.auto.offset.store=false`).
+    /// Adds an automatic commit after the revocation listener, which may store offsets
+    /// (`enable.auto.offset.store=false`).
     pub(crate) fn store_offsets_manually(&mut self) {
-        self.member.seat_mut().commits_after_listener = self.config.auto_commit.is_some();
+        self.member.ownership_mut().commits_after_listener = self.config.auto_commit.is_some();
     }
 
     /// The request that takes the member out of the group if the actor panics, and where to send it.
@@ -160,7 +195,7 @@ impl CoordinatorMachine {
         Some((self.finder.last_known()?.clone(), leave))
     }
 
-    /// Handles one event and does what follows from it.
+    /// Applies one input, then lets every part do the work that has become due.
     fn handle<R>(
         &mut self,
         now: Instant,
@@ -198,7 +233,7 @@ impl CoordinatorMachine {
         };
         let result = event(&mut parts, &mut context);
         parts.settle(&mut context);
-        self.tell_news(now, effects);
+        self.publish_changes(now, effects);
         result
     }
 
@@ -209,21 +244,30 @@ impl CoordinatorMachine {
         }
     }
 
-    /// What others go by and what changed of it.
-    fn tell_news(&mut self, now: Instant, effects: &mut Vec<Effect>) {
+    /// Publishes changes of the watched topics and of the member's identity, and completes a close that has finished
+    /// its work.
+    fn publish_changes(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let watched = self.member.watched();
         if self.watched != watched {
             self.watched = watched.clone();
             effects.push(Effect::Watch(watched));
         }
-        let (member_id, generation_id) = self.member.shown();
-        if (&self.shown.member_id, self.shown.generation_id) != (&member_id, generation_id) {
-            self.shown.member_id = member_id;
-            self.shown.generation_id = generation_id;
-            let taken_at = self.member.seat().taken_at();
+        let (member_id, generation_id) = self.member.id_and_generation();
+        if (
+            &self.current_identity.member_id,
+            self.current_identity.generation_id,
+        ) != (&member_id, generation_id)
+        {
+            self.current_identity.member_id = member_id;
+            self.current_identity.generation_id = generation_id;
+            let revoked_at = self.member.ownership().revoked_at();
             let is_subscribed = self.member.is_subscribed();
-            self.known
-                .change(now, taken_at, self.shown.clone(), is_subscribed);
+            self.known.change(
+                now,
+                revoked_at,
+                self.current_identity.clone(),
+                is_subscribed,
+            );
         }
         let is_done = self.member.has_left() && self.commits.is_idle();
         if let Some(closing) = &mut self.closing
@@ -236,7 +280,7 @@ impl CoordinatorMachine {
         }
     }
 
-    /// When the application last polled; goes before every other event.
+    /// Records when the application last polled. Call it before every other input.
     pub(crate) fn polled(&mut self, last: LastPoll) {
         self.known.polled(last);
         self.last_poll = match last {
@@ -245,33 +289,33 @@ impl CoordinatorMachine {
         };
     }
 
-    /// Who the member is to its application, as of the last poll.
+    /// The member's identity as the application sees it, as of the last poll.
     pub(crate) fn identity(&self) -> GroupMetadata {
         self.known.get().clone()
     }
 
-    /// Whether the partitions are those that the group assigns.
+    /// Whether the partitions come from the group, rather than from a manual assignment.
     pub(crate) fn is_subscribed(&self) -> bool {
         self.member.is_subscribed()
     }
 
     /// Whether commits wait for the end of a rebalance.
     pub(crate) fn are_commits_held(&self) -> bool {
-        self.member.will_know_who()
+        self.member.is_identity_pending()
     }
 
-    /// Partitions were taken away that the application still has to let go.
+    /// Whether the application has yet to release revoked partitions.
     #[cfg(test)]
     pub(crate) fn is_handing_over(&self) -> bool {
-        self.member.seat().is_handing_over()
+        self.member.ownership().is_handing_over()
     }
 
-    /// What was done so far.
+    /// The current group metrics.
     pub(crate) fn counts(&self, now: Instant) -> GroupCounts {
         self.stats.read(now)
     }
 
-    /// The cluster as metadata knows it.
+    /// Applies a new metadata snapshot.
     pub(crate) fn cluster_changed(
         &mut self,
         now: Instant,
@@ -283,7 +327,7 @@ impl CoordinatorMachine {
             node: Some(node.0),
             address: address.clone(),
         });
-        // the servers that were given are asked when no broker that is known answers: all of them may have been replaced
+        // The bootstrap servers are tried after the known brokers, because all of those may have been replaced.
         let bootstrap = self.config.bootstrap.iter().cloned().map(bootstrap_peer);
         self.finder.set_seeds(peers.chain(bootstrap).collect());
         let before = std::mem::replace(&mut self.cluster, cluster);
@@ -291,31 +335,33 @@ impl CoordinatorMachine {
             parts.commits.drop_deleted(&before, parts.ended, context);
             parts.member.cluster_changed(context);
         });
-        self.tell_refused(effects);
+        self.report_rejected_topics(effects);
     }
 
-    /// Of a topic that may not be read nothing is ever assigned: whoever named it has to hear why.
-    fn tell_refused(&mut self, effects: &mut Vec<Effect>) {
+    /// Reports each subscribed topic that cannot be read, once. The application would otherwise wait for its partitions
+    /// indefinitely.
+    fn report_rejected_topics(&mut self, effects: &mut Vec<Effect>) {
         let named = self.member.named().into_iter();
         let missing = named.filter_map(|topic| {
             let error = *self.cluster.missing.get(&topic)?;
             Some((topic, error))
         });
-        // that there is none of a name yet is no error, as in Java
-        let refused: BTreeMap<_, _> = missing.filter(|(_, error)| !error.is_retriable()).collect();
-        for (topic, error) in &refused {
-            if self.refused.get(topic) != Some(error) {
-                effects.push(Effect::Complain(GroupError::TopicRefused {
+        // As in Java, a topic that does not exist yet is not an error.
+        let rejected_topics: BTreeMap<_, _> =
+            missing.filter(|(_, error)| !error.is_retriable()).collect();
+        for (topic, error) in &rejected_topics {
+            if self.rejected_topics.get(topic) != Some(error) {
+                effects.push(Effect::ReportOnce(GroupError::TopicRefused {
                     group: Arc::clone(&self.config.group_id),
                     topic: Arc::clone(topic),
                     error: *error,
                 }));
             }
         }
-        self.refused = refused;
+        self.rejected_topics = rejected_topics;
     }
 
-    /// The application wants to read these, as a member of the group.
+    /// Replaces the subscription, and joins the group if necessary.
     pub(crate) fn subscribe(
         &mut self,
         now: Instant,
@@ -328,27 +374,27 @@ impl CoordinatorMachine {
             parts.recover(context);
             Ok(())
         })?;
-        // whoever asks again is told again
-        self.refused.clear();
-        self.tell_refused(effects);
+        // Each call of `subscribe` reports the unreadable topics again.
+        self.rejected_topics.clear();
+        self.report_rejected_topics(effects);
         Ok(())
     }
 
-    /// The application wants nothing of the group any more.
+    /// Revokes all partitions, and leaves the group as `option` specifies.
     pub(crate) fn unsubscribe(
         &mut self,
         now: Instant,
         option: LeaveOption,
         effects: &mut Vec<Effect>,
     ) {
-        self.stats.rebalance_is_void();
+        self.stats.discard_rebalance();
         self.handle(now, effects, |parts, context| {
             parts.recover(context);
             parts.member.unsubscribe(option, context);
         });
     }
 
-    /// The application wants the group to be rebalanced.
+    /// Requests a rebalance. It has no effect under KIP-848.
     pub(crate) fn enforce_rebalance(
         &mut self,
         now: Instant,
@@ -360,14 +406,14 @@ impl CoordinatorMachine {
         });
     }
 
-    /// The application has seen an event and done what it wants to do about it.
+    /// Records that the application has handled this event and all earlier ones.
     pub(crate) fn confirmed(&mut self, now: Instant, event: EventId, effects: &mut Vec<Effect>) {
         self.handle(now, effects, |parts, context| {
-            parts.member.seat_mut().confirmed(event, context);
+            parts.member.ownership_mut().confirmed(event, context);
         });
     }
 
-    /// The application wants offsets committed.
+    /// Starts a commit for the application. It ends with an [`Effect::Committed`].
     pub(crate) fn commit(
         &mut self,
         now: Instant,
@@ -380,12 +426,14 @@ impl CoordinatorMachine {
             + timeout
                 .unwrap_or(Duration::MAX)
                 .min(self.config.api_timeout);
-        self.commits.insert(Who::Call(call), offsets, deadline);
-        self.commits.also_await(self.member.seat().draining());
+        self.commits
+            .insert(Requester::Call(call), offsets, deadline);
+        self.commits.also_await(self.member.ownership().draining());
         self.handle(now, effects, |_, _| ());
     }
 
-    /// What was processed, as an [`Effect::Collect`] asked for: of these partitions, or of all.
+    /// Takes the result of an [`Effect::Collect`], and commits the processed offsets of `partitions`, or of all if
+    /// `None`.
     pub(crate) fn collected(
         &mut self,
         now: Instant,
@@ -395,23 +443,24 @@ impl CoordinatorMachine {
     ) {
         match (partitions, &mut self.closing) {
             (Some(_), closing) => {
-                let until = self.member.seat().deadline().unwrap_or(now);
+                let until = self.member.ownership().deadline().unwrap_or(now);
                 let deadline = closing.map_or(until, |closing| closing.until.min(until));
-                self.commits.insert(Who::Handover, offsets, deadline);
+                self.commits.insert(Requester::Handover, offsets, deadline);
             }
             (None, Some(closing)) => {
                 closing.collects = false;
-                self.commits.insert(Who::Close, offsets, closing.until);
+                self.commits
+                    .insert(Requester::Close, offsets, closing.until);
             }
             (None, None) => {
                 let deadline = now + self.config.api_timeout;
-                self.commits.insert(Who::Interval, offsets, deadline);
+                self.commits.insert(Requester::Interval, offsets, deadline);
             }
         }
         self.handle(now, effects, |_, _| ());
     }
 
-    /// The result of an [`Effect::Inspect`].
+    /// Takes the result of an [`Effect::Inspect`].
     pub(crate) fn inspected(
         &mut self,
         now: Instant,
@@ -422,12 +471,12 @@ impl CoordinatorMachine {
         self.handle(now, effects, |parts, context| {
             parts
                 .member
-                .seat_mut()
+                .ownership_mut()
                 .inspected(partitions, has_uncommitted, context);
         });
     }
 
-    /// A partition starts where the group committed.
+    /// Fetches the committed offsets at which these partitions start.
     pub(crate) fn look_up(
         &mut self,
         now: Instant,
@@ -440,12 +489,12 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// These are assigned now, by whomever: lookups of others are not needed any more.
+    /// Drops the offset lookups of partitions that are no longer assigned, whether by the group or manually.
     pub(crate) fn assigned(&mut self, is_assigned: impl Fn(&TopicPartition) -> bool) {
         self.committed.retain(is_assigned);
     }
 
-    /// The application wants to know what was committed.
+    /// Fetches committed offsets for the application. The call ends with an [`Effect::Fetched`].
     pub(crate) fn fetch_committed(
         &mut self,
         now: Instant,
@@ -458,7 +507,8 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Commits what was processed, lets the listener be called, leaves; all of it until `until`.
+    /// Makes the final automatic commit, waits for the listener and leaves the group. [`Effect::Closed`] follows by
+    /// `until` at the latest.
     pub(crate) fn close(
         &mut self,
         now: Instant,
@@ -473,7 +523,7 @@ impl CoordinatorMachine {
             }
             closing.until = closing.until.min(until);
         } else {
-            // what a member owns is committed as it gives it up
+            // Only a manual assignment needs this commit: a member commits its partitions when it revokes them.
             let collects = self.config.auto_commit.is_some() && !self.member.is_subscribed();
             if collects {
                 effects.push(Effect::Collect(None));
@@ -487,25 +537,25 @@ impl CoordinatorMachine {
         self.unsubscribe(now, option, effects);
     }
 
-    /// A request has ended.
-    pub(crate) fn answered(
+    /// Handles the response to a request, or its failure.
+    pub(crate) fn handle_response(
         &mut self,
         now: Instant,
-        id: AskId,
-        answer: Result<Answer, WireError>,
+        id: RequestId,
+        response: Result<Response, WireError>,
         effects: &mut Vec<Effect>,
     ) {
-        self.stats.answered(now, id, &answer);
+        self.stats.handle_response(now, id, &response);
         self.handle(now, effects, |parts, context| {
-            parts.answered(id, answer, context)
+            parts.handle_response(id, response, context)
         });
     }
 
-    /// Time has passed.
+    /// Does the work that is due at `now`.
     pub(crate) fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if let Some(auto_commit) = &mut self.auto_commit
             && self.closing.is_none()
-            && auto_commit.is_due(now, self.commits.has(Who::Interval))
+            && auto_commit.is_due(now, self.commits.has(Requester::Interval))
         {
             effects.push(Effect::Collect(None));
         }
@@ -537,7 +587,7 @@ impl CoordinatorMachine {
             effects: &mut Vec::new(),
         };
         let member = if self.has_failed {
-            self.member.seat().due(&context)
+            self.member.ownership().due(&context)
         } else {
             self.member.due(&context)
         };

@@ -1,4 +1,7 @@
-//! What is sent to the coordinator, and what it sends. Each is a tell unless it says *ask*.
+//! The messages that the coordinator actor receives and sends.
+//!
+//! Each description begins with the sender and the recipient. A message is one-way unless it has a result or a `reply`
+//! channel.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,56 +19,60 @@ use crate::model::{
 };
 use crate::stats::GroupCounts;
 
-/// Handle -> Coordinator, *ask*: read this from now on, as a member of the group.
+/// Handle -> Coordinator: replaces the subscription, and joins the group if necessary. Fails if a classic member's
+/// pattern is invalid.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), GroupError>")]
 pub struct Subscribe(pub Subscription);
 
-/// Handle -> Coordinator: give everything up and leave the group.
+/// Handle -> Coordinator: revokes all partitions and leaves the group.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Unsubscribe;
 
-/// Handle -> Coordinator: have the group rebalanced, for this reason. Without effect where the coordinator decides (KIP-848).
+/// Handle -> Coordinator: requests a rebalance, with this reason. It has no effect under KIP-848.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct EnforceRebalance(pub String);
 
-/// Handle -> Coordinator: this event, and those before it, were seen, and the listener is done with it.
+/// Handle -> Coordinator: confirms that the application and its listener have handled this event and all earlier ones.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Confirm(pub EventId);
 
-/// Handle -> Coordinator, *ask* by `reply`: commit these offsets.
+/// Handle -> Coordinator: commits offsets.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Commit {
-    /// Which.
+    /// The offsets to commit.
     pub offsets: ToCommit,
-    /// Told when they are committed, or why not.
+    /// Receives the result.
     pub reply: oneshot::Sender<Result<(), GroupError>>,
 }
 
-/// Which offsets a [`Commit`] is of, by partition.
+/// The offsets of a [`Commit`].
 #[derive(Debug)]
 pub enum ToCommit {
-    /// Those that the application chose. One of a partition that is not this member's is an error.
+    /// Offsets that the application chose. The commit fails if this member does not own one of the partitions.
     Chosen(Offsets),
-    /// What the application was given of all that was assigned when it asked ([`given`](crate::given)). What is being taken from it is added, what is
-    /// not this member's is left out.
+    /// The offsets after the records that had been delivered at the time of the call, from [`given`](crate::given).
+    /// Partitions that are being revoked are added, and those that this member no longer owns are omitted.
+    #[doc(alias = "Delivered")]
     Given(Offsets),
-    /// The same of when this is handled: it waited for what the application had asked for before.
+    /// Like [`Given`](Self::Given), but the offsets are read when the message is handled. This is for a commit that had
+    /// to wait for the application's earlier calls.
+    #[doc(alias = "DeliveredByNow")]
     GivenByNow,
 }
 
-/// Handle -> Coordinator, *ask* by `reply`: like [`Commit`], for offsets that the caller has bound to their topic ids.
+/// Handle -> Coordinator: like [`Commit`], for offsets that the caller has bound to their topic ids.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct CommitBound {
     /// The offsets.
     pub offsets: Selection,
-    /// Applies if it is shorter than `default.api.timeout.ms`.
+    /// The commit's timeout, if it is shorter than `default.api.timeout.ms`.
     pub timeout: Option<Duration>,
     /// Receives the outcome.
     pub reply: oneshot::Sender<CommitOutcome>,
@@ -90,69 +97,70 @@ impl CommitBound {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Selection {
-    /// As [`ToCommit::Chosen`].
+    /// Offsets that the application chose, as in [`ToCommit::Chosen`].
     Chosen(BoundOffsets),
-    /// As [`ToCommit::Given`].
+    /// The delivered offsets at the time of the call, as in [`ToCommit::Given`].
     Delivered(BoundOffsets),
-    /// As [`ToCommit::GivenByNow`].
+    /// The delivered offsets when the message is handled, as in [`ToCommit::GivenByNow`].
     DeliveredByNow,
 }
 
-/// Handle -> Coordinator, *ask*: do commits wait for the end of a rebalance? A [`Close`] ends that wait.
+/// Handle -> Coordinator: returns whether commits are waiting for the end of a rebalance. A [`Close`] ends that wait.
 #[derive(Debug, Default, Message)]
 #[rtype(result = "bool")]
 #[non_exhaustive]
 pub struct AreCommitsHeld;
 
-/// What the group committed, by partition; `None` for one of which it committed nothing.
+/// The group's committed offsets by partition; `None` for a partition without one.
 pub type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 
-/// Handle -> Coordinator, *ask* by `reply`: what did the group commit of these?
+/// Handle -> Coordinator: fetches the group's committed offsets.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct FetchCommitted {
-    /// Which; `None` is all of which it committed something.
+    /// The partitions, or `None` for all that have a committed offset.
     pub partitions: Option<Vec<TopicPartition>>,
-    /// Told when it is known.
+    /// Receives the result.
     pub reply: oneshot::Sender<Result<Committed, GroupError>>,
 }
 
-/// Facade -> Coordinator: commit what was processed if that is asked for, and leave, within `timeout`.
+/// Facade -> Coordinator: makes the final automatic commit, if enabled, and leaves the group.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Close {
-    /// Whether to leave.
+    /// Whether the member leaves the group.
     pub option: LeaveOption,
-    /// No longer than that.
+    /// The time limit for the whole close.
     pub timeout: Duration,
-    /// Dropped when it is done.
+    /// The actor drops this sender when the close has finished.
     pub done: oneshot::Sender<()>,
 }
 
-/// Handle -> Coordinator, *ask*: who are we in the group?
+/// Handle -> Coordinator: returns the member's identity as of the last poll.
 #[derive(Debug, Message)]
 #[rtype(result = "GroupMetadata")]
 pub struct GetGroupMetadata;
 
-/// Handle -> Coordinator, *ask*: what did it do so far?
+/// Handle -> Coordinator: returns the group metrics.
 #[derive(Debug, Message)]
 #[rtype(result = "GroupCounts")]
 pub struct GetGroupCounts;
 
-/// Coordinator -> reader: something happens to the assignment. Seen by the poll that goes on, or by the next one, before it
-/// gives a record; confirmed by [`Confirm`].
+/// Coordinator -> reader: a rebalance event. The current or next poll handles it before delivering any record, and then
+/// sends [`Confirm`].
 #[derive(Debug)]
 pub struct Rebalance {
-    /// Its number.
+    /// The id with which to confirm the event.
     pub id: EventId,
-    /// What happens.
+    /// The event.
     pub event: RebalanceEvent,
-    /// Of the partitions that go, what was given of them.
+    /// The states of the revoked or lost partitions, which hold their delivered offsets.
+    #[doc(alias = "revoked")]
     pub going: Vec<Arc<PartitionState>>,
 }
 
-/// Coordinator -> facade: the next `poll` must fail with this. What all of them fail with is a
-/// [`LastingFailure`](crate::LastingFailure).
+/// Coordinator -> facade: an error that fails the next `poll`. An error that fails every poll goes into the
+/// [`LastingFailure`](crate::LastingFailure) instead.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct GroupFailed(pub GroupError);

@@ -1,4 +1,5 @@
-//! The plain values that coordinator, handle and brokers exchange.
+//! The values that the coordinator actor exchanges with the application and the brokers, and the state machine's
+//! effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -62,7 +63,7 @@ impl Subscription {
     }
 }
 
-/// What matches the names of topics: as in Java, a name as a whole.
+/// Compiles a subscription pattern. As in Java, it must match the whole topic name.
 pub(crate) fn matcher(pattern: &Arc<str>) -> Result<Regex, GroupError> {
     Regex::new(&format!("^(?:{pattern})$")).map_err(|error| GroupError::InvalidPattern {
         pattern: Arc::clone(pattern),
@@ -113,38 +114,38 @@ pub struct GroupMetadata {
     pub group_instance_id: Option<Arc<str>>,
 }
 
-/// What happens to the assignment, in the order in which it happens. The reader confirms each.
+/// A step of a rebalance. Events arrive in order, and the reader confirms each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RebalanceEvent {
-    /// Nothing to call: the poll that sees it makes what was given before count as processed.
+    /// Calls no listener. The poll that handles it marks the records delivered so far as processed.
     Checkpoint,
-    /// These were given up: they may be committed still.
+    /// These partitions were revoked. Their offsets can still be committed.
     Revoked(Vec<TopicPartition>),
-    /// These belong to somebody else by now.
+    /// These partitions were lost. Other members may already own them.
     Lost(Vec<TopicPartition>),
-    /// These are new; may be empty.
+    /// These partitions were added to the assignment. The list may be empty.
     Assigned(Vec<TopicPartition>),
 }
 
-/// Names a [`RebalanceEvent`]. Rises.
+/// Identifies a [`RebalanceEvent`]. Later events have higher ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EventId(pub u64);
 
-/// Names a request to a broker.
+/// Identifies a request to a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct AskId(pub(crate) u64);
+pub(crate) struct RequestId(pub(crate) u64);
 
-/// Names a call of the application that waits.
+/// Identifies a pending call of the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) struct CallId(pub(crate) u64);
 
-/// How a member names itself in its requests.
+/// The member id and generation that a member sends in its requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
     pub(crate) member_id: Arc<str>,
     /// Generation or member epoch.
     pub(crate) epoch: i32,
-    /// Whether it is the epoch of KIP-848.
+    /// Whether `epoch` is a member epoch (KIP-848) rather than a generation.
     pub(crate) by_epoch: bool,
 }
 
@@ -166,7 +167,7 @@ pub(crate) enum Request {
     },
     OffsetFetch {
         identity: Option<Identity>,
-        /// `None`: all of which something was committed.
+        /// The partitions, or `None` for all that have a committed offset.
         partitions: Option<Vec<TopicPartition>>,
     },
 }
@@ -200,7 +201,7 @@ pub(crate) struct JoinGroup {
     pub(crate) member_id: Arc<str>,
     pub(crate) session_timeout: Duration,
     pub(crate) rebalance_timeout: Duration,
-    /// Assignor and encoded subscription.
+    /// Each assignor's name and encoded subscription.
     pub(crate) protocols: Vec<(Arc<str>, Bytes)>,
     pub(crate) reason: Arc<str>,
 }
@@ -209,11 +210,11 @@ pub(crate) struct JoinGroup {
 pub(crate) struct SyncGroup {
     pub(crate) identity: Identity,
     pub(crate) protocol: Arc<str>,
-    /// Empty unless from the leader.
+    /// Each member's id and encoded assignment. Only the leader sends any.
     pub(crate) assignments: Vec<(Arc<str>, Bytes)>,
 }
 
-/// `None` is "as before".
+/// A ConsumerGroupHeartbeat request. A field that is `None` is unchanged since the last one.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ConsumerHeartbeat {
     pub(crate) member_id: Arc<str>,
@@ -223,25 +224,25 @@ pub(crate) struct ConsumerHeartbeat {
     pub(crate) regex: Option<Arc<str>>,
     pub(crate) assignor: Option<Arc<str>>,
     pub(crate) owned: Option<Vec<(Uuid, Vec<i32>)>>,
-    /// Whether instance id and rack are named, too.
+    /// Whether this is a full heartbeat, which also carries the rack.
     pub(crate) is_full: bool,
 }
 
-/// What a broker answered.
+/// A broker's decoded response.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Coordinator(Result<Peer, ErrorCode>),
     JoinGroup(Result<Joined, (ErrorCode, Arc<str>)>),
     SyncGroup(Result<Bytes, ErrorCode>),
-    /// Of Heartbeat and LeaveGroup.
+    /// The response to Heartbeat or LeaveGroup.
     Done(ErrorCode),
-    ConsumerHeartbeat(Result<ConsumerHeartbeatAnswer, (ErrorCode, String)>),
-    /// By partition.
+    ConsumerHeartbeat(Result<ConsumerHeartbeatResponse, (ErrorCode, String)>),
+    /// The error code of each partition.
     OffsetCommit(BTreeMap<TopicPartition, ErrorCode>),
     OffsetFetch(Result<Fetched, ErrorCode>),
 }
 
-impl Answer {
+impl Response {
     /// The first error in the response.
     pub(crate) fn error(&self) -> Option<ErrorCode> {
         match self {
@@ -263,7 +264,7 @@ impl Answer {
     }
 }
 
-/// Offsets by partition, or why there is none to be told.
+/// Each partition's committed offset, if it has one, or its error code.
 pub(crate) type Fetched = BTreeMap<TopicPartition, Result<Option<OffsetAndMetadata>, ErrorCode>>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -272,41 +273,43 @@ pub(crate) struct Joined {
     pub(crate) generation: i32,
     pub(crate) protocol: Arc<str>,
     pub(crate) is_leader: bool,
-    /// KIP-814: the leader is not to compute an assignment.
+    /// The leader must not compute an assignment (KIP-814).
     pub(crate) skip_assignment: bool,
-    /// Of the leader's answer: id, instance id, encoded subscription.
+    /// Each member's id, instance id and encoded subscription. Only the leader receives them.
     pub(crate) members: Vec<(Arc<str>, Option<Arc<str>>, Bytes)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ConsumerHeartbeatAnswer {
+pub(crate) struct ConsumerHeartbeatResponse {
     pub(crate) member_id: Option<Arc<str>>,
     pub(crate) epoch: i32,
     pub(crate) interval: Duration,
-    /// `None`: as before.
+    /// The new target assignment, or `None` if it is unchanged.
     pub(crate) assignment: Option<Vec<(Uuid, Vec<i32>)>>,
 }
 
-/// What the machine wants done.
+/// An action that the state machine requires of its caller.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Ask a broker. The answer, or why there is none, goes back under this name.
-    Ask {
-        id: AskId,
+    /// Send a request within `limit`, and pass the response or failure to the machine's `handle_response` with this
+    /// `id`.
+    SendRequest {
+        id: RequestId,
         peer: Peer,
         connection: Connection,
         request: Request,
         limit: Duration,
     },
-    /// The coordinator is somebody else, or unknown: connections and what is on its way there are of no use.
+    /// Close the connections to the former coordinator, and fail the requests in flight on them.
     Disconnect,
-    /// To the buffer: this is assigned now; what is new starts where the group committed.
+    /// To the buffer: the complete new assignment. New partitions start at their committed offsets.
     Assign(Vec<TopicPartition>),
-    /// To the reader.
+    /// To the reader: a rebalance event, which it must confirm.
     Event(EventId, RebalanceEvent),
-    /// To metadata: the group needs to know of these.
+    /// To the metadata actor: the topics whose metadata the group needs.
     Watch(WatchTopics),
-    /// Tell what was processed of these (`None`: of all that is assigned), to be committed: the machine's `collected`.
+    /// Read the processed offsets of these partitions, or of all assigned ones if `None`, and call the machine's
+    /// `collected`.
     Collect(Option<Vec<TopicPartition>>),
     /// Find out whether these revoked partitions have delivered, uncommitted records, and call the machine's `inspected`.
     Inspect(Vec<TopicPartition>),
@@ -316,34 +319,34 @@ pub(crate) enum Effect {
     RefreshMetadata(TopicPartition),
     /// The application may start no more commits for these partitions.
     Release(Vec<TopicPartition>),
-    /// To who called.
+    /// To the caller: the outcome of its commit.
     Committed(CallId, CommitOutcome),
-    /// To who called.
+    /// To the caller: the committed offsets that it requested.
     Fetched(
         CallId,
         Result<BTreeMap<TopicPartition, Option<OffsetAndMetadata>>, GroupError>,
     ),
-    /// To the buffer: positions of partitions whose start is what was committed.
+    /// To the buffer: the committed offsets that it looked up as starting positions.
     Positions(Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>),
-    /// To the buffer: the position of this one cannot be found out.
+    /// To the buffer: the lookup of this partition's committed offset failed.
     NoPosition(TopicPartition, ErrorCode),
-    /// `poll` fails with this once.
-    Complain(GroupError),
+    /// An error that fails one `poll`.
+    ReportOnce(GroupError),
     /// A failure that is being retried: `poll` fails with it once, unless it is withdrawn first.
     Report(GroupError),
-    /// The reported failure has healed, or no longer matters.
+    /// The failure of the last `Report` has ended, or no longer matters.
     Withdraw,
-    /// `poll` fails with this until the application subscribes anew.
+    /// A fatal error, which fails every `poll` until `Recovered`.
     Fail(GroupError),
-    /// It has, or wants no group any more.
+    /// The fatal error is cleared, because the application has subscribed again or unsubscribed.
     Recovered,
-    /// Everything that a close asked for is done.
+    /// The close has finished or timed out.
     Closed,
-    /// For the log.
+    /// Write a log message.
     Log(Note),
 }
 
-/// What the log says.
+/// An event to log.
 #[derive(Debug)]
 pub(crate) enum Note {
     Joined {
@@ -362,7 +365,7 @@ pub(crate) enum Note {
 /// When the application last polled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LastPoll {
-    /// It is in a poll, which is to take until then at the latest.
+    /// A poll is in progress, with this deadline.
     Until(Instant),
     At(Instant),
 }

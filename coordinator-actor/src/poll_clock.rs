@@ -1,4 +1,5 @@
-//! When the application last polled: written by every poll, read by the coordinator, no message between them.
+//! Shares the time of the last poll between the reader, which writes it, and the coordinator actor, which reads it
+//! without a message.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,20 +7,22 @@ use std::time::{Duration, Instant};
 
 use crate::model::LastPoll;
 
-/// Shared by the reader and the coordinator. Cheap to clone.
+/// The time of the last poll, for enforcing `max.poll.interval.ms`. The reader and the coordinator actor share it.
+/// Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct PollClock(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// Times are told from here.
+    /// The origin of the stored times.
     start: Instant,
-    /// Nanoseconds since `start`, and in the lowest bit whether a poll is going on: then they are of its end.
+    /// Nanoseconds since `start`, shifted left by one. The lowest bit is set during a poll, and the time is then that
+    /// poll's deadline.
     word: AtomicU64,
 }
 
 impl PollClock {
-    /// A clock of an application that shows itself `now`.
+    /// Creates a clock that counts `now` as the last poll.
     pub fn new(now: Instant) -> Self {
         Self(Arc::new(Inner {
             start: now,
@@ -27,8 +30,8 @@ impl PollClock {
         }))
     }
 
-    /// A poll begins `now`, to take until `deadline`. It is going on until what is returned is dropped; one that nobody drives any more, since the
-    /// application hangs, is over with its deadline.
+    /// Records the start of a poll, which lasts until the returned guard is dropped. If the application hangs and stops
+    /// driving the future, the poll counts as having ended at `deadline`.
     pub fn enter(&self, now: Instant, deadline: Instant) -> Polling {
         let polling = Polling {
             clock: self.clone(),
@@ -39,7 +42,8 @@ impl PollClock {
         polling
     }
 
-    /// The poll that is going on calls the application, which has its time from `now` on.
+    /// Records that the current poll calls the listener. If the poll's deadline has passed, `max.poll.interval.ms`
+    /// counts from `now`.
     pub fn calls(&self, now: Instant) {
         if matches!(self.last(), LastPoll::Until(until) if until < now) {
             self.set(now, true);
@@ -58,14 +62,14 @@ impl PollClock {
 
     fn set(&self, at: Instant, is_polling: bool) {
         let since = at.saturating_duration_since(self.0.start).as_nanos();
-        // enough for 292 years
+        // 63 bits of nanoseconds last for 292 years.
         let nanos = u64::try_from(since).unwrap_or(u64::MAX).min(u64::MAX >> 1);
         let word = (nanos << 1) | u64::from(is_polling);
         self.0.word.store(word, Ordering::Release);
     }
 }
 
-/// A poll that is going on.
+/// The guard of a poll in progress. Dropping it records the end of the poll.
 #[derive(Debug)]
 pub struct Polling {
     clock: PollClock,
@@ -74,12 +78,13 @@ pub struct Polling {
 }
 
 impl Polling {
-    /// What follows may take long, and be dropped meanwhile.
+    /// Records that the poll is about to wait, so that dropping it during the wait reads the clock.
     pub const fn waits(&mut self) {
         self.waits = true;
     }
 
-    /// The poll still goes on at this time, as it found out.
+    /// Records that the poll has resumed at `now`, which becomes its end time unless it waits again.
+    #[doc(alias = "resumed")]
     pub const fn goes_on(&mut self, now: Instant) {
         self.at = now;
         self.waits = false;
@@ -88,7 +93,7 @@ impl Polling {
 
 impl Drop for Polling {
     fn drop(&mut self) {
-        // a clock is read only if a poll was dropped while it waited
+        // To keep polls cheap, the clock is read only if the poll was dropped while it waited.
         let end = if self.waits {
             tokio::time::Instant::now().into_std()
         } else {
@@ -103,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_poll_counts_as_going_on_until_it_ends_or_is_dropped() {
+    fn a_poll_is_in_progress_until_its_guard_is_dropped() {
         let start = tokio::time::Instant::now().into_std();
         let clock = PollClock::new(start);
         assert_eq!(clock.last(), LastPoll::At(start));
@@ -111,7 +116,7 @@ mod tests {
         let end = later + Duration::from_secs(7);
         let mut polling = clock.enter(later, end);
         assert_eq!(clock.last(), LastPoll::Until(end));
-        // a listener that is called later than that has its time, one that is called before takes none away
+        // A listener call before the deadline leaves it unchanged, and a later call moves it.
         clock.calls(later);
         assert_eq!(clock.last(), LastPoll::Until(end));
         let called = end + Duration::from_secs(1);

@@ -27,11 +27,11 @@ pub struct GroupReport {
     pub fatal: Option<GroupError>,
     /// Why joins, heartbeats or offset lookups fail, and for how long they have.
     pub failure: Option<(WireError, Duration)>,
-    /// The same for commits.
+    /// Why commits fail, and for how long they have.
     pub commit_failure: Option<(WireError, Duration)>,
     /// Subscribed topics for which Metadata returns an error.
     pub missing_topics: Vec<(Arc<str>, ErrorCode)>,
-    /// Newest first.
+    /// The most recent assignment changes, newest first.
     pub changes: VecDeque<AssignmentChange>,
 }
 

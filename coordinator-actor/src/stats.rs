@@ -1,4 +1,4 @@
-//! What the coordinator did, in figures: requests and their answers, rebalances.
+//! The group metrics: counts and latencies of requests and rebalances.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use actor_kit::{Sampled, Samples};
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
-use crate::model::{Answer, AskId, Request};
+use crate::model::{Request, RequestId, Response};
 
 /// An operation's count and latency.
 #[derive(Debug, Clone, Copy, Default)]
@@ -72,10 +72,10 @@ enum Kind {
     Commit,
 }
 
-/// Counts. Never asked for a decision.
+/// Collects the group metrics. No protocol decision depends on them.
 #[derive(Debug, Default)]
 pub(crate) struct GroupStats {
-    asked: BTreeMap<AskId, (Kind, Instant)>,
+    sent: BTreeMap<RequestId, (Kind, Instant)>,
     heartbeats: Timed,
     joins: Timed,
     syncs: Timed,
@@ -85,14 +85,14 @@ pub(crate) struct GroupStats {
     failed_rebalances: u64,
     recent_failed_rebalances: Samples,
     last_heartbeat: Option<Instant>,
-    /// The one that goes on.
+    /// The start of the rebalance in progress.
     rebalance_began: Option<Instant>,
     rebalance_ended: Option<Instant>,
 }
 
 impl GroupStats {
-    /// A request goes out.
-    pub(crate) fn asked(&mut self, now: Instant, id: AskId, request: &Request) {
+    /// Records that a request was sent.
+    pub(crate) fn sent(&mut self, now: Instant, id: RequestId, request: &Request) {
         let kind = match request {
             Request::Heartbeat(_) | Request::ConsumerHeartbeat(_) => Kind::Heartbeat,
             Request::JoinGroup(_) => Kind::Join,
@@ -107,31 +107,36 @@ impl GroupStats {
             Kind::Join => self.rebalance_begins(now),
             Kind::Sync | Kind::Commit => {}
         }
-        self.asked.insert(id, (kind, now));
+        self.sent.insert(id, (kind, now));
     }
 
-    /// A request ended.
-    pub(crate) fn answered(&mut self, now: Instant, id: AskId, answer: &Result<Answer, WireError>) {
-        let Some((kind, sent)) = self.asked.remove(&id) else {
+    /// Records a request's response or failure.
+    pub(crate) fn handle_response(
+        &mut self,
+        now: Instant,
+        id: RequestId,
+        response: &Result<Response, WireError>,
+    ) {
+        let Some((kind, sent)) = self.sent.remove(&id) else {
             return;
         };
         let time = now.saturating_duration_since(sent);
-        match (kind, answer) {
+        match (kind, response) {
             (Kind::Heartbeat, Ok(_)) => self.heartbeats.record(now, time),
             (Kind::Commit, Ok(_)) => self.commits.record(now, time),
-            (Kind::Join, Ok(Answer::JoinGroup(Ok(_)))) => self.joins.record(now, time),
-            (Kind::Sync, Ok(Answer::SyncGroup(Ok(_)))) => {
+            (Kind::Join, Ok(Response::JoinGroup(Ok(_)))) => self.joins.record(now, time),
+            (Kind::Sync, Ok(Response::SyncGroup(Ok(_)))) => {
                 self.syncs.record(now, time);
                 self.rebalance_ends(now);
             }
-            // KIP-394: how a member gets its id, on the way to the group
-            (Kind::Join, Ok(Answer::JoinGroup(Err((ErrorCode::MEMBER_ID_REQUIRED, _))))) => {}
+            // MEMBER_ID_REQUIRED is a normal step of joining, not a failure (KIP-394).
+            (Kind::Join, Ok(Response::JoinGroup(Err((ErrorCode::MEMBER_ID_REQUIRED, _))))) => {}
             (Kind::Join | Kind::Sync, _) => self.rebalance_fails(now),
             (Kind::Heartbeat | Kind::Commit, Err(_)) => {}
         }
     }
 
-    /// Unless one goes on already.
+    /// Starts timing a rebalance, unless one is already in progress.
     pub(crate) fn rebalance_begins(&mut self, now: Instant) {
         self.rebalance_began.get_or_insert(now);
     }
@@ -145,14 +150,14 @@ impl GroupStats {
         }
     }
 
-    /// The next attempt is a part of the same rebalance: it is timed from where it began.
+    /// Counts a failed attempt. The next attempt belongs to the same rebalance, so the timer keeps running.
     pub(crate) fn rebalance_fails(&mut self, now: Instant) {
         self.failed_rebalances += 1;
         self.recent_failed_rebalances.record(now, 1.0);
     }
 
-    /// What goes on is of no interest any more.
-    pub(crate) const fn rebalance_is_void(&mut self) {
+    /// Stops timing the rebalance in progress, without counting it.
+    pub(crate) const fn discard_rebalance(&mut self) {
         self.rebalance_began = None;
     }
 

@@ -1,4 +1,4 @@
-//! The application's commits: from the message to the machine, and from its outcome to the caller.
+//! Passes the application's commits to the state machine, and returns their outcomes to the callers.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Reply {
         }
     }
 
-    /// The caller may have stopped waiting.
+    /// Sends the outcome. A caller that has stopped waiting is ignored.
     fn send(self, outcome: CommitOutcome) {
         match self {
             Self::Result(reply) => drop(reply.send(outcome.result())),
@@ -73,7 +73,8 @@ impl CoordinatorActor {
         };
         let group = &*self.config.group_id;
         if !is_chosen {
-            // The result equals that of a commit just before the deletion, which would have succeeded.
+            // These failures are only logged: the result equals that of a commit just before the deletion, which would
+            // have succeeded.
             let recreated = outcome.failed.extract_if(.., |_, error| {
                 matches!(error, GroupError::TopicRecreated { .. })
             });

@@ -1,8 +1,11 @@
-//! The assignment of the sticky assignors: even, near, and what stays stays, in this order.
+//! The algorithm of the sticky assignors. It optimizes for balance, then for rack locality, then for the fewest moved
+//! partitions.
 //!
-//! Partitions of a topic with replicas in the same racks are alike, so what is looked for is how many of each such [`Class`] a member gets: a
-//! flow from classes to members. Its cost is lexicographic: the sum of the squares of the members' loads (least where they are as even as they
-//! can be), the partitions far from their member, the partitions that move. [`seed`] makes a good flow, [`improve`] the cheapest one.
+//! Partitions of one topic with replicas in the same racks are interchangeable and form a [`Class`]. The algorithm
+//! decides how many partitions of each class each member gets, which is a minimum-cost flow from classes to members.
+//! The cost is lexicographic: the sum of the squares of the members' loads (lowest when they are most even), the number
+//! of *far* partitions (without a replica in their member's rack), and the number of moved partitions. [`seed`] builds
+//! a good flow, and [`improve`] turns it into the cheapest.
 
 mod improve;
 mod seed;
@@ -18,7 +21,7 @@ use super::owners::{Owner, Owners};
 use super::racks::{self, Rack, Racks};
 use super::subscribers::Subscribers;
 
-/// The partitions of each member, by rank.
+/// Returns the partitions of each member, indexed by the member's rank (see [`Subscribers`]).
 pub(super) fn balance(group: &Subscribers<'_>, owners: &Owners<'_>) -> Vec<Vec<TopicPartition>> {
     let mut flow = Flow::new(group, owners);
     seed::seed(&mut flow);
@@ -28,26 +31,26 @@ pub(super) fn balance(group: &Subscribers<'_>, owners: &Owners<'_>) -> Vec<Vec<T
     flow.into_assignment(group)
 }
 
-/// Partitions of a topic that are alike.
+/// The partitions of one topic whose replicas are in the same racks.
 #[derive(Debug)]
 struct Class<'a> {
-    /// Its topic's place in the group.
+    /// The index of the topic in [`Subscribers::topics`].
     topic: usize,
     subscribers: &'a [usize],
     racks: BTreeSet<Rack>,
-    /// By number: the index in the topic, and the subscriber that owned it.
+    /// Each partition's index in the topic and the rank of its previous owner, in ascending order of index.
     partitions: Vec<(usize, Option<usize>)>,
-    /// Those that own some or owned some, by rank.
+    /// The shares of the members that own or owned partitions of this class, sorted by rank.
     shares: Vec<Share>,
 }
 
-/// How much a member has of a class.
+/// One member's part of a class.
 #[derive(Debug, Clone, Copy)]
 struct Share {
     rank: usize,
-    /// What it owned before.
+    /// The number of partitions that the member owned before.
     owned: usize,
-    /// What it gets.
+    /// The number of partitions that the member gets.
     count: usize,
 }
 
@@ -74,10 +77,10 @@ impl Class<'_> {
         self.shares.binary_search_by_key(&rank, |share| share.rank)
     }
 
-    /// How many partitions nobody has yet.
+    /// The number of partitions that are still unassigned.
     fn free(&self) -> usize {
-        let given: usize = self.shares.iter().map(|share| share.count).sum();
-        self.partitions.len().saturating_sub(given)
+        let total: usize = self.shares.iter().map(|share| share.count).sum();
+        self.partitions.len().saturating_sub(total)
     }
 }
 
@@ -87,15 +90,15 @@ struct Flow<'a> {
     classes: Vec<Class<'a>>,
     /// How many partitions each member gets, by rank.
     loads: Vec<usize>,
-    /// The classes of which a member gets any, by rank.
+    /// The classes of which each member gets at least one partition, by rank.
     held: Vec<BTreeSet<usize>>,
-    /// By rank; all `None` where racks do not matter.
+    /// Each member's rack, by rank. All are `None` if racks do not affect the assignment.
     racks: Vec<Option<Rack>>,
     racks_matter: bool,
 }
 
 impl<'a> Flow<'a> {
-    /// Nobody has anything yet.
+    /// Creates a flow in which no partition is assigned.
     fn new(group: &'a Subscribers<'a>, owners: &Owners<'_>) -> Self {
         let mut numbers = Racks::default();
         let mut racks: Vec<Option<Rack>> = group
@@ -153,7 +156,7 @@ impl<'a> Flow<'a> {
         }
     }
 
-    /// Whether all members that get anything can get everything.
+    /// Whether all topics have the same subscribers.
     fn all_subscriptions_equal(&self) -> bool {
         self.classes
             .windows(2)
@@ -164,13 +167,13 @@ impl<'a> Flow<'a> {
         racks::mismatch(self.racks[rank], &self.classes[class].racks)
     }
 
-    fn give(&mut self, class: usize, rank: usize) {
+    fn assign(&mut self, class: usize, rank: usize) {
         self.classes[class].share_mut(rank).count += 1;
         self.loads[rank] += 1;
         self.held[rank].insert(class);
     }
 
-    fn take(&mut self, class: usize, rank: usize) {
+    fn unassign(&mut self, class: usize, rank: usize) {
         let share = self.classes[class].share_mut(rank);
         share.count -= 1;
         if share.count == 0 {
@@ -179,7 +182,8 @@ impl<'a> Flow<'a> {
         self.loads[rank] -= 1;
     }
 
-    /// Names the partitions: of those that a member owned it keeps the first ones, and the others go to those that get more than they owned.
+    /// Turns the counts into partitions. A member keeps the first of those that it owned, and the rest go to the
+    /// members that get more than they owned.
     fn into_assignment(self, group: &Subscribers<'_>) -> Vec<Vec<TopicPartition>> {
         let mut assigned = vec![Vec::new(); self.loads.len()];
         for mut class in self.classes {

@@ -44,7 +44,7 @@ impl Assignor for CooperativeSticky {
             partitions.retain(|partition| match owners.of(partition) {
                 None => true,
                 Some(Owner::Member(owner)) => owner == rank,
-                // each of them may be reading it
+                // Each of the members that claim the partition may still be reading it.
                 Some(Owner::Contested) => false,
             });
         }
@@ -52,7 +52,7 @@ impl Assignor for CooperativeSticky {
     }
 }
 
-/// What a member says that it owns while it joins.
+/// The partitions and generation that a member claims in its subscription.
 pub(super) fn claims(member: &Member) -> Claims {
     let subscription = &member.subscription;
     let in_user_data = || decode_generation(subscription.user_data.as_ref()?);

@@ -10,15 +10,16 @@ pub enum AssignError {
          and with eager or with cooperative ones only"
     )]
     NoCommonProtocol {
-        /// Their names.
+        /// The assignors' names.
         assignors: Vec<String>,
     },
     /// An assignor returned an invalid assignment.
+    #[doc(alias = "InvalidAssignment")]
     #[error(
         "the assignor {assignor} failed: {reason}; fix it, or remove it from `partition.assignment.strategy`"
     )]
     Nonsense {
-        /// Its name.
+        /// The assignor's name.
         assignor: String,
         /// The problem.
         reason: String,

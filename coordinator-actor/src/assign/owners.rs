@@ -1,28 +1,30 @@
-//! Who owned what before, as far as the members' claims can be believed.
+//! Determines each partition's previous owner from the members' claims, which may conflict.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 
 use kafka_types::TopicPartition;
 
-/// What a member says that it owned.
+/// The partitions that a member claims to have owned.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) partitions: Vec<TopicPartition>,
-    /// The generation in which it was given them, -1 if it does not know.
+    /// The generation in which they were assigned, or -1 if it is unknown.
     pub(super) generation: i32,
 }
 
-/// The claims to one partition.
+/// The result of comparing all claims to one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// The rank of the one whose claim is of the highest generation.
+    /// The rank of the member whose claim has the highest generation.
     Member(usize),
-    /// Several claim it in the highest generation. Nobody is believed, since only one can be right.
+    /// Several members claim the partition in the highest generation. None counts as its owner, since only one can be
+    /// right.
     Contested,
 }
 
-/// The partitions that were owned. A member that missed a rebalance claims what others have by now: the highest generation wins (KIP-792).
+/// The previous owner of each partition. A member that missed a rebalance claims partitions that others own by now, so
+/// the highest generation wins (KIP-792).
 #[derive(Debug)]
 pub(super) struct Owners<'a> {
     owners: HashMap<&'a TopicPartition, Claim>,
@@ -36,7 +38,7 @@ struct Claim {
 }
 
 impl<'a> Owners<'a> {
-    /// `claims` by rank.
+    /// Resolves `claims`, which are indexed by member rank.
     pub(super) fn new(claims: &'a [Claims]) -> Self {
         let mut owners: HashMap<&TopicPartition, Claim> = HashMap::new();
         for (rank, claims) in claims.iter().enumerate() {
@@ -64,7 +66,7 @@ impl<'a> Owners<'a> {
         Self { owners }
     }
 
-    /// Who owned a partition; `None` if nobody claims it.
+    /// The previous owner of a partition, or `None` if no member claims it.
     pub(super) fn of(&self, partition: &TopicPartition) -> Option<Owner> {
         self.owners.get(partition).map(|claim| {
             if claim.contested {

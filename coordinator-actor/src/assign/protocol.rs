@@ -1,7 +1,7 @@
-//! What members tell each other through the coordinator, which does not look into it: the embedded consumer protocol.
+//! The embedded consumer protocol: subscriptions and assignments, which the coordinator relays as opaque bytes.
 //!
-//! kafka-protocol writes it. Reading it is our own: the bytes come from any client of the group, and kafka-protocol allocates what an array's
-//! length claims.
+//! kafka-protocol encodes them. Decoding is done here, because the bytes can come from any client in the group and
+//! kafka-protocol allocates by an array's declared length.
 
 mod reader;
 
@@ -158,7 +158,8 @@ impl Assignment {
     }
 }
 
-/// What the sticky assignors hide in the user data, which is older than the fields of the subscription.
+/// The previous assignment, which the `sticky` assignor carries in the user data because it predates the subscription's
+/// fields for it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StickyUserData {
     pub(super) partitions: Vec<TopicPartition>,
@@ -168,7 +169,8 @@ pub(super) struct StickyUserData {
 impl StickyUserData {
     const NAME: &'static str = "Subscription of the sticky assignor";
 
-    /// Version 1 of Java's schema: what was assigned, and in which generation. `None` if a topic's name is longer than any can be.
+    /// Encodes the assignment and its generation in version 1 of Java's schema. Returns `None` if a topic name is too
+    /// long to encode.
     pub(super) fn encode(partitions: &[TopicPartition], generation: i32) -> Option<Bytes> {
         let topics: Vec<_> = by_topic(partitions).collect();
         let mut bytes = BytesMut::new();
@@ -184,7 +186,7 @@ impl StickyUserData {
         Some(bytes.freeze())
     }
 
-    /// Version 1, or version 0, which ends before the generation.
+    /// Decodes version 1, or version 0, which has no generation.
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, AssignError> {
         let mut reader = Reader::new(bytes, Self::NAME);
         Ok(Self {
@@ -201,7 +203,7 @@ pub(super) fn decode_generation(bytes: &Bytes) -> Option<i32> {
         .ok()
 }
 
-/// Topics in order, each with its partitions in order.
+/// Groups partitions by topic, and sorts both.
 fn by_topic(partitions: &[TopicPartition]) -> impl Iterator<Item = (&str, Vec<i32>)> {
     let mut sorted: Vec<&TopicPartition> = partitions.iter().collect();
     sorted.sort_unstable();

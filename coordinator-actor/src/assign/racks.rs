@@ -1,13 +1,14 @@
-//! Whether racks matter to an assignment, and which consumer is near which partition (KIP-881).
+//! Decides whether racks affect an assignment, and whether a consumer shares a rack with a partition's replica
+//! (KIP-881).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Member, PartitionMetadata};
 
-/// The rack of a consumer (`client.rack`), or the set of racks of a partition, as small numbers.
+/// The number that stands for a rack's name.
 pub(super) type Rack = u32;
 
-/// Racks by number.
+/// Maps rack names to numbers.
 #[derive(Debug, Default)]
 pub(super) struct Racks<'a> {
     numbers: BTreeMap<&'a str, Rack>,
@@ -19,7 +20,7 @@ impl<'a> Racks<'a> {
         *self.numbers.entry(rack).or_insert(next)
     }
 
-    /// A member without a rack, or with an empty one, is near everything.
+    /// The member's rack. It is `None` if unset or empty, and such a member matches every partition.
     pub(super) fn of_member(&mut self, member: &'a Member) -> Option<Rack> {
         let rack = member.subscription.rack_id.as_deref()?;
         (!rack.is_empty()).then(|| self.number(rack))
@@ -34,8 +35,8 @@ impl<'a> Racks<'a> {
     }
 }
 
-/// Whether it makes a difference who gets which partition: not if nobody has a rack, if no replica is in a rack of a consumer, or if every
-/// partition is in all racks.
+/// Whether racks affect the assignment. They do not if no consumer has a rack, if no replica is in a consumer's rack,
+/// or if every partition has replicas in all racks.
 pub(super) fn matter<'a>(
     consumers: impl Iterator<Item = Option<Rack>>,
     partitions: impl Iterator<Item = &'a BTreeSet<Rack>> + Clone,
@@ -45,7 +46,7 @@ pub(super) fn matter<'a>(
     !consumers.is_disjoint(&all) && partitions.into_iter().any(|racks| *racks != all)
 }
 
-/// Whether a consumer is far from a partition: it has a rack, and no replica is there.
+/// Whether the consumer has a rack that holds no replica of the partition.
 pub(super) fn mismatch(consumer: Option<Rack>, partition: &BTreeSet<Rack>) -> bool {
     consumer.is_some_and(|rack| !partition.contains(&rack))
 }

@@ -30,10 +30,10 @@ impl Assignor for Range {
             .iter()
             .map(|member| racks.of_member(member))
             .collect();
-        let mut topics: Vec<Cut> = group
+        let mut topics: Vec<TopicSplit> = group
             .topics
             .iter()
-            .map(|topic| Cut::new(topic, &member_racks, &mut racks))
+            .map(|topic| TopicSplit::new(topic, &member_racks, &mut racks))
             .collect();
         if topics.iter().any(|topic| topic.racks_matter) {
             assign_near(&mut topics);
@@ -52,21 +52,22 @@ impl Assignor for Range {
     }
 }
 
-/// Gives partitions to members near them, topics with the same subscribers and number of partitions together.
-fn assign_near(topics: &mut [Cut<'_>]) {
+/// Assigns partitions to members in a replica's rack. Topics with the same subscribers and partition count are assigned
+/// together.
+fn assign_near(topics: &mut [TopicSplit<'_>]) {
     let mut alike: HashMap<(&[usize], usize), Vec<usize>> = HashMap::new();
-    for (place, cut) in topics.iter().enumerate() {
-        // where no subscriber has a rack, nothing is near or far
-        if !cut.partition_racks.is_empty() {
-            let key = (&*cut.topic.subscribers, cut.partition_racks.len());
+    for (place, split) in topics.iter().enumerate() {
+        // A topic whose subscribers have no racks is skipped.
+        if !split.partition_racks.is_empty() {
+            let key = (&*split.topic.subscribers, split.partition_racks.len());
             alike.entry(key).or_default().push(place);
         }
     }
     for places in alike.values() {
         if let [place] = places[..] {
-            let cut = &mut topics[place];
-            if cut.racks_matter {
-                cut.assign_ranges(Cut::is_near);
+            let split = &mut topics[place];
+            if split.racks_matter {
+                split.assign_ranges(TopicSplit::is_near);
             }
         } else {
             assign_alike(topics, places);
@@ -74,8 +75,9 @@ fn assign_near(topics: &mut [Cut<'_>]) {
     }
 }
 
-/// Gives the same partition of all topics to a member that is near all of them and can take one more of each.
-fn assign_alike(topics: &mut [Cut<'_>], places: &[usize]) {
+/// Assigns the same partition of all these topics to a member that shares a rack with each and has room for one more of
+/// each.
+fn assign_alike(topics: &mut [TopicSplit<'_>], places: &[usize]) {
     let Some(&first) = places.first() else { return };
     let mut remaining: Vec<usize> = (0..topics[first].counts.len()).collect();
     for partition in 0..topics[first].owners.len() {
@@ -87,7 +89,7 @@ fn assign_alike(topics: &mut [Cut<'_>], places: &[usize]) {
         let Some(taker) = taker else { continue };
         let subscriber = remaining[taker];
         for &place in places {
-            topics[place].give(subscriber, partition);
+            topics[place].assign(subscriber, partition);
         }
         if places
             .iter()
@@ -98,26 +100,26 @@ fn assign_alike(topics: &mut [Cut<'_>], places: &[usize]) {
     }
 }
 
-/// A topic while it is cut. Subscribers and partitions are named by their place in it.
+/// A topic that is being split into ranges. Subscribers and partitions are identified by their index within the topic.
 #[derive(Debug)]
-struct Cut<'a> {
+struct TopicSplit<'a> {
     topic: &'a SubscribedTopic<'a>,
-    /// By partition.
+    /// The subscriber to which each partition is assigned so far.
     owners: Vec<Option<usize>>,
     /// How many partitions each subscriber has.
     counts: Vec<usize>,
     /// The length of the shorter ranges.
     length: usize,
-    /// How many of the longer ranges, by one, are left.
+    /// How many more subscribers may get one extra partition.
     longer: usize,
-    /// By subscriber.
+    /// The rack of each subscriber.
     subscriber_racks: Vec<Option<Rack>>,
-    /// By partition; empty if no subscriber has a rack.
+    /// The replica racks of each partition; empty if no subscriber has a rack.
     partition_racks: Vec<BTreeSet<Rack>>,
     racks_matter: bool,
 }
 
-impl<'a> Cut<'a> {
+impl<'a> TopicSplit<'a> {
     fn new(
         topic: &'a SubscribedTopic<'a>,
         member_racks: &[Option<Rack>],
@@ -159,7 +161,7 @@ impl<'a> Cut<'a> {
         )
     }
 
-    fn give(&mut self, subscriber: usize, partition: usize) {
+    fn assign(&mut self, subscriber: usize, partition: usize) {
         self.owners[partition] = Some(subscriber);
         self.counts[subscriber] += 1;
         if self.counts[subscriber] > self.length {
@@ -167,7 +169,7 @@ impl<'a> Cut<'a> {
         }
     }
 
-    /// Gives each subscriber in turn as many of the first partitions that nobody has and that it may have as there is room for.
+    /// Fills each subscriber's range in turn with the first unassigned partitions that `may_have` allows.
     fn assign_ranges(&mut self, may_have: impl Fn(&Self, usize, usize) -> bool) {
         let mut free: Vec<usize> = (0..self.owners.len())
             .filter(|partition| self.owners[*partition].is_none())
@@ -181,7 +183,7 @@ impl<'a> Cut<'a> {
                 let taken = room > 0 && may_have(self, subscriber, partition);
                 if taken {
                     room -= 1;
-                    self.give(subscriber, partition);
+                    self.assign(subscriber, partition);
                 }
                 !taken
             });

@@ -44,7 +44,8 @@ impl Assignor for Sticky {
     }
 }
 
-/// What a member claims in its user data. One that cannot be read claims nothing: it may be of another client's assignor of this name.
+/// Decodes a member's claims from its user data. Undecodable data claims nothing, since it may come from another
+/// client's assignor of the same name.
 fn claims(member: &Member) -> Claims {
     let user_data = member.subscription.user_data.as_ref();
     let previous = user_data.and_then(|bytes| StickyUserData::decode(bytes).ok());

@@ -8,30 +8,30 @@ use kafka_types::TopicPartition;
 
 use super::{Member, PartitionMetadata, TopicsMetadata};
 
-/// A group in Kafka's order. A member is named by its *rank*, the place in that order.
+/// A group's members in Kafka's order, and their topics. A member's *rank* is its index in that order.
 #[derive(Debug)]
 pub(super) struct Subscribers<'a> {
-    /// By rank.
+    /// The members, indexed by rank.
     pub(super) members: Vec<&'a Member>,
-    /// The topics that exist and that somebody subscribes to, by name.
+    /// The topics that exist and have a subscriber, sorted by name.
     pub(super) topics: Vec<SubscribedTopic<'a>>,
-    /// The place in the caller's list, by rank.
+    /// Each member's index in the caller's list, by rank.
     places: Vec<usize>,
 }
 
 #[derive(Debug)]
 pub(super) struct SubscribedTopic<'a> {
     pub(super) name: &'a Arc<str>,
-    /// At least one.
+    /// The topic's partitions; never empty.
     pub(super) partitions: &'a [PartitionMetadata],
-    /// The ranks of those who subscribe, rising; at least one.
+    /// The ranks of the subscribers in ascending order; never empty.
     pub(super) subscribers: Vec<usize>,
 }
 
 impl SubscribedTopic<'_> {
-    /// One of its partitions, by the place in `partitions`.
+    /// The partition with this index.
     pub(super) fn partition(&self, index: usize) -> TopicPartition {
-        // more than `i32::MAX` partitions do not fit into any response
+        // No response can hold more than `i32::MAX` partitions.
         let partition = i32::try_from(index).unwrap_or(i32::MAX);
         TopicPartition::new(Arc::clone(self.name), partition)
     }
@@ -62,7 +62,7 @@ impl<'a> Subscribers<'a> {
                     .get(&**name)
                     .and_then(|index| topics.get_mut(*index));
                 let Some(topic) = topic else { continue };
-                // a topic may be named twice
+                // A subscription may list a topic twice.
                 if topic.subscribers.last() != Some(&rank) {
                     topic.subscribers.push(rank);
                 }
@@ -77,7 +77,7 @@ impl<'a> Subscribers<'a> {
         }
     }
 
-    /// From ranks back to the caller's order; each member's partitions sorted.
+    /// Reorders an assignment from ranks to the caller's order, and sorts each member's partitions.
     pub(super) fn in_place(
         &self,
         mut by_rank: Vec<Vec<TopicPartition>>,
@@ -93,7 +93,8 @@ impl<'a> Subscribers<'a> {
     }
 }
 
-/// Static members first, by instance id, so that a restart under a new member id changes nothing (KIP-345); then the others by id.
+/// Orders static members first, by instance id, so that a restart under a new member id changes nothing (KIP-345).
+/// Dynamic members follow, by member id.
 fn kafka_order(one: &Member, other: &Member) -> Ordering {
     match (&one.instance_id, &other.instance_id) {
         (Some(one), Some(other)) => java_order(one, other),

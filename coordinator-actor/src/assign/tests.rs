@@ -1,4 +1,4 @@
-//! Assignments checked by hand. Random ones are held against the Java client's in `integration-tests`.
+//! Tests the assignors on fixed examples. `integration-tests` compares random assignments with the Java client's.
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ fn near(id: &str, rack: &str, topics: &[&str]) -> Member {
     member
 }
 
-/// `"t-0 t-1"` as partitions.
+/// Parses a list such as `"t-0 t-1"`.
 fn partitions(names: &str) -> Vec<TopicPartition> {
     let partition = |name: &str| {
         let (topic, number) = name.rsplit_once('-').unwrap();
@@ -45,14 +45,14 @@ fn owner(id: &str, generation: i32, owned: &str, topics: &[&str]) -> Member {
     member
 }
 
-/// A member of an eager group, which has given up what it owned.
+/// A member of an eager group, which has revoked its partitions and lists them in its user data.
 fn former_owner(id: &str, generation: i32, owned: &str, topics: &[&str]) -> Member {
     let mut member = member(id, topics);
     member.subscription.user_data = Sticky.user_data(&partitions(owned), generation, &[]);
     member
 }
 
-/// What each member gets, as text, in the order of `group`.
+/// Runs the assignor, and returns each member's partitions as text, in the order of `group`.
 fn assigned(assignor: &dyn Assignor, cluster: &TopicsMetadata, group: &[Member]) -> Vec<String> {
     let text = |partitions: Vec<TopicPartition>| {
         let names: Vec<String> = partitions.iter().map(ToString::to_string).collect();
@@ -66,7 +66,7 @@ fn assigned(assignor: &dyn Assignor, cluster: &TopicsMetadata, group: &[Member])
 }
 
 #[test]
-fn range_cuts_each_topic_and_gives_the_first_members_more() {
+fn range_splits_each_topic_and_the_first_members_get_the_remainder() {
     let cluster = cluster([("t", 3), ("u", 3)]);
     let group = [member("b", &["t", "u"]), member("a", &["u", "t"])];
     assert_eq!(
@@ -76,7 +76,7 @@ fn range_cuts_each_topic_and_gives_the_first_members_more() {
 }
 
 #[test]
-fn b150_range_counts_only_those_who_subscribe() {
+fn b150_range_splits_a_topic_only_among_its_subscribers() {
     let cluster = cluster([("t", 3), ("u", 2)]);
     let group = [
         member("a", &["t"]),
@@ -90,20 +90,20 @@ fn b150_range_counts_only_those_who_subscribe() {
 }
 
 #[test]
-fn range_gives_partitions_to_members_in_their_rack() {
+fn range_assigns_partitions_to_members_in_their_rack() {
     let mut cluster = TopicsMetadata::default();
     let racks = ["x", "y", "x", "y"].map(|rack| PartitionMetadata::on_racks([rack]));
     cluster.insert("t", racks.to_vec());
     let group = [near("a", "y", &["t"]), near("b", "x", &["t"])];
     assert_eq!(assigned(&Range, &cluster, &group), ["t-1 t-3", "t-0 t-2"]);
-    // an empty rack is none
+    // An empty rack counts as unset.
     let group = [near("a", "", &["t"]), member("b", &["t"])];
     assert_eq!(assigned(&Range, &cluster, &group), ["t-0 t-1", "t-2 t-3"]);
 }
 
-/// Of t, partition 0 is near a and 1 near b; of u both are near b. Cut by itself, u would give b its first one.
+/// t-0 is in a's rack, and t-1, u-0 and u-1 are in b's. If u were assigned alone, b would get u-0.
 #[test]
-fn range_keeps_topics_alike_together_rather_than_near() {
+fn range_prefers_co_partitioning_to_rack_locality() {
     let mut cluster = TopicsMetadata::default();
     let on = |racks: [&str; 2]| {
         racks
@@ -117,7 +117,7 @@ fn range_keeps_topics_alike_together_rather_than_near() {
 }
 
 #[test]
-fn roundrobin_deals_over_topics() {
+fn roundrobin_continues_its_rotation_across_topics() {
     let cluster = cluster([("t", 3), ("u", 3)]);
     let group = [member("a", &["t", "u"]), member("b", &["t", "u"])];
     assert_eq!(
@@ -127,7 +127,7 @@ fn roundrobin_deals_over_topics() {
 }
 
 #[test]
-fn b150_roundrobin_passes_over_those_who_do_not_subscribe() {
+fn b150_roundrobin_skips_members_that_are_not_subscribed() {
     let cluster = cluster([("t", 1), ("u", 2), ("v", 3)]);
     let group = [
         member("a", &["t"]),
@@ -140,7 +140,7 @@ fn b150_roundrobin_passes_over_those_who_do_not_subscribe() {
     );
 }
 
-/// KIP-345: a static member comes back under a new member id and has what it had.
+/// A static member that returns under a new member id gets the same partitions (KIP-345).
 #[test]
 fn b152_static_members_are_ordered_by_instance_id_and_come_first() {
     let cluster = cluster([("t", 3)]);
@@ -158,7 +158,7 @@ fn b152_static_members_are_ordered_by_instance_id_and_come_first() {
 }
 
 #[test]
-fn f022_odd_groups_are_assigned_too() {
+fn f022_assignors_accept_empty_groups_missing_topics_and_duplicates() {
     let cluster = cluster([("t", 2), ("empty", 0)]);
     for assignor in [
         &Range as &dyn Assignor,
@@ -166,7 +166,7 @@ fn f022_odd_groups_are_assigned_too() {
         &Sticky,
         &CooperativeSticky,
     ] {
-        assert_eq!(assigned(assignor, &cluster, &[]), [""; 0], "nobody");
+        assert_eq!(assigned(assignor, &cluster, &[]), [""; 0], "no members");
         let group = [member("a", &[])];
         assert_eq!(assigned(assignor, &cluster, &group), [""], "no topics");
         let group = [member("a", &["gone", "empty"]), member("b", &["t", "t"])];
@@ -179,7 +179,7 @@ fn f022_odd_groups_are_assigned_too() {
         assert_eq!(
             assigned(assignor, &cluster, &group),
             ["t-0", "t-1"],
-            "two of one id"
+            "a duplicate member id"
         );
     }
 }
@@ -203,9 +203,9 @@ fn sticky_moves_no_more_than_it_must() {
     );
 }
 
-/// c can have u only, so a gives one of u to it, and b keeps t, of which a could take one.
+/// c subscribes only to u, so it gets one of a's partitions. b keeps all of t, although a could take one.
 #[test]
-fn b150_sticky_is_even_where_subscriptions_differ() {
+fn b150_sticky_balances_unequal_subscriptions() {
     let cluster = cluster([("t", 2), ("u", 2)]);
     let group = [
         former_owner("a", 1, "u-0 u-1", &["t", "u"]),
@@ -219,14 +219,14 @@ fn b150_sticky_is_even_where_subscriptions_differ() {
 }
 
 #[test]
-fn f022_the_newest_claim_counts_and_of_two_none() {
+fn f022_the_newest_ownership_claim_wins_and_tied_claims_are_ignored() {
     let cluster = cluster([("t", 4)]);
     let group = [
         former_owner("a", 4, "t-2 t-3", &["t"]),
         former_owner("b", 5, "t-2 t-3", &["t"]),
     ];
     assert_eq!(assigned(&Sticky, &cluster, &group), ["t-0 t-1", "t-2 t-3"]);
-    // both claim t-2 and t-3 of the same generation: only what one claims alone stays
+    // Both claim t-2 and t-3 in the same generation, so only the uncontested t-0 is sure to stay.
     let group = [
         former_owner("a", 5, "t-2 t-3", &["t"]),
         former_owner("b", 5, "t-0 t-2 t-3 t-3", &["t"]),
@@ -237,7 +237,7 @@ fn f022_the_newest_claim_counts_and_of_two_none() {
 }
 
 #[test]
-fn f022_claims_of_what_is_not_there_count_for_nothing() {
+fn f022_invalid_ownership_claims_are_ignored() {
     let cluster = cluster([("t", 2), ("u", 2)]);
     let group = [
         former_owner("a", 1, "t-7 gone-0 u-0 u-1", &["t"]),
@@ -255,7 +255,7 @@ fn f022_claims_of_what_is_not_there_count_for_nothing() {
     );
 }
 
-/// KIP-429: b has to wait until a has given up what is to be b's.
+/// b gets its partitions only after a has revoked them (KIP-429).
 #[test]
 fn b148_cooperative_sticky_takes_two_rebalances() {
     let cluster = cluster([("t", 4)]);
@@ -275,14 +275,14 @@ fn b148_cooperative_sticky_takes_two_rebalances() {
 }
 
 #[test]
-fn f022_cooperative_sticky_gives_a_contested_partition_to_nobody_first() {
+fn f022_cooperative_sticky_leaves_a_contested_partition_unassigned() {
     let cluster = cluster([("t", 2)]);
     let group = [
         owner("a", 3, "t-0 t-1", &["t"]),
         owner("b", 3, "t-1", &["t"]),
     ];
     assert_eq!(assigned(&CooperativeSticky, &cluster, &group), ["t-0", ""]);
-    // one that missed a rebalance does not take it from its owner
+    // A member that missed a rebalance does not take the partition from its current owner.
     let group = [
         owner("a", 3, "t-0", &["t"]),
         owner("b", 2, "t-0 t-1", &["t"]),
@@ -312,7 +312,7 @@ fn f022_cooperative_sticky_reads_the_generation_of_older_clients() {
 }
 
 #[test]
-fn the_user_data_is_that_of_java() {
+fn each_assignor_sends_the_same_user_data_as_java() {
     let owned = partitions("t-0");
     assert_eq!(Range.user_data(&owned, 3, &[]), None);
     assert_eq!(RoundRobin.user_data(&owned, 3, &[]), None);
@@ -323,7 +323,7 @@ fn the_user_data_is_that_of_java() {
     );
     assert!(
         Sticky.user_data(&[], 3, &[]).is_some(),
-        "an assignment of nothing"
+        "an empty assignment"
     );
     let generation = CooperativeSticky.user_data(&owned, 3, &[]);
     assert_eq!(generation, Some(Bytes::from_static(&[0, 0, 0, 3])));
@@ -358,7 +358,7 @@ fn the_order_of_members_does_not_matter() {
     }
 }
 
-/// An assignor of somebody's own that can only be used cooperatively.
+/// A custom assignor that supports only the cooperative protocol.
 #[derive(Debug)]
 struct Mine;
 
@@ -377,7 +377,7 @@ impl Assignor for Mine {
 }
 
 #[test]
-fn b155_a_group_rebalances_as_all_its_assignors_can() {
+fn b155_the_rebalance_protocol_is_the_highest_that_all_assignors_support() {
     let protocol = |assignors: &[Arc<dyn Assignor>]| common_protocol(assignors);
     use RebalanceProtocol::{Cooperative, Eager};
     assert_eq!(
@@ -396,16 +396,16 @@ fn b155_a_group_rebalances_as_all_its_assignors_can() {
     ] {
         assert_eq!(protocol(&[eager]), Ok(Eager));
     }
-    let refused = protocol(&[Arc::new(Sticky), Arc::new(Mine)]).unwrap_err();
+    let rejected = protocol(&[Arc::new(Sticky), Arc::new(Mine)]).unwrap_err();
     assert!(
-        refused.to_string().contains(r#"["sticky", "mine"]"#),
-        "{refused}"
+        rejected.to_string().contains(r#"["sticky", "mine"]"#),
+        "{rejected}"
     );
     let none = AssignError::NoCommonProtocol { assignors: vec![] };
     assert_eq!(protocol(&[]), Err(none));
 }
 
-/// Returns what it was told to, or panics.
+/// An assignor that returns a fixed result, or panics if it has none.
 #[derive(Debug)]
 struct Returns(Option<Vec<Vec<TopicPartition>>>);
 
@@ -420,7 +420,7 @@ impl Assignor for Returns {
 }
 
 #[test]
-fn an_assignor_that_returns_nonsense_is_named() {
+fn an_invalid_assignment_is_rejected_with_the_assignors_name() {
     let mut cluster = TopicsMetadata::default();
     for topic in ["t", "u"] {
         cluster.insert(topic, vec![PartitionMetadata::default(); 2]);
@@ -454,44 +454,47 @@ fn an_assignor_that_returns_nonsense_is_named() {
         (Some(vec![vec![tp(1), tp(1)], vec![]]), "t-1 twice"),
     ] {
         let error = eager(returned).unwrap_err();
-        let told = error.to_string();
-        assert!(told.contains("mine") && told.contains(expected), "{told}");
+        let message = error.to_string();
+        assert!(
+            message.contains("mine") && message.contains(expected),
+            "{message}"
+        );
     }
-    // to leave a partition out is an assignor's right
+    // An assignor may leave a partition unassigned.
     assert!(eager(Some(vec![vec![], vec![tp(0)]])).is_ok());
     let stolen = Returns(Some(vec![vec![], vec![tp(0)]]));
     let error = verified::assign(&stolen, RebalanceProtocol::Cooperative, &cluster, &group);
-    let told = error.unwrap_err().to_string();
+    let message = error.unwrap_err().to_string();
     assert!(
-        told.contains("t-0 to b while another member owns it"),
-        "{told}"
+        message.contains("t-0 to b while another member owns it"),
+        "{message}"
     );
 }
 
-/// How long it takes is printed: the leader's other work waits for it.
+/// Prints the duration of each assignment, because it blocks the leader's other work.
 #[expect(clippy::disallowed_methods, reason = "a time that is printed")]
 #[test]
-fn an_assignment_of_1000_partitions_to_200_members() {
+fn every_assignor_handles_1000_partitions_and_200_members() {
     let cluster = cluster([("t", 1000)]);
     let mut group: Vec<Member> = (0..200)
         .map(|n| member(&format!("m{n:03}"), &["t"]))
         .collect();
     let assignors: [&dyn Assignor; 4] = [&Range, &RoundRobin, &Sticky, &CooperativeSticky];
     for assignor in assignors {
-        // at first, and again when one is gone
+        // The second round reassigns after one member has left.
         for left in [200, 199] {
             let group = &mut group[..left];
             let begin = std::time::Instant::now();
             let assigned = assignor.assign(&cluster, group);
             println!("{}, {left} members: {:?}", assignor.name(), begin.elapsed());
-            let given = assigned.iter().map(Vec::len).sum::<usize>();
-            // what moves is given to nobody yet by a cooperative one
+            let total = assigned.iter().map(Vec::len).sum::<usize>();
+            // A cooperative assignor leaves the partitions that move unassigned at first.
             let moves = if assignor.name() == "cooperative-sticky" {
                 5
             } else {
                 0
             };
-            assert!((1000 - moves..=1000).contains(&given), "{given}");
+            assert!((1000 - moves..=1000).contains(&total), "{total}");
             for (member, owned) in group.iter_mut().zip(assigned) {
                 let topics = [Arc::from("t")];
                 member.subscription.user_data = assignor.user_data(&owned, 1, &topics);

@@ -1,4 +1,4 @@
-//! An assignor may be anybody's: what it returns is looked at before the group goes by it.
+//! Calls an assignor, which may be the application's own code, and validates its result before the group uses it.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,10 +11,10 @@ use super::cooperative_sticky::claims;
 use super::owners::{Claims, Owner, Owners};
 use super::{AssignError, Assignor, Member, RebalanceProtocol, TopicsMetadata};
 
-/// What an assignor says, if it makes sense.
+/// Runs the assignor and validates its assignment.
 ///
 /// # Errors
-/// [`AssignError::Nonsense`] for what no group can go by, or for a panic.
+/// [`AssignError::Nonsense`] if the assignment is invalid or the assignor panics.
 pub(crate) fn assign(
     assignor: &dyn Assignor,
     rebalances: RebalanceProtocol,
@@ -22,7 +22,7 @@ pub(crate) fn assign(
     group: &[Member],
 ) -> Result<Vec<Vec<TopicPartition>>, AssignError> {
     let nonsense = |reason| nonsense(assignor, reason);
-    let assigned = calmly(assignor, || assignor.assign(cluster, group))?;
+    let assigned = catch_panic(assignor, || assignor.assign(cluster, group))?;
     verify(&assigned, cluster, group).map_err(nonsense)?;
     if rebalances == RebalanceProtocol::Cooperative {
         verify_handover(&assigned, group).map_err(nonsense)?;
@@ -30,7 +30,7 @@ pub(crate) fn assign(
     Ok(assigned)
 }
 
-/// What an assignor wants its member to send.
+/// Returns the assignor's user data for this member's subscription.
 ///
 /// # Errors
 /// [`AssignError::Nonsense`] for a panic.
@@ -40,11 +40,11 @@ pub(crate) fn user_data(
     generation: i32,
     topics: &[Arc<str>],
 ) -> Result<Option<Bytes>, AssignError> {
-    calmly(assignor, || assignor.user_data(owned, generation, topics))
+    catch_panic(assignor, || assignor.user_data(owned, generation, topics))
 }
 
-/// Makes an error of a panic. Nothing is kept of the call but what it returns.
-fn calmly<T>(assignor: &dyn Assignor, call: impl FnOnce() -> T) -> Result<T, AssignError> {
+/// Converts a panic into an error. This is unwind safe, because only the call's return value is kept.
+fn catch_panic<T>(assignor: &dyn Assignor, call: impl FnOnce() -> T) -> Result<T, AssignError> {
     catch_unwind(AssertUnwindSafe(call)).map_err(|_| nonsense(assignor, "it panicked".into()))
 }
 
@@ -92,7 +92,7 @@ fn verify(
     Ok(())
 }
 
-/// KIP-429: nobody is given what another one owns, and may be reading.
+/// Checks that no member gets a partition that another still owns and may be reading (KIP-429).
 fn verify_handover(assigned: &[Vec<TopicPartition>], group: &[Member]) -> Result<(), String> {
     let claims: Vec<Claims> = group.iter().map(claims).collect();
     let owners = Owners::new(&claims);

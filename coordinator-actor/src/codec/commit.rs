@@ -22,7 +22,7 @@ use uuid::Uuid;
 use super::{group, instance_id, text};
 use crate::commit::{BoundOffset, BoundOffsets};
 use crate::config::GroupConfig;
-use crate::model::{Answer, Identity};
+use crate::model::{Identity, Response};
 
 /// The first version of OffsetCommit that carries leader epochs (KIP-320).
 const LEADER_EPOCHS: i16 = 6;
@@ -34,7 +34,7 @@ const METADATA_WITH_IDS: i16 = 10;
 /// A topic's name, and the id that its offsets are bound to.
 type Topic = (Arc<str>, Option<Uuid>);
 
-/// Holds `turn` until the commit is the next request on the connection.
+/// Sends the commit. The lock `turn` is held until the commit is the next request on the connection.
 pub(super) async fn send(
     client: &ControlClient,
     turn: MutexGuard<'_, ()>,
@@ -42,7 +42,7 @@ pub(super) async fn send(
     offsets: BoundOffsets,
     config: &GroupConfig,
     limit: Duration,
-) -> Result<Answer, WireError> {
+) -> Result<Response, WireError> {
     let version = client.version::<OffsetCommitRequest>()?;
     let mut topics = by_topic(offsets, version);
     let is_by_id = client.can_commit_by_topic_id() && topics.keys().all(|(_, id)| id.is_some());
@@ -60,7 +60,7 @@ pub(super) async fn send(
     }
     drop(turn);
     if topics.is_empty() {
-        return Ok(Answer::OffsetCommit(codes));
+        return Ok(Response::OffsetCommit(codes));
     }
     let names: BTreeMap<Uuid, Arc<str>> = topics
         .keys()
@@ -97,7 +97,7 @@ pub(super) async fn send(
             codes.insert(partition_name, ErrorCode(partition.error_code));
         }
     }
-    Ok(Answer::OffsetCommit(codes))
+    Ok(Response::OffsetCommit(codes))
 }
 
 fn by_topic(

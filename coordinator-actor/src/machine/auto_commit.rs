@@ -1,15 +1,15 @@
-//! When `enable.auto.commit` commits: every `auto.commit.interval.ms`, sooner after a failure that passes, one at a time.
+//! Schedules automatic commits: one at a time, every `auto.commit.interval.ms`, and sooner after a retriable failure.
 
 use std::time::{Duration, Instant};
 
-/// Between two commits at least, whatever is configured.
+/// The lower limit for the configured interval.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(super) struct AutoCommit {
     interval: Duration,
     next: Instant,
-    /// One became due while another was on its way.
+    /// A commit became due while the previous one was still pending.
     is_overdue: bool,
 }
 
@@ -27,7 +27,8 @@ impl AutoCommit {
         self.next
     }
 
-    /// Whether to commit now, unless that is still being done.
+    /// Whether to start a commit now. If the previous one is still pending (`is_busy`), the new one becomes overdue
+    /// instead.
     pub(super) fn is_due(&mut self, now: Instant, is_busy: bool) -> bool {
         if now < self.next {
             return false;
@@ -37,8 +38,8 @@ impl AutoCommit {
         !is_busy
     }
 
-    /// The commit has ended; `retry` is when it may be tried again if it failed for now. Then it is made anew, with the newest
-    /// offsets. Returns whether the next one is overdue.
+    /// Records the end of a commit, and returns whether the next one is overdue. After a retriable failure, `retry` is
+    /// the time of the next attempt, which uses the newest offsets.
     pub(super) fn ended(&mut self, retry: Option<Instant>) -> bool {
         if let Some(retry) = retry {
             self.next = self.next.min(retry);

@@ -1,4 +1,9 @@
-//! Membership by the classic protocol: JoinGroup, SyncGroup, Heartbeat, LeaveGroup; eager and cooperative (KIP-429).
+//! Membership under the classic group protocol, eager or cooperative (KIP-429): JoinGroup, SyncGroup, Heartbeat and
+//! LeaveGroup.
+//!
+//! The inputs and the caller's duties are those of [`Membership`]. The effects are these four requests, and the
+//! assignments and revocations that go through [`Ownership`]. A rebalance passes through the states `Joining`,
+//! `Assigning`, `Syncing` and `Stable`, and an error returns the member to `Unjoined`.
 
 mod beating;
 mod heartbeat;
@@ -20,17 +25,18 @@ use self::heartbeat::Heartbeat;
 use self::leader::Leader;
 use self::topics::Topics;
 use super::context::{Context, Retry};
-use super::finder::{is_transient, refused};
+use super::finder::{is_transient, rejection_error};
 use super::membership::{Membership, poll_deadline};
-use super::ownership::Seat;
+use super::ownership::Ownership;
 use crate::assign::{AssignError, Assignor, RebalanceProtocol, common_protocol};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{
-    Answer, AskId, Connection, Identity, Joined, LeaveOption, Note, Request, Subscription as Wanted,
+    Connection, Identity, Joined, LeaveOption, Note, Request, RequestId, Response,
+    Subscription as Wanted,
 };
 
-/// The longest reason that brokers take (KIP-800).
+/// The longest join reason that brokers accept (KIP-800).
 const LONGEST_REASON: usize = 255;
 
 #[derive(Debug)]
@@ -38,40 +44,41 @@ pub(super) struct Classic {
     assignors: Vec<Arc<dyn Assignor>>,
     session_timeout: Duration,
     rebalances: RebalanceProtocol,
-    /// What is read; `None` without a subscription.
+    /// The subscribed topics; `None` without a subscription.
     topics: Option<Topics>,
     state: State,
     member_id: Arc<str>,
     generation: i32,
     assigned: Assigned,
-    seat: Seat,
-    /// Why the member is to join (again).
+    ownership: Ownership,
+    /// The reason for the next JoinGroup request, if one is needed.
     rejoin: Option<Arc<str>>,
     retry: Retry,
     heartbeat: Heartbeat,
     leader: Leader,
     leaving: Option<Leaving>,
-    /// The application did not poll for too long, and has not since.
+    /// The application exceeded `max.poll.interval.ms` and has not polled since.
     is_late: bool,
 }
 
 #[derive(Debug)]
 enum State {
-    /// Nothing is on its way, and the member is not, or no more, part of a generation's assignment.
+    /// No JoinGroup or SyncGroup request is in flight, and the member has to join to get a current assignment.
     Unjoined,
-    Joining(AskId),
-    /// The leader waits to know the topics of all members.
+    Joining(RequestId),
+    /// JoinGroup has succeeded and SyncGroup is not sent yet. The leader waits, until this time, for the metadata of
+    /// all members' topics.
     Assigning(Joined, Instant),
-    Syncing(AskId),
+    Syncing(RequestId),
     Stable,
 }
 
-/// What the member was last assigned, given up since or not.
+/// The member's last assignment, even if it has been revoked since.
 #[derive(Debug, Default)]
 struct Assigned {
-    /// `None` before the first time.
+    /// The generation of the assignment; `None` before the first one.
     generation: Option<i32>,
-    /// Who did it.
+    /// The name of the assignor that computed it.
     assignor: Arc<str>,
     partitions: Vec<TopicPartition>,
 }
@@ -80,12 +87,12 @@ struct Assigned {
 enum Leaving {
     Wanted {
         option: LeaveOption,
-        /// The coordinator is not looked for longer.
+        /// The member stops looking for the coordinator at this time.
         until: Instant,
-        /// A join that is on its way is not waited for longer.
+        /// The member stops waiting for a join in progress at this time.
         joins_until: Instant,
     },
-    Asked(AskId),
+    InFlight(RequestId),
 }
 
 impl Classic {
@@ -103,7 +110,7 @@ impl Classic {
             member_id: "".into(),
             generation: -1,
             assigned: Assigned::default(),
-            seat: Seat::default(),
+            ownership: Ownership::default(),
             rejoin: None,
             retry: Retry::default(),
             heartbeat: Heartbeat::new(heartbeat_interval, session_timeout),
@@ -121,7 +128,7 @@ impl Classic {
         self.rejoin.get_or_insert_with(|| reason[..end].into());
     }
 
-    fn who(&self) -> Identity {
+    fn current_identity(&self) -> Identity {
         Identity {
             member_id: Arc::clone(&self.member_id),
             epoch: self.generation,
@@ -133,10 +140,11 @@ impl Classic {
         self.generation >= 0
     }
 
-    /// `max.poll.interval.ms`: who does not poll leaves, and comes back with the next poll.
-    fn look_at_the_poll(&mut self, context: &mut Context<'_>) {
+    /// Enforces `max.poll.interval.ms`: the member leaves if the application does not poll in time, and rejoins at the
+    /// next poll.
+    fn check_poll_interval(&mut self, context: &mut Context<'_>) {
         if self.is_late {
-            if !self.seat.is_calling_roll() {
+            if !self.ownership.awaits_poll_check() {
                 self.is_late = false;
                 self.want_rejoin("the application resumed polling");
             }
@@ -146,33 +154,33 @@ impl Classic {
             context.log(Note::PollTooLate);
             let reason = "max.poll.interval.ms passed without a poll";
             if let Some(leave) = self.leave_request(reason, context.config) {
-                context.ask(leave);
+                context.send(leave);
                 self.member_id = "".into();
             }
             self.is_late = true;
             self.forget_generation(context);
-            self.seat.call_roll(context);
+            self.ownership.request_poll_check(context);
         }
     }
 
-    /// Until when a poll is waited for, if one is.
+    /// The deadline for the next poll, if one applies.
     fn poll_due(&self, context: &Context<'_>) -> Option<Instant> {
         let waits = self.is_member() && self.topics.is_some() && !self.is_late;
         waits.then(|| poll_deadline(context)).flatten()
     }
 
-    /// The generation is over for this member: what it owned is somebody else's.
+    /// Drops the generation, and reports all partitions as lost, since other members may own them by now.
     fn forget_generation(&mut self, context: &mut Context<'_>) {
         self.generation = -1;
         self.state = State::Unjoined;
         self.heartbeat.end();
         self.leader = Leader::default();
-        self.seat.take_all(true, context);
+        self.ownership.revoke_all(true, context);
     }
 
-    fn unanswered(&mut self, id: AskId, context: &mut Context<'_>) {
+    fn handle_no_response(&mut self, id: RequestId, context: &mut Context<'_>) {
         if self.heartbeat.awaits(id) {
-            self.heartbeat.unanswered();
+            self.heartbeat.handle_no_response();
             return;
         }
         self.state = State::Unjoined;
@@ -182,12 +190,12 @@ impl Classic {
 }
 
 impl Membership for Classic {
-    fn seat(&self) -> &Seat {
-        &self.seat
+    fn ownership(&self) -> &Ownership {
+        &self.ownership
     }
 
-    fn seat_mut(&mut self) -> &mut Seat {
-        &mut self.seat
+    fn ownership_mut(&mut self) -> &mut Ownership {
+        &mut self.ownership
     }
 
     fn watched(&self) -> WatchTopics {
@@ -205,7 +213,7 @@ impl Membership for Classic {
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
         let mut topics = Topics::of(subscription)?;
-        topics.look(context.cluster, context.config.exclude_internal_topics);
+        topics.match_pattern(context.cluster, context.config.exclude_internal_topics);
         let reason = match &self.topics {
             Some(former)
                 if former.names() == topics.names()
@@ -217,18 +225,18 @@ impl Membership for Classic {
             None => Some("the consumer subscribed"),
         };
         match self.leaving {
-            // it is too late to stay
-            Some(Leaving::Asked(_)) => self.gone(context),
-            // with what it owned then
+            // LeaveGroup has already been sent, so the consumer joins as a new member.
+            Some(Leaving::InFlight(_)) => self.finish_leaving(context),
+            // The join in progress lists partitions that have been revoked since.
             Some(Leaving::Wanted { .. })
                 if self.is_joining() && !self.awaits_member_id(context) =>
             {
-                self.give_up_joining(context);
+                self.abandon_join(context);
             }
             _ => {}
         }
         self.leaving = None;
-        self.seat.stay();
+        self.ownership.resubscribed();
         self.topics = Some(topics);
         if let Some(reason) = reason {
             self.want_rejoin(reason);
@@ -239,13 +247,14 @@ impl Membership for Classic {
     fn unsubscribe(&mut self, option: LeaveOption, context: &mut Context<'_>) {
         if self.topics.take().is_some() {
             self.rejoin = None;
-            self.seat.resign(context);
+            self.ownership.revoke_for_unsubscribe(context);
         }
-        if !matches!(self.leaving, Some(Leaving::Asked(_))) {
-            // Where members keep partitions while they join (KIP-429) there may be something to commit yet, and once all have
-            // joined only the new generation may: this member is part of it, and what it owned is nobody else's before it has
-            // left. They hear of the rebalance by their heartbeats; those that do not poll are not waited for.
-            let patience = if self.awaits_member_id(context) {
+        if !matches!(self.leaving, Some(Leaving::InFlight(_))) {
+            // A cooperative member keeps its partitions while it joins (KIP-429), so it may have offsets to commit.
+            // Once all members have joined, only the new generation may commit. That is safe, because this member
+            // belongs to it and its partitions are not reassigned before it leaves. The others learn of the rebalance
+            // from their heartbeats, so the wait is two heartbeat intervals; members that do not poll are not awaited.
+            let max_wait = if self.awaits_member_id(context) {
                 context.config.request_timeout
             } else {
                 2 * self.heartbeat.interval()
@@ -256,7 +265,7 @@ impl Membership for Classic {
             self.leaving = Some(Leaving::Wanted {
                 option,
                 until: context.now + self.session_timeout,
-                joins_until: context.now + at_most.map_or(patience, |most| most.min(patience)),
+                joins_until: context.now + at_most.map_or(max_wait, |most| most.min(max_wait)),
             });
         }
     }
@@ -279,7 +288,7 @@ impl Membership for Classic {
     }
 
     fn has_left(&self) -> bool {
-        self.topics.is_none() && self.leaving.is_none() && !self.seat.is_handing_over()
+        self.topics.is_none() && self.leaving.is_none() && !self.ownership.is_handing_over()
     }
 
     fn wants_coordinator(&self) -> bool {
@@ -289,8 +298,12 @@ impl Membership for Classic {
     fn identity(&self, context: &Context<'_>) -> Result<Option<Identity>, GroupError> {
         let group = context.group();
         match self.state {
-            // what it still hands over it had as a member
-            _ if self.topics.is_none() && !self.is_member() && !self.seat.is_handing_over() => {
+            // Partitions that are still being revoked were owned as a member, so they must not be committed without a
+            // member id.
+            _ if self.topics.is_none()
+                && !self.is_member()
+                && !self.ownership.is_handing_over() =>
+            {
                 Ok(None)
             }
             State::Joining(_) | State::Assigning(..) | State::Syncing(_) => {
@@ -300,14 +313,14 @@ impl Membership for Classic {
                 group,
                 error: ErrorCode::NONE,
             }),
-            State::Unjoined | State::Stable => Ok(Some(self.who())),
+            State::Unjoined | State::Stable => Ok(Some(self.current_identity())),
         }
     }
 
-    fn will_know_who(&self) -> bool {
+    fn is_identity_pending(&self) -> bool {
         match self.leaving {
-            // nobody, as soon as that is answered
-            Some(Leaving::Asked(_)) => true,
+            // After the LeaveGroup response, commits are sent without a member id.
+            Some(Leaving::InFlight(_)) => true,
             Some(Leaving::Wanted { .. }) => self.is_joining(),
             // A cooperative member keeps its partitions while it rejoins, and commits in the new generation.
             None => {
@@ -315,7 +328,7 @@ impl Membership for Classic {
                     && match self.state {
                         State::Stable => false,
                         // The generation may be stale, but the next JoinGroup request waits for the handover.
-                        State::Unjoined => !self.seat.is_handing_over(),
+                        State::Unjoined => !self.ownership.is_handing_over(),
                         State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
                     }
             }
@@ -330,7 +343,7 @@ impl Membership for Classic {
         self.session_timeout
     }
 
-    fn shown(&self) -> (Arc<str>, i32) {
+    fn id_and_generation(&self) -> (Arc<str>, i32) {
         if self.is_member() {
             (Arc::clone(&self.member_id), self.generation)
         } else {
@@ -338,13 +351,13 @@ impl Membership for Classic {
         }
     }
 
-    /// Metadata is new.
+    /// Rejoins if the new metadata changes the pattern's matches or, on the leader, the group's partitions.
     fn cluster_changed(&mut self, context: &Context<'_>) {
         let exclude_internal = context.config.exclude_internal_topics;
         let Some(topics) = &mut self.topics else {
             return;
         };
-        if topics.look(context.cluster, exclude_internal) {
+        if topics.match_pattern(context.cluster, exclude_internal) {
             self.want_rejoin("the topics matching the pattern changed");
         }
         if self.leader.sees_change(context.cluster) {
@@ -352,9 +365,9 @@ impl Membership for Classic {
         }
     }
 
-    fn give_up(&mut self, context: &mut Context<'_>) {
+    fn abandon_membership(&mut self, context: &mut Context<'_>) {
         if self.topics.is_none() {
-            self.gone(context);
+            self.finish_leaving(context);
         } else {
             self.forget_generation(context);
         }
@@ -368,10 +381,9 @@ impl Membership for Classic {
         })
     }
 
-    /// Does what is due.
     fn act(&mut self, context: &mut Context<'_>) {
-        self.seat.act(context);
-        self.look_at_the_poll(context);
+        self.ownership.act(context);
+        self.check_poll_interval(context);
         if self.leaving.is_some() {
             self.leave(context);
             return;
@@ -388,25 +400,25 @@ impl Membership for Classic {
 
     fn due(&self, context: &Context<'_>) -> Option<Instant> {
         if self.topics.is_none() && self.leaving.is_none() {
-            return self.seat.due(context);
+            return self.ownership.due(context);
         }
-        let listens = context.coordinator.is_some();
+        let has_coordinator = context.coordinator.is_some();
         let retry = self.rejoin.as_ref().and(self.retry.at(context.now));
         let assigning = match self.state {
-            State::Assigning(_, until) if listens => Some(until),
+            State::Assigning(_, until) if has_coordinator => Some(until),
             _ => None,
         };
         let beats = self.heartbeat_connection().is_some();
-        let heartbeat = beats.then(|| self.heartbeat.due(listens)).flatten();
+        let heartbeat = beats.then(|| self.heartbeat.due(has_coordinator)).flatten();
         let poll = self.poll_due(context);
         let leave = match self.leaving {
             Some(Leaving::Wanted { joins_until, .. }) if self.is_joining() => Some(joins_until),
-            Some(Leaving::Wanted { until, .. }) if !listens => Some(until),
+            Some(Leaving::Wanted { until, .. }) if !has_coordinator => Some(until),
             _ => None,
         };
         let leave = leave.filter(|until| *until > context.now);
         [
-            self.seat.due(context),
+            self.ownership.due(context),
             retry,
             assigning,
             heartbeat,
@@ -418,35 +430,34 @@ impl Membership for Classic {
         .min()
     }
 
-    fn awaits(&self, id: AskId) -> bool {
-        let asked = match self.state {
-            State::Joining(asked) | State::Syncing(asked) => asked == id,
+    fn awaits(&self, id: RequestId) -> bool {
+        let sent = match self.state {
+            State::Joining(sent) | State::Syncing(sent) => sent == id,
             State::Unjoined | State::Assigning(..) | State::Stable => false,
         };
-        asked
-            || self.heartbeat.awaits(id)
-            || matches!(self.leaving, Some(Leaving::Asked(asked)) if asked == id)
+        sent || self.heartbeat.awaits(id)
+            || matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id)
     }
 
-    fn answered(
+    fn handle_response(
         &mut self,
-        id: AskId,
-        answer: Result<Answer, WireError>,
+        id: RequestId,
+        response: Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
-        if matches!(self.leaving, Some(Leaving::Asked(asked)) if asked == id) {
-            // whatever was answered: the coordinator will miss this member's heartbeats
-            self.gone(context);
+        if matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id) {
+            // The response does not matter: if the request failed, the session expires.
+            self.finish_leaving(context);
             return;
         }
         if self.heartbeat.awaits(id) && self.heartbeat.connection() == Some(Connection::Spare) {
-            self.handle_spare_heartbeat(&answer, context);
+            self.handle_spare_heartbeat(&response, context);
             return;
         }
-        let answer = match answer {
-            Ok(answer) => answer,
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
-                self.unanswered(id, context);
+                self.handle_no_response(id, context);
                 if let WireError::UnsupportedVersion {
                     api: ApiKey::JoinGroup,
                     ..
@@ -463,25 +474,24 @@ impl Membership for Classic {
                 return;
             }
         };
-        match answer {
-            Answer::JoinGroup(Ok(joined)) => self.joined(joined, context),
-            Answer::JoinGroup(Err((error, member_id))) => {
+        match response {
+            Response::JoinGroup(Ok(joined)) => self.joined(joined, context),
+            Response::JoinGroup(Err((error, member_id))) => {
                 self.state = State::Unjoined;
-                self.join_refused(error, member_id, context);
+                self.handle_join_error(error, member_id, context);
             }
-            Answer::SyncGroup(Ok(assignment)) => self.synced(assignment, context),
-            Answer::SyncGroup(Err(error)) => {
+            Response::SyncGroup(Ok(assignment)) => self.synced(assignment, context),
+            Response::SyncGroup(Err(error)) => {
                 self.state = State::Unjoined;
                 self.want_rejoin("SyncGroup was rejected");
-                self.in_trouble(error, String::new(), context);
+                self.handle_group_error(error, String::new(), context);
             }
-            Answer::Done(error) => self.handle_heartbeat(error, context),
+            Response::Done(error) => self.handle_heartbeat(error, context),
             _ => {}
         }
     }
 
-    /// An error of the group, from whatever request.
-    fn in_trouble(&mut self, error: ErrorCode, _: String, context: &mut Context<'_>) {
+    fn handle_group_error(&mut self, error: ErrorCode, _: String, context: &mut Context<'_>) {
         match error {
             ErrorCode::NONE => {}
             ErrorCode::REBALANCE_IN_PROGRESS => {
@@ -497,7 +507,7 @@ impl Membership for Classic {
                 context.log(Note::Fenced(error));
                 self.want_rejoin("the member was removed from the group");
                 self.forget_generation(context);
-                // at once, but not again and again
+                // The first rejoin is immediate, and repeated ones back off.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
@@ -515,7 +525,7 @@ impl Membership for Classic {
             error if is_transient(error) => self.retry.failed(context),
             error => {
                 self.retry.rejected(context);
-                context.reject(refused(context, error));
+                context.reject(rejection_error(context, error));
             }
         }
     }

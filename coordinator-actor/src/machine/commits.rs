@@ -1,8 +1,13 @@
-//! Commits, in order: one request at a time, and what is asked for meanwhile goes into the next, the newest offset of each
-//! partition. So an older commit never overwrites a newer one, and what waits is bounded by the partitions, not by the calls.
+//! The commit queue. One OffsetCommit request is in flight at a time, and commits that arrive meanwhile are merged into
+//! the next, with the newest offset of each partition. An older commit therefore never overwrites a newer one, and the
+//! queued offsets are bounded by the number of partitions, not of calls.
 //!
-//! Partitions succeed and fail independently: a commit ends when each of its partitions has. Offsets that exceed the size limit go
-//! into the following requests.
+//! Partitions succeed and fail independently: a commit ends when each of its partitions has. Offsets that exceed the
+//! size limit go into the following requests.
+//!
+//! The inputs are `insert`, `handle_response`, `cancel_partitions` and `drop_deleted`. The effects are OffsetCommit
+//! requests, acknowledged offsets, metadata refreshes, and one [`Ended`] per commit. The caller must call `expire` and
+//! `act` after each input and at the time that `due` returns.
 
 mod codes;
 mod response;
@@ -20,7 +25,7 @@ use self::topics::MissingPartitions;
 use super::context::{Context, Retry};
 use crate::commit::{BoundOffset, BoundOffsets, CommitOutcome};
 use crate::error::GroupError;
-use crate::model::{AskId, CallId, Effect, Identity, Note, Request};
+use crate::model::{CallId, Effect, Identity, Note, Request, RequestId};
 
 #[derive(Debug, Default)]
 pub(super) struct Commits {
@@ -33,12 +38,13 @@ pub(super) struct Commits {
 
 #[derive(Debug)]
 struct InFlight {
-    id: AskId,
-    /// Includes the deferred offsets.
+    id: RequestId,
+    /// The commits that the request serves, including the offsets that were deferred to a later request.
     batch: Batch,
     split: Split,
     identity: Option<Identity>,
-    /// These must not be sent again: that could undo the next owner's commit, or reach a new topic of the same name.
+    /// The partitions that must not be retried, because that could undo the next owner's commit or reach a new topic of
+    /// the same name.
     cancelled: BTreeMap<TopicPartition, GroupError>,
 }
 
@@ -50,7 +56,7 @@ struct Batch {
 
 #[derive(Debug)]
 struct Waiter {
-    who: Who,
+    requester: Requester,
     /// The partitions that are still pending.
     partitions: Vec<TopicPartition>,
     deadline: Instant,
@@ -60,42 +66,42 @@ struct Waiter {
 impl Waiter {
     fn end(self) -> Ended {
         Ended {
-            who: self.who,
+            requester: self.requester,
             outcome: self.outcome,
         }
     }
 
     fn abort(self, error: GroupError) -> Ended {
         Ended {
-            who: self.who,
+            requester: self.requester,
             outcome: self.outcome.abort(self.partitions, error),
         }
     }
 }
 
-/// Who wants a commit.
+/// The origin of a commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Who {
-    /// The application.
+pub(super) enum Requester {
+    /// A call by the application.
     Call(CallId),
-    /// `enable.auto.commit`, now and then.
+    /// The periodic automatic commit.
     Interval,
-    /// Before partitions become another's.
+    /// The automatic commit before partitions are revoked.
     Handover,
-    /// Before the consumer closes.
+    /// The automatic commit of a manual assignment when the consumer closes.
     Close,
 }
 
-impl Who {
+impl Requester {
     const fn is_call(self) -> bool {
         matches!(self, Self::Call(_))
     }
 }
 
-/// Somebody's commit has ended.
+/// A finished commit and its outcome.
 #[derive(Debug)]
 pub(super) struct Ended {
-    pub(super) who: Who,
+    pub(super) requester: Requester,
     pub(super) outcome: CommitOutcome,
 }
 
@@ -108,11 +114,11 @@ impl Commits {
         !self.is_idle()
     }
 
-    /// Whether this one waits already.
-    pub(super) fn has(&self, who: Who) -> bool {
+    /// Whether a commit of this requester is queued or in flight.
+    pub(super) fn has(&self, requester: Requester) -> bool {
         let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
         let mut waiters = in_flight.chain(&self.queued.waiters);
-        waiters.any(|waiter| waiter.who == who)
+        waiters.any(|waiter| waiter.requester == requester)
     }
 
     /// Whether a commit of the application is waiting for one of these partitions.
@@ -126,20 +132,25 @@ impl Commits {
         let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
         let waiters = in_flight.chain(&self.queued.waiters);
         waiters
-            .filter(|waiter| waiter.who.is_call())
+            .filter(|waiter| waiter.requester.is_call())
             .flat_map(|waiter| &waiter.partitions)
     }
 
-    /// Wants offsets committed until `deadline`.
-    pub(super) fn insert(&mut self, who: Who, mut offsets: BoundOffsets, deadline: Instant) {
-        if who == Who::Interval {
+    /// Queues a commit, which times out at `deadline`.
+    pub(super) fn insert(
+        &mut self,
+        requester: Requester,
+        mut offsets: BoundOffsets,
+        deadline: Instant,
+    ) {
+        if requester == Requester::Interval {
             // Merging would replace the offset and the metadata that the application chose.
             for name in self.called() {
                 offsets.remove(name);
             }
         }
         self.queued.waiters.push(Waiter {
-            who,
+            requester,
             partitions: offsets.keys().cloned().collect(),
             deadline,
             outcome: CommitOutcome::default(),
@@ -147,7 +158,8 @@ impl Commits {
         self.queued.offsets.extend(offsets);
     }
 
-    /// The newest commit also waits for earlier commits of these partitions, which it can no longer carry itself.
+    /// Makes the newest commit also wait for earlier commits of these revoked partitions, whose offsets it can no
+    /// longer carry itself.
     pub(super) fn also_await<'a>(&mut self, partitions: impl Iterator<Item = &'a TopicPartition>) {
         let Batch { offsets, waiters } = &mut self.queued;
         let sent = self.in_flight.as_ref().map(|sent| &sent.batch.offsets);
@@ -161,7 +173,8 @@ impl Commits {
         }
     }
 
-    /// Sends what waits, as who the member is: `Err` if it is nobody who may commit now, `None` if that is known later.
+    /// Sends the queued offsets under the member's `identity`. They fail if it is `Err`, and keep waiting if it is
+    /// `None` (not known yet).
     pub(super) fn act(
         &mut self,
         identity: Option<Result<Option<Identity>, GroupError>>,
@@ -202,7 +215,7 @@ impl Commits {
                 .map(|(name, offset)| (name.clone(), offset.clone()))
                 .collect(),
         };
-        if let Some(id) = context.ask(request) {
+        if let Some(id) = context.send(request) {
             self.in_flight = Some(InFlight {
                 id,
                 batch: std::mem::take(&mut self.queued),
@@ -219,8 +232,9 @@ impl Commits {
         ended.extend(waiters.map(|waiter| waiter.abort(error.clone())));
     }
 
-    /// These are not this member's any more: what was not committed of them may be another's to commit (F018).
-    pub(super) fn let_go(
+    /// Fails the pending commits of partitions that this member no longer owns, since a retry could overwrite the next
+    /// owner's commit (F018).
+    pub(super) fn cancel_partitions(
         &mut self,
         partitions: &[TopicPartition],
         cause: Option<&WireError>,
@@ -248,7 +262,7 @@ impl Commits {
         };
         let affected = self.queued.waiters.extract_if(.., is_affected);
         ended.extend(affected.map(|waiter| waiter.abort(error.clone())));
-        self.forget_the_unwanted();
+        self.drop_unawaited_offsets();
     }
 
     /// Fails the offsets without a topic id whose topics were deleted since `before`. A retry could reach a new topic of the same name.
@@ -307,7 +321,7 @@ impl Commits {
         ended.extend(self.queued.waiters.extract_if(.., is_over).map(Waiter::end));
     }
 
-    /// Gives up on whoever waited long enough.
+    /// Fails the commits whose deadline has passed, with `last` as the cause.
     pub(super) fn expire(
         &mut self,
         last: Option<&WireError>,
@@ -322,7 +336,7 @@ impl Commits {
                 ended.push(waiter.abort(GroupError::TimedOut { group, last }));
             }
         }
-        self.forget_the_unwanted();
+        self.drop_unawaited_offsets();
     }
 
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
@@ -334,17 +348,17 @@ impl Commits {
         Some(retry.map_or(deadline, |at| at.min(deadline)))
     }
 
-    /// When whoever failed may try again.
+    /// The end of the current backoff, if one is running.
     pub(super) fn retry_at(&self, now: Instant) -> Option<Instant> {
         self.retry.at(now)
     }
 
-    pub(super) fn awaits(&self, id: AskId) -> bool {
+    pub(super) fn awaits(&self, id: RequestId) -> bool {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
 
-    /// Offsets for which nobody waits any more are not committed.
-    fn forget_the_unwanted(&mut self) {
+    /// Drops the queued offsets that no commit is waiting for.
+    fn drop_unawaited_offsets(&mut self) {
         let waiters = self.queued.waiters.iter();
         let wanted: BTreeSet<_> = waiters.flat_map(|waiter| &waiter.partitions).collect();
         self.queued.offsets.retain(|name, _| wanted.contains(name));
@@ -352,8 +366,8 @@ impl Commits {
 }
 
 /// Reports the outcome to the caller, or logs the failure of an automatic commit.
-pub(super) fn tell(Ended { who, outcome }: Ended, context: &mut Context<'_>) {
-    if let Who::Call(call) = who {
+pub(super) fn report_outcome(Ended { requester, outcome }: Ended, context: &mut Context<'_>) {
+    if let Requester::Call(call) = requester {
         context.push(Effect::Committed(call, outcome));
     } else if let Err(error) = outcome.result() {
         context.log(Note::AutoCommitFailed(error));

@@ -1,4 +1,9 @@
-//! Membership by the protocol of KIP-848: the coordinator assigns, the member reconciles and says so with its heartbeats.
+//! Membership under the consumer group protocol (KIP-848). The coordinator computes a target assignment, and the member
+//! reconciles its partitions with it and acknowledges them in a heartbeat.
+//!
+//! The inputs and the caller's duties are those of [`Membership`]. The effects are ConsumerGroupHeartbeat requests, and
+//! the assignments and revocations that go through [`Ownership`]. A reconciliation revokes first, then assigns, then
+//! acknowledges.
 
 mod names;
 mod sent_fields;
@@ -14,22 +19,23 @@ use metadata_actor::messages::WatchTopics;
 use uuid::Uuid;
 
 use self::names::TopicNames;
-use self::sent_fields::Said;
+use self::sent_fields::SentFields;
 use super::context::{Context, Retry};
-use super::finder::{is_transient, refused};
+use super::finder::{is_transient, rejection_error};
 use super::membership::{Membership, poll_deadline};
-use super::ownership::Seat;
+use super::ownership::Ownership;
 use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{
-    Answer, AskId, ConsumerHeartbeatAnswer, Identity, LeaveOption, Note, Request, Subscription,
+    ConsumerHeartbeatResponse, Identity, LeaveOption, Note, Request, RequestId, Response,
+    Subscription,
 };
 
-/// Epochs with a meaning.
+/// The member epoch with which a member joins. The next two are those with which dynamic and static members leave.
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 const LEAVE_STATIC: i32 = -2;
-/// A coordinator that wants heartbeats without a pause does not get them.
+/// The lower limit for the heartbeat interval that the coordinator specifies.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
 /// The default of the brokers' `group.consumer.session.timeout.ms`, and the number of default heartbeat intervals in it.
 const DEFAULT_SESSION: Duration = Duration::from_secs(45);
@@ -40,54 +46,56 @@ const HEARTBEAT_MARGIN: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct Consumer {
     remote_assignor: Option<Arc<str>>,
-    /// What is read; `None` without a subscription.
+    /// The current subscription, if any.
     subscription: Option<Subscription>,
-    /// Chosen by the member (KIP-1082), unless the broker says another.
+    /// The id that the member chose (KIP-1082), unless the broker has returned another.
     member_id: Arc<str>,
     epoch: i32,
-    seat: Seat,
-    /// What the coordinator wants this member to own; `None` until it says so.
+    ownership: Ownership,
+    /// The target assignment; `None` until the coordinator sends one.
     target: Option<Vec<(Uuid, Vec<i32>)>>,
     names: TopicNames,
-    /// The target, or what is known of topics, changed since they were last looked at.
+    /// The target or the metadata has changed since the last reconciliation.
     is_unsettled: bool,
-    /// The coordinator wants something else than before, and waits until it hears what is owned, even if that is the same: it may have
-    /// wanted more in between, and takes for owned what it wanted (KIP-848).
+    /// The target has changed, and the coordinator is waiting for the owned partitions. They must be sent even if
+    /// unchanged: the coordinator may have assigned more in between, and counts those as owned until the member reports
+    /// otherwise (KIP-848).
     is_unacknowledged: bool,
     reconciliation: Reconciliation,
-    /// The application has heard of an assignment since the member joined.
+    /// An assignment, possibly empty, has been passed to the application since the member joined.
     was_assigned: bool,
-    /// The coordinator may know this member: it has asked to join.
+    /// A heartbeat has been sent, so the coordinator may know this member.
     may_be_known: bool,
-    /// Something is to be said before the next heartbeat is due.
-    hurries: bool,
-    said: Said,
-    heartbeat: Option<AskId>,
+    /// The next heartbeat is sent without waiting for the interval.
+    needs_heartbeat: bool,
+    sent_fields: SentFields,
+    heartbeat: Option<RequestId>,
     next_heartbeat: Option<Instant>,
     interval: Duration,
     retry: Retry,
     leaving: Option<Leaving>,
-    /// The application did not poll for too long, and has not since.
+    /// The application exceeded `max.poll.interval.ms` and has not polled since.
     is_late: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reconciliation {
     None,
-    /// The application lets go what is not to be owned any more.
+    /// The member waits for the application to release the revoked partitions.
     Revoking,
-    /// The application takes notice of what is new.
+    /// The member waits for the application to confirm the new partitions.
     Announcing,
 }
 
 #[derive(Debug)]
 enum Leaving {
-    /// As soon as that can be told to the coordinator. `until`: if there is none by then, it misses this member anyway.
+    /// The leave heartbeat has yet to be sent. If no coordinator is known at `until`, the member lets its session
+    /// expire instead.
     Wanted {
         option: LeaveOption,
         until: Instant,
     },
-    Asked(AskId),
+    InFlight(RequestId),
 }
 
 impl Consumer {
@@ -97,7 +105,7 @@ impl Consumer {
             subscription: None,
             member_id,
             epoch: JOIN,
-            seat: Seat::default(),
+            ownership: Ownership::default(),
             target: None,
             names: TopicNames::default(),
             is_unsettled: false,
@@ -105,8 +113,8 @@ impl Consumer {
             reconciliation: Reconciliation::None,
             was_assigned: false,
             may_be_known: false,
-            hurries: false,
-            said: Said::default(),
+            needs_heartbeat: false,
+            sent_fields: SentFields::default(),
             heartbeat: None,
             next_heartbeat: None,
             interval: Duration::ZERO,
@@ -116,35 +124,36 @@ impl Consumer {
         }
     }
 
-    /// `max.poll.interval.ms`: who does not poll leaves, and comes back with the next poll.
-    fn look_at_the_poll(&mut self, context: &mut Context<'_>) {
+    /// Enforces `max.poll.interval.ms`: the member leaves if the application does not poll in time, and rejoins at the
+    /// next poll.
+    fn check_poll_interval(&mut self, context: &mut Context<'_>) {
         if self.is_late {
-            if !self.seat.is_calling_roll() {
+            if !self.ownership.awaits_poll_check() {
                 self.is_late = false;
-                self.hurries = true;
+                self.needs_heartbeat = true;
             }
             return;
         }
         if self.poll_due(context).is_some_and(|due| due <= context.now) {
             context.log(Note::PollTooLate);
             let epoch = leave_epoch(LeaveOption::Default, context.config).unwrap_or(LEAVE);
-            let _ = context.ask(Request::ConsumerHeartbeat(Said::nothing(
+            let _ = context.send(Request::ConsumerHeartbeat(SentFields::empty_heartbeat(
                 &self.member_id,
                 epoch,
             )));
             self.is_late = true;
             self.fenced(context);
-            self.seat.call_roll(context);
+            self.ownership.request_poll_check(context);
         }
     }
 
-    /// Until when a poll is waited for, if one is.
+    /// The deadline for the next poll, if one applies.
     fn poll_due(&self, context: &Context<'_>) -> Option<Instant> {
         let waits = self.epoch > JOIN && self.subscription.is_some() && !self.is_late;
         waits.then(|| poll_deadline(context)).flatten()
     }
 
-    /// What the member owned is somebody else's; it joins anew.
+    /// Reports all partitions as lost, and resets the member so that its next heartbeat joins again.
     fn fenced(&mut self, context: &mut Context<'_>) {
         self.epoch = JOIN;
         self.target = None;
@@ -152,18 +161,18 @@ impl Consumer {
         if self.reconciliation != Reconciliation::None {
             self.reconciliation = Reconciliation::None;
             context.stats.rebalance_fails(context.now);
-            context.stats.rebalance_is_void();
+            context.stats.discard_rebalance();
         }
         self.was_assigned = false;
         self.may_be_known = false;
-        self.said.forget();
+        self.sent_fields.forget();
         self.heartbeat = None;
         self.next_heartbeat = None;
-        self.hurries = true;
-        self.seat.take_all(true, context);
+        self.needs_heartbeat = true;
+        self.ownership.revoke_all(true, context);
     }
 
-    /// Comes nearer to what the coordinator wants.
+    /// Takes the next steps towards the target assignment.
     fn reconcile(&mut self, context: &mut Context<'_>) {
         let Some(target) = &self.target else {
             return;
@@ -176,77 +185,83 @@ impl Consumer {
                 && !matches!(&self.subscription, Some(Subscription::Topics(named)) if named.contains(name))
         };
         if self.reconciliation == Reconciliation::None {
-            // a heartbeat that is under way may say that less is owned than is wanted here: its answer may want less too
+            // A heartbeat in flight may report fewer partitions than this target has, and its response may shrink the
+            // target to match.
             if self.heartbeat.is_some() || !std::mem::take(&mut self.is_unsettled) {
                 return;
             }
             let wanted = self.names.resolve(target, context.cluster, is_excluded);
-            if wanted == *self.seat.owned() && self.was_assigned {
+            if wanted == *self.ownership.owned() && self.was_assigned {
                 if std::mem::take(&mut self.is_unacknowledged) {
-                    self.said.repeat_owned();
-                    self.hurries = true;
+                    self.sent_fields.repeat_owned();
+                    self.needs_heartbeat = true;
                 }
                 return;
             }
-            let gone = self.seat.owned().difference(&wanted).cloned().collect();
-            self.seat.take_away(gone, false, context);
+            let gone = self
+                .ownership
+                .owned()
+                .difference(&wanted)
+                .cloned()
+                .collect();
+            self.ownership.revoke(gone, false, context);
             self.reconciliation = Reconciliation::Revoking;
             context.stats.rebalance_begins(context.now);
         }
         if self.reconciliation == Reconciliation::Revoking
-            && !self.seat.is_handing_over()
+            && !self.ownership.is_handing_over()
             && self.heartbeat.is_none()
         {
-            // by now it may want something else: what it does not want any more is not taken
+            // The target may have changed during the revocation, so it is resolved again.
             let wanted = self.names.resolve(target, context.cluster, is_excluded);
-            let new = wanted.difference(self.seat.owned()).cloned().collect();
-            self.seat.give(new, context);
+            let new = wanted.difference(self.ownership.owned()).cloned().collect();
+            self.ownership.assign(new, context);
             self.was_assigned = true;
-            self.names.retain(target, self.seat.owned());
+            self.names.retain(target, self.ownership.owned());
             self.reconciliation = Reconciliation::Announcing;
         }
         if self.reconciliation == Reconciliation::Announcing
-            && !self.seat.is_handing_over()
-            && !self.seat.is_announcing()
+            && !self.ownership.is_handing_over()
+            && !self.ownership.is_announcing()
         {
             self.reconciliation = Reconciliation::None;
             self.is_unacknowledged = false;
-            self.said.repeat_owned();
+            self.sent_fields.repeat_owned();
             context.stats.rebalance_ends(context.now);
-            self.hurries = true;
+            self.needs_heartbeat = true;
             self.is_unsettled = true;
         }
     }
 
     fn beat(&mut self, context: &mut Context<'_>) {
-        let is_due = self.hurries || self.next_heartbeat.is_none_or(|at| at <= context.now);
+        let is_due = self.needs_heartbeat || self.next_heartbeat.is_none_or(|at| at <= context.now);
         if self.heartbeat.is_some() || !is_due || !self.retry.is_due(context.now) {
             return;
         }
-        if self.epoch == JOIN && self.seat.is_handing_over() {
-            // a commit of what was lost must not go out in the name of the next membership
+        if self.epoch == JOIN && self.ownership.is_handing_over() {
+            // The rejoin waits, so that no commit of the lost partitions is sent under the new membership.
             return;
         }
         if context.coordinator.is_none() {
-            // what nobody is told does not count as said
+            // Building a heartbeat marks its fields as sent, so none is built while it cannot be sent.
             return;
         }
         let request = match &self.subscription {
-            Some(subscription) => self.said.next(
+            Some(subscription) => self.sent_fields.next(
                 &self.member_id,
                 self.epoch,
                 subscription,
                 self.remote_assignor.as_ref(),
-                self.names.ids_of(&self.seat.held()),
+                self.names.ids_of(&self.ownership.held()),
                 context.config,
             ),
-            // it is about to leave, and no more than still there
-            None => Said::nothing(&self.member_id, self.epoch),
+            // The member is about to leave, and only keeps its session alive.
+            None => SentFields::empty_heartbeat(&self.member_id, self.epoch),
         };
-        if let Some(id) = context.ask(Request::ConsumerHeartbeat(request)) {
+        if let Some(id) = context.send(Request::ConsumerHeartbeat(request)) {
             self.heartbeat = Some(id);
             self.may_be_known = true;
-            self.hurries = false;
+            self.needs_heartbeat = false;
             self.next_heartbeat = Some(context.now + self.interval);
         }
     }
@@ -255,7 +270,7 @@ impl Consumer {
         let Some(Leaving::Wanted { option, until }) = self.leaving else {
             return;
         };
-        if self.seat.is_handing_over() || !context.may_leave {
+        if self.ownership.is_handing_over() || !context.may_leave {
             if self.epoch > JOIN {
                 self.beat(context);
             }
@@ -265,44 +280,44 @@ impl Consumer {
         let epoch = leave_epoch(option, context.config);
         let epoch = epoch.filter(|_| self.may_be_known && !is_forgotten);
         let Some(epoch) = epoch else {
-            self.gone(context);
+            self.finish_leaving(context);
             return;
         };
-        let farewell = Said::nothing(&self.member_id, epoch);
-        if let Some(id) = context.ask(Request::ConsumerHeartbeat(farewell)) {
-            self.leaving = Some(Leaving::Asked(id));
+        let leave = SentFields::empty_heartbeat(&self.member_id, epoch);
+        if let Some(id) = context.send(Request::ConsumerHeartbeat(leave)) {
+            self.leaving = Some(Leaving::InFlight(id));
             self.heartbeat = None;
         }
     }
 
-    fn gone(&mut self, context: &mut Context<'_>) {
+    fn finish_leaving(&mut self, context: &mut Context<'_>) {
         self.leaving = None;
         self.fenced(context);
-        self.hurries = false;
+        self.needs_heartbeat = false;
     }
 
-    fn heard(&mut self, answer: ConsumerHeartbeatAnswer, context: &mut Context<'_>) {
-        let interval = answer.interval.max(SHORTEST_INTERVAL);
-        if answer.epoch <= JOIN {
-            // no epoch of a member
-            self.said.forget();
+    fn handle_heartbeat(&mut self, response: ConsumerHeartbeatResponse, context: &mut Context<'_>) {
+        let interval = response.interval.max(SHORTEST_INTERVAL);
+        if response.epoch <= JOIN {
+            // A member's epoch must be positive, so the response is invalid.
+            self.sent_fields.forget();
             self.retry.failed(context);
             return;
         }
         self.retry.succeeded();
-        if self.epoch != answer.epoch {
+        if self.epoch != response.epoch {
             context.log(Note::Joined {
-                generation: answer.epoch,
+                generation: response.epoch,
                 member_id: Arc::clone(&self.member_id),
             });
         }
-        self.epoch = answer.epoch;
-        if let Some(member_id) = answer.member_id {
+        self.epoch = response.epoch;
+        if let Some(member_id) = response.member_id {
             self.member_id = member_id;
         }
         self.interval = interval;
         self.next_heartbeat = context.now.checked_add(interval);
-        if let Some(target) = answer.assignment {
+        if let Some(target) = response.assignment {
             let target = Some(target);
             self.is_unacknowledged |= self.target != target;
             self.target = target;
@@ -312,12 +327,12 @@ impl Consumer {
 }
 
 impl Membership for Consumer {
-    fn seat(&self) -> &Seat {
-        &self.seat
+    fn ownership(&self) -> &Ownership {
+        &self.ownership
     }
 
-    fn seat_mut(&mut self) -> &mut Seat {
-        &mut self.seat
+    fn ownership_mut(&mut self) -> &mut Ownership {
+        &mut self.ownership
     }
 
     fn watched(&self) -> WatchTopics {
@@ -334,15 +349,16 @@ impl Membership for Consumer {
         subscription: Subscription,
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
-        if let Some(Leaving::Asked(_)) = self.leaving {
-            // it is too late to stay
-            self.gone(context);
+        if let Some(Leaving::InFlight(_)) = self.leaving {
+            // The leave heartbeat has already been sent, so the member joins again.
+            self.finish_leaving(context);
         }
         self.leaving = None;
-        self.seat.stay();
+        self.ownership.resubscribed();
         self.subscription = Some(subscription);
-        self.hurries = true;
-        // the coordinator does not repeat what it wants of a member that is still one
+        self.needs_heartbeat = true;
+        // The coordinator does not resend the target to a member that never left, so the stored one is reconciled
+        // again.
         self.is_unsettled = true;
         Ok(())
     }
@@ -350,9 +366,9 @@ impl Membership for Consumer {
     fn unsubscribe(&mut self, option: LeaveOption, context: &mut Context<'_>) {
         if self.subscription.take().is_some() {
             self.reconciliation = Reconciliation::None;
-            self.seat.resign(context);
+            self.ownership.revoke_for_unsubscribe(context);
         }
-        if !matches!(self.leaving, Some(Leaving::Asked(_))) {
+        if !matches!(self.leaving, Some(Leaving::InFlight(_))) {
             self.leaving = Some(Leaving::Wanted {
                 option,
                 until: context.now + context.config.api_timeout,
@@ -360,7 +376,7 @@ impl Membership for Consumer {
         }
     }
 
-    /// The coordinator decides when: nothing to be done (KIP-848).
+    /// Does nothing, because only the coordinator starts rebalances under KIP-848.
     fn enforce_rebalance(&mut self, _: &str) {}
 
     fn named(&self) -> BTreeSet<Arc<str>> {
@@ -375,7 +391,7 @@ impl Membership for Consumer {
     }
 
     fn has_left(&self) -> bool {
-        self.subscription.is_none() && self.leaving.is_none() && !self.seat.is_handing_over()
+        self.subscription.is_none() && self.leaving.is_none() && !self.ownership.is_handing_over()
     }
 
     fn wants_coordinator(&self) -> bool {
@@ -390,8 +406,9 @@ impl Membership for Consumer {
                 by_epoch: true,
             }));
         }
-        // what it still hands over it had as a member
-        if self.subscription.is_none() && !self.seat.is_handing_over() {
+        // Partitions that are still being revoked were owned as a member, so they must not be committed without a
+        // member id.
+        if self.subscription.is_none() && !self.ownership.is_handing_over() {
             return Ok(None);
         }
         Err(GroupError::CommitFailed {
@@ -400,13 +417,13 @@ impl Membership for Consumer {
         })
     }
 
-    fn will_know_who(&self) -> bool {
-        // nobody, as soon as that is answered
-        matches!(self.leaving, Some(Leaving::Asked(_)))
+    fn is_identity_pending(&self) -> bool {
+        // After the response to the leave heartbeat, commits are sent without a member id.
+        matches!(self.leaving, Some(Leaving::InFlight(_)))
     }
 
-    /// The coordinator reports only its heartbeat interval. Too short an estimate pauses a member that is cut off a little early,
-    /// whereas too long a one lets two members work on a partition.
+    /// Estimates the session timeout, since the coordinator reports only its heartbeat interval. Too short an estimate
+    /// pauses a disconnected member a little early, whereas too long a one lets two members work on a partition.
     fn session_timeout(&self) -> Duration {
         let scaled = self.interval.saturating_mul(HEARTBEATS_PER_SESSION);
         scaled
@@ -414,7 +431,7 @@ impl Membership for Consumer {
             .max(self.interval + HEARTBEAT_MARGIN)
     }
 
-    fn shown(&self) -> (Arc<str>, i32) {
+    fn id_and_generation(&self) -> (Arc<str>, i32) {
         if self.epoch > JOIN {
             (Arc::clone(&self.member_id), self.epoch)
         } else {
@@ -422,28 +439,27 @@ impl Membership for Consumer {
         }
     }
 
-    /// Metadata is new.
+    /// Schedules a reconciliation, because the new metadata may resolve topic ids of the target.
     fn cluster_changed(&mut self, _: &Context<'_>) {
         self.is_unsettled = true;
     }
 
-    fn give_up(&mut self, context: &mut Context<'_>) {
+    fn abandon_membership(&mut self, context: &mut Context<'_>) {
         self.leaving = None;
         self.fenced(context);
     }
 
     fn leave_request(&self, _: &'static str, config: &GroupConfig) -> Option<Request> {
         let epoch = leave_epoch(LeaveOption::Default, config).filter(|_| self.epoch > JOIN)?;
-        Some(Request::ConsumerHeartbeat(Said::nothing(
+        Some(Request::ConsumerHeartbeat(SentFields::empty_heartbeat(
             &self.member_id,
             epoch,
         )))
     }
 
-    /// Does what is due.
     fn act(&mut self, context: &mut Context<'_>) {
-        self.seat.act(context);
-        self.look_at_the_poll(context);
+        self.ownership.act(context);
+        self.check_poll_interval(context);
         if self.leaving.is_some() {
             self.leave(context);
             return;
@@ -457,16 +473,16 @@ impl Membership for Consumer {
 
     fn due(&self, context: &Context<'_>) -> Option<Instant> {
         if self.subscription.is_none() && self.leaving.is_none() {
-            return self.seat.due(context);
+            return self.ownership.due(context);
         }
         let waits = self.heartbeat.is_none()
             && !self.is_late
             && context.coordinator.is_some()
-            && !matches!(self.leaving, Some(Leaving::Asked(_)));
+            && !matches!(self.leaving, Some(Leaving::InFlight(_)));
         let retry = self.retry.at(context.now);
         let heartbeat = self
             .next_heartbeat
-            .filter(|at| !self.hurries && *at > context.now);
+            .filter(|at| !self.needs_heartbeat && *at > context.now);
         let heartbeat = heartbeat.max(retry);
         let heartbeat = heartbeat.filter(|_| waits);
         let poll = self.poll_due(context);
@@ -475,40 +491,42 @@ impl Membership for Consumer {
             _ => None,
         };
         let leave = leave.filter(|until| *until > context.now);
-        [self.seat.due(context), heartbeat, poll, leave]
+        [self.ownership.due(context), heartbeat, poll, leave]
             .into_iter()
             .flatten()
             .min()
     }
 
-    fn awaits(&self, id: AskId) -> bool {
+    fn awaits(&self, id: RequestId) -> bool {
         self.heartbeat == Some(id)
-            || matches!(self.leaving, Some(Leaving::Asked(asked)) if asked == id)
+            || matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id)
     }
 
-    fn answered(
+    fn handle_response(
         &mut self,
-        id: AskId,
-        answer: Result<Answer, WireError>,
+        id: RequestId,
+        response: Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
-        if matches!(self.leaving, Some(Leaving::Asked(asked)) if asked == id) {
-            // whatever was answered: the coordinator will miss this member's heartbeats
-            self.gone(context);
+        if matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id) {
+            // The response does not matter: if the request failed, the session expires.
+            self.finish_leaving(context);
             return;
         }
         self.heartbeat = None;
-        match answer {
-            Ok(Answer::ConsumerHeartbeat(Ok(answer))) => self.heard(answer, context),
-            Ok(Answer::ConsumerHeartbeat(Err((error, message)))) => {
-                self.said.forget();
-                self.in_trouble(error, message, context);
+        match response {
+            Ok(Response::ConsumerHeartbeat(Ok(response))) => {
+                self.handle_heartbeat(response, context)
+            }
+            Ok(Response::ConsumerHeartbeat(Err((error, message)))) => {
+                self.sent_fields.forget();
+                self.handle_group_error(error, message, context);
             }
             Ok(_) => {}
             Err(error) => {
-                self.said.forget();
+                self.sent_fields.forget();
                 self.next_heartbeat = None;
-                // a pattern cannot be written for a broker that evaluates none
+                // Encoding fails if the subscription is a pattern and the broker's version supports none.
                 if let WireError::UnsupportedVersion {
                     api: ApiKey::ConsumerGroupHeartbeat,
                     ..
@@ -527,10 +545,9 @@ impl Membership for Consumer {
         }
     }
 
-    /// An error of the group, from whatever request.
-    fn in_trouble(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>) {
+    fn handle_group_error(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>) {
         match error {
-            // that the epoch of a commit is stale says nothing new: the heartbeat brings the new one
+            // A stale epoch in a commit needs no action, because the next heartbeat response brings the new epoch.
             ErrorCode::NONE | ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS => {
                 self.retry.failed(context);
             }
@@ -539,7 +556,7 @@ impl Membership for Consumer {
             | ErrorCode::ILLEGAL_GENERATION => {
                 context.log(Note::Fenced(error));
                 self.fenced(context);
-                // at once, but not again and again
+                // The first rejoin is immediate, and repeated ones back off.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
@@ -547,10 +564,10 @@ impl Membership for Consumer {
                 context.lose_coordinator("the broker is not the coordinator", None);
             }
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-                // not for ever: somebody may grant it
+                // The error is not fatal, because an operator may add the ACL.
                 self.retry.failed(context);
                 if let Some(subscription) = &self.subscription {
-                    context.complain(GroupError::TopicAuthorizationFailed {
+                    context.report_once(GroupError::TopicAuthorizationFailed {
                         group: context.group(),
                         subscription: subscription.clone(),
                         reason: message,
@@ -565,7 +582,7 @@ impl Membership for Consumer {
             }
             ErrorCode::GROUP_ID_NOT_FOUND if self.epoch > JOIN => {
                 // The group was deleted, or this is another cluster: joining creates it.
-                self.in_trouble(ErrorCode::UNKNOWN_MEMBER_ID, message, context);
+                self.handle_group_error(ErrorCode::UNKNOWN_MEMBER_ID, message, context);
             }
             error if is_transient(error) => self.retry.failed(context),
             error => match (error, &self.subscription) {
@@ -577,14 +594,14 @@ impl Membership for Consumer {
                 }
                 _ => {
                     self.retry.rejected(context);
-                    context.reject(refused(context, error));
+                    context.reject(rejection_error(context, error));
                 }
             },
         }
     }
 }
 
-/// KIP-1092: with which epoch a member says goodbye, if it does.
+/// The epoch of the leave heartbeat, or `None` if the member sends none (KIP-1092).
 fn leave_epoch(option: LeaveOption, config: &GroupConfig) -> Option<i32> {
     let is_static = config.instance_id.is_some();
     match option {

@@ -1,4 +1,4 @@
-//! What every part of the machine needs while it handles an event.
+//! The state that all parts of the machine share while it handles an input.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use kafka_wire::WireError;
 use super::requests::{Requests, Sent};
 use crate::config::GroupConfig;
 use crate::error::GroupError;
-use crate::model::{AskId, Connection, Effect, LastPoll, Note, Request};
+use crate::model::{Connection, Effect, LastPoll, Note, Request, RequestId};
 use crate::stats::GroupStats;
 
 /// The least backoff after a rejection. Each attempt may fail a poll, so the configuration cannot shorten it.
@@ -19,7 +19,7 @@ const REJECTED: Backoff = Backoff {
     max: Duration::from_secs(1),
 };
 
-/// The surroundings of one event.
+/// The time, configuration, metadata and outputs for one input.
 pub(super) struct Context<'a> {
     pub(super) config: &'a GroupConfig,
     pub(super) now: Instant,
@@ -27,9 +27,9 @@ pub(super) struct Context<'a> {
     pub(super) cluster: &'a ClusterSnapshot,
     /// The group's coordinator, if it is known.
     pub(super) coordinator: Option<Peer>,
-    /// Nothing has to be done any more before the member leaves.
+    /// No commit is pending, so the member may leave the group.
     pub(super) may_leave: bool,
-    /// When a close must be over.
+    /// The deadline of the close in progress, if any.
     pub(super) closes_at: Option<Instant>,
     pub(super) verdict: &'a mut Verdict,
     pub(super) jitter: &'a mut Jitter,
@@ -39,40 +39,44 @@ pub(super) struct Context<'a> {
 }
 
 impl Context<'_> {
-    /// Asks the coordinator, if there is one.
-    pub(super) fn ask(&mut self, request: Request) -> Option<AskId> {
-        self.ask_within(request, self.config.request_timeout)
+    /// Sends a request to the coordinator. Returns `None`, and sends nothing, if the coordinator is unknown.
+    pub(super) fn send(&mut self, request: Request) -> Option<RequestId> {
+        self.send_within(request, self.config.request_timeout)
     }
 
-    pub(super) fn ask_within(&mut self, request: Request, limit: Duration) -> Option<AskId> {
+    pub(super) fn send_within(&mut self, request: Request, limit: Duration) -> Option<RequestId> {
         let peer = self.coordinator.clone()?;
-        Some(self.ask_peer(peer, request, limit))
+        Some(self.send_to(peer, request, limit))
     }
 
-    pub(super) fn ask_on(&mut self, connection: Connection, request: Request) -> Option<AskId> {
+    pub(super) fn send_on(
+        &mut self,
+        connection: Connection,
+        request: Request,
+    ) -> Option<RequestId> {
         let peer = self.coordinator.clone()?;
-        Some(self.send(peer, connection, request, self.config.request_timeout))
+        Some(self.emit_request(peer, connection, request, self.config.request_timeout))
     }
 
-    pub(super) fn ask_peer(&mut self, peer: Peer, request: Request, limit: Duration) -> AskId {
-        self.send(peer, Connection::Main, request, limit)
+    pub(super) fn send_to(&mut self, peer: Peer, request: Request, limit: Duration) -> RequestId {
+        self.emit_request(peer, Connection::Main, request, limit)
     }
 
-    fn send(
+    fn emit_request(
         &mut self,
         peer: Peer,
         connection: Connection,
         request: Request,
         limit: Duration,
-    ) -> AskId {
+    ) -> RequestId {
         let id = self.requests.begin(Sent {
             api: request.api(),
             peer: peer.clone(),
             connection,
             at: self.now,
         });
-        self.stats.asked(self.now, id, &request);
-        self.effects.push(Effect::Ask {
+        self.stats.sent(self.now, id, &request);
+        self.effects.push(Effect::SendRequest {
             id,
             peer,
             connection,
@@ -86,25 +90,25 @@ impl Context<'_> {
         self.effects.push(effect);
     }
 
-    /// The coordinator is gone, or is none.
+    /// Marks the coordinator as unknown, because it is unreachable or has moved.
     pub(super) fn lose_coordinator(&mut self, why: &'static str, error: Option<WireError>) {
         self.coordinator = None;
         self.verdict.lost = Some((why, error));
     }
 
-    /// The application must see this, and nothing goes on before it acts.
+    /// Reports a fatal error, which stops the membership until the application subscribes again.
     pub(super) fn fail(&mut self, error: GroupError) {
         self.verdict.fatal = Some(error);
     }
 
-    /// The member was rejected: the application must see this, and the request is retried.
+    /// Reports that the broker rejected the member. The request is still retried.
     pub(super) fn reject(&mut self, error: GroupError) {
         self.verdict.rejected = Some(error);
     }
 
-    /// The application must see this; all goes on.
-    pub(super) fn complain(&mut self, error: GroupError) {
-        self.effects.push(Effect::Complain(error));
+    /// Reports an error that fails one poll and does not affect the membership.
+    pub(super) fn report_once(&mut self, error: GroupError) {
+        self.effects.push(Effect::ReportOnce(error));
     }
 
     pub(super) fn log(&mut self, note: Note) {
@@ -116,7 +120,7 @@ impl Context<'_> {
     }
 }
 
-/// What one part found out that concerns all.
+/// The findings of one part that affect the whole machine: a lost coordinator, a fatal error or a rejection.
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
     pub(super) lost: Option<(&'static str, Option<WireError>)>,
@@ -124,7 +128,7 @@ pub(super) struct Verdict {
     pub(super) rejected: Option<GroupError>,
 }
 
-/// Attempts in a row that failed, and when the next one may be made.
+/// The backoff state: the number of consecutive failures, and the earliest time of the next attempt.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Retry {
     failures: u32,
@@ -132,12 +136,12 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    /// Another attempt failed.
+    /// Records a failure, and starts the retry backoff.
     pub(super) fn failed(&mut self, context: &mut Context<'_>) {
         self.failed_with(context.config.retry, context);
     }
 
-    /// Another attempt failed with an error that Kafka does not mark as retriable.
+    /// Records an error that Kafka does not mark as retriable, and backs off by at least [`REJECTED`].
     pub(super) fn rejected(&mut self, context: &mut Context<'_>) {
         let Backoff { base, max } = context.config.retry;
         let backoff = Backoff {
@@ -161,7 +165,7 @@ impl Retry {
         *self = Self::default();
     }
 
-    /// Something that worked does not any more: the first attempt may be made at once.
+    /// Records a failure that is retried at once if it is the first since a success, and after a backoff otherwise.
     pub(super) fn ended(&mut self, context: &mut Context<'_>) {
         if self.failures == 0 {
             self.failures = 1;
@@ -170,12 +174,12 @@ impl Retry {
         }
     }
 
-    /// Another attempt may be made.
+    /// Whether the next attempt may be made.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.not_before.is_none_or(|at| at <= now)
     }
 
-    /// When, if that is still to come.
+    /// The end of the backoff, if it is in the future.
     pub(super) fn at(&self, now: Instant) -> Option<Instant> {
         self.not_before.filter(|at| *at > now)
     }

@@ -1,4 +1,8 @@
-//! Which broker coordinates the group (FindCoordinator).
+//! Finds the group's coordinator with FindCoordinator, trying the brokers in turn.
+//!
+//! The inputs are `set_seeds`, `handle_response`, `confirm_working` and `lost`. The effects are one FindCoordinator
+//! request at a time, and a `Disconnect` when the coordinator is lost. While it needs a coordinator, the caller must
+//! call `act` after each input and at the time that `due` returns.
 
 use std::time::Instant;
 
@@ -8,16 +12,16 @@ use kafka_wire::WireError;
 use super::context::{Context, Retry};
 use crate::config::GroupProtocol;
 use crate::error::GroupError;
-use crate::model::{Answer, AskId, Effect, Note, Request};
+use crate::model::{Effect, Note, Request, RequestId, Response};
 
 #[derive(Debug, Default)]
 pub(super) struct Finder {
     state: State,
-    /// Whom to ask, and who is next.
+    /// The brokers to which FindCoordinator can be sent. `next` selects one, modulo their number.
     seeds: Vec<Peer>,
     next: usize,
     retry: Retry,
-    /// What went wrong last, for who waits in vain.
+    /// The last connection error, which is reported as the cause when a call times out.
     last_error: Option<WireError>,
     last_known: Option<Peer>,
 }
@@ -26,16 +30,16 @@ pub(super) struct Finder {
 enum State {
     #[default]
     Unknown,
-    Asked(AskId),
+    InFlight(RequestId),
     Known(Peer),
 }
 
 impl Finder {
-    /// The coordinator.
+    /// The coordinator, if it is known.
     pub(super) fn known(&self) -> Option<&Peer> {
         match &self.state {
             State::Known(peer) => Some(peer),
-            State::Unknown | State::Asked(_) => None,
+            State::Unknown | State::InFlight(_) => None,
         }
     }
 
@@ -53,14 +57,14 @@ impl Finder {
         self.retry.failures() >= self.seeds.len()
     }
 
-    /// The brokers that there are.
+    /// Replaces the brokers to try. An empty list is ignored.
     pub(super) fn set_seeds(&mut self, seeds: Vec<Peer>) {
         if !seeds.is_empty() {
             self.seeds = seeds;
         }
     }
 
-    /// Looks for the coordinator if that is due.
+    /// Sends FindCoordinator if the coordinator is unknown and the backoff has passed.
     pub(super) fn act(&mut self, context: &mut Context<'_>) {
         if !matches!(self.state, State::Unknown) || !self.retry.is_due(context.now) {
             return;
@@ -69,7 +73,7 @@ impl Finder {
             return;
         };
         let limit = context.config.request_timeout;
-        self.state = State::Asked(context.ask_peer(peer, Request::FindCoordinator, limit));
+        self.state = State::InFlight(context.send_to(peer, Request::FindCoordinator, limit));
     }
 
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
@@ -78,34 +82,34 @@ impl Finder {
             .flatten()
     }
 
-    pub(super) const fn awaits(&self, id: AskId) -> bool {
-        matches!(self.state, State::Asked(asked) if asked.0 == id.0)
+    pub(super) const fn awaits(&self, id: RequestId) -> bool {
+        matches!(self.state, State::InFlight(sent) if sent.0 == id.0)
     }
 
-    /// Returns a rejection that the application must see.
-    pub(super) fn answered(
+    /// Handles the FindCoordinator response. Returns a rejection that the application must see.
+    pub(super) fn handle_response(
         &mut self,
-        answer: Result<Answer, WireError>,
+        response: Result<Response, WireError>,
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
         self.state = State::Unknown;
-        match answer {
-            Ok(Answer::Coordinator(Ok(peer))) => {
+        match response {
+            Ok(Response::Coordinator(Ok(peer))) => {
                 context.log(Note::CoordinatorFound(peer.clone()));
                 self.last_known = Some(peer.clone());
                 self.state = State::Known(peer);
             }
-            Ok(Answer::Coordinator(Err(error))) if !is_transient(error) => {
+            Ok(Response::Coordinator(Err(error))) if !is_transient(error) => {
                 self.next = self.next.wrapping_add(1);
                 self.retry.rejected(context);
-                return Err(refused(context, error));
+                return Err(rejection_error(context, error));
             }
             Ok(_) => {
                 self.next = self.next.wrapping_add(1);
                 self.retry.failed(context);
             }
             Err(error) => {
-                // another broker may know
+                // The next attempt goes to another broker.
                 self.next = self.next.wrapping_add(1);
                 self.retry.failed_with(context.config.reconnect, context);
                 self.last_error = Some(error);
@@ -114,15 +118,16 @@ impl Finder {
         Ok(())
     }
 
-    /// The coordinator answered as one: should it be lost, it is looked for at once.
-    pub(super) fn works(&mut self) {
+    /// Resets the backoff after a valid response from the coordinator, so that rediscovery starts at once if it is
+    /// lost.
+    pub(super) fn confirm_working(&mut self) {
         if matches!(self.state, State::Known(_)) {
             self.retry.succeeded();
             self.last_error = None;
         }
     }
 
-    /// The coordinator is gone, or is none.
+    /// Forgets the coordinator, which is unreachable or has moved, and closes its connections.
     pub(super) fn lost(
         &mut self,
         why: &'static str,
@@ -130,11 +135,12 @@ impl Finder {
         context: &mut Context<'_>,
     ) {
         if let State::Known(peer) = &self.state {
-            // what ends because of that is not why
+            // Only the first error is the cause. Requests that the disconnect aborts fail later, when the state is
+            // already `Unknown`.
             if error.is_some() {
                 self.last_error = error;
             }
-            // not first where it just failed
+            // Rediscovery does not start with the broker that has just failed.
             if let Some(at) = self
                 .seeds
                 .iter()
@@ -156,7 +162,7 @@ pub(super) fn is_transient(error: ErrorCode) -> bool {
     error.is_retriable() || error == ErrorCode::UNKNOWN_SERVER_ERROR
 }
 
-pub(super) fn refused(context: &Context<'_>, error: ErrorCode) -> GroupError {
+pub(super) fn rejection_error(context: &Context<'_>, error: ErrorCode) -> GroupError {
     GroupError::Refused {
         group: context.group(),
         error,

@@ -13,7 +13,7 @@ use kafka_wire::WireError;
 use super::context::Context;
 use super::requests::Sent;
 use crate::error::GroupError;
-use crate::model::{Answer, Effect};
+use crate::model::{Effect, Response};
 
 /// The shortest time between two reports of one failure, whatever `default.api.timeout.ms` is.
 const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
@@ -33,16 +33,16 @@ impl Activity {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     failing: BTreeMap<Activity, Failing>,
-    /// The subject of the last report.
+    /// The activity whose failure was reported last.
     reported: Option<Activity>,
-    /// When the last request was sent that renewed the session.
+    /// The send time of the last request that renewed the session.
     pub(super) session_renewed: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Failing {
     cause: WireError,
-    /// The first failure since the last success.
+    /// The time of the first failure since the last success.
     began: Instant,
     failed_at: Instant,
     report_at: Instant,
@@ -56,9 +56,9 @@ struct Failing {
 
 impl Health {
     /// Records a response that proves the membership. The coordinator restarted the session no earlier than the request was sent.
-    pub(super) fn observe_session(&mut self, sent: &Sent, answer: &Result<Answer, WireError>) {
+    pub(super) fn observe_session(&mut self, sent: &Sent, response: &Result<Response, WireError>) {
         if matches!(
-            (sent.api, answer.as_ref().map(Answer::error)),
+            (sent.api, response.as_ref().map(Response::error)),
             (
                 ApiKey::Heartbeat,
                 Ok(None | Some(ErrorCode::REBALANCE_IN_PROGRESS))
@@ -73,11 +73,12 @@ impl Health {
         &mut self,
         activity: Activity,
         sent: &Sent,
-        answer: &Result<Answer, WireError>,
+        response: &Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
-        let cause = match (sent.api, answer.as_ref().map(Answer::error)) {
-            // Neither a success nor a cause: a request is shut down because another one failed.
+        let cause = match (sent.api, response.as_ref().map(Response::error)) {
+            // Neither counts: finding the coordinator is no success yet, and a request is shut down only because
+            // another one failed.
             (ApiKey::FindCoordinator, Ok(None)) | (_, Err(WireError::ShutDown { .. })) => return,
             (ApiKey::JoinGroup, Ok(None)) => {
                 // Time spent waiting for other members does not count.
@@ -90,7 +91,8 @@ impl Health {
                 }
                 return;
             }
-            // A step of every new join, which must not hide why the member has to join.
+            // MEMBER_ID_REQUIRED is a step of every new join, and must not hide the failure that made the member
+            // rejoin.
             (_, Ok(Some(ErrorCode::MEMBER_ID_REQUIRED)))
                 if self.failing.contains_key(&activity) =>
             {
@@ -149,7 +151,7 @@ impl Health {
         }
     }
 
-    /// The activity has succeeded, or is no longer needed.
+    /// Forgets the activity's failure and withdraws its report, because it has succeeded or is no longer needed.
     pub(super) fn clear(&mut self, activity: Activity, context: &mut Context<'_>) {
         self.failing.remove(&activity);
         if self.reported.take_if(|last| *last == activity).is_some() {
@@ -198,14 +200,14 @@ impl Health {
         context.push(Effect::Report(error));
     }
 
-    /// Reports the failures that are due, except where a call waits and gets the cause itself.
+    /// Reports the failures of background work that are due. A waiting call gets the cause in its own result instead.
     pub(super) fn act(
         &mut self,
         is_background: impl Fn(Activity) -> bool,
         context: &mut Context<'_>,
     ) {
         for (activity, failing) in &mut self.failing {
-            // A lookup that a rebalance interrupted continues its streak.
+            // A lookup that a rebalance interrupted still counts as failing since its first failure.
             let resumes =
                 *activity == Activity::Lookup && context.now < failing.failed_at + period(context);
             failing.is_dormant = !is_background(*activity) || (failing.is_dormant && !resumes);
@@ -255,7 +257,8 @@ const fn is_removal(cause: &WireError) -> bool {
 
 fn needs_operator(cause: &WireError) -> bool {
     match cause {
-        // The sender of a request judges its error codes, and one damaged response proves nothing.
+        // The part that sent the request handles its error codes, and one malformed response does not prove a lasting
+        // fault.
         WireError::Rejected { .. }
         | WireError::Malformed { .. }
         | WireError::Decode { .. }

@@ -1,7 +1,9 @@
-//! Who the application is to its transactional producer (KIP-447): the member that was given the records it has in hand.
+//! The identity that the application passes to its transactional producer (KIP-447). It is that of the generation in
+//! which the application's current records were delivered.
 //!
-//! A rebalance may be over before the application has polled again. If it took partitions away, what is committed until then may be of them, and a broker must be able
-//! to tell: with the new generation it would take offsets of what is another member's by now.
+//! A rebalance can finish between two polls. If it revoked partitions, the application may still commit offsets for
+//! them until it polls. It must use the old generation for that, or the broker would accept offsets of partitions that
+//! another member owns.
 
 use std::time::Instant;
 
@@ -10,7 +12,7 @@ use crate::model::{GroupMetadata, LastPoll};
 #[derive(Debug)]
 pub(super) struct KnownIdentity {
     known: GroupMetadata,
-    /// Since when it is another, as the next poll will tell.
+    /// The identity that the next poll makes visible, and the time at which it changed.
     next: Option<(Instant, GroupMetadata)>,
     last_poll: LastPoll,
 }
@@ -24,7 +26,7 @@ impl KnownIdentity {
         }
     }
 
-    /// When the application last polled.
+    /// Records the last poll, and applies a pending identity that changed before it.
     pub(super) fn polled(&mut self, last: LastPoll) {
         self.last_poll = last;
         let next = self.next.take_if(|(at, _)| has_polled(last, *at));
@@ -33,18 +35,18 @@ impl KnownIdentity {
         }
     }
 
-    /// It changed; `taken_at` is when partitions were last taken away. `is_subscribed`: who is thrown out stays who it was until it is somebody
-    /// else, so that it is refused.
+    /// Records a new identity. `revoked_at` is the time of the last revocation. A member that is removed while
+    /// subscribed keeps its old identity until it has a new one, so that the broker rejects its commits.
     pub(super) fn change(
         &mut self,
         now: Instant,
-        taken_at: Option<Instant>,
+        revoked_at: Option<Instant>,
         identity: GroupMetadata,
         is_subscribed: bool,
     ) {
         let is_member = identity.generation_id >= 0;
-        let has_all = taken_at.is_none_or(|at| has_polled(self.last_poll, at));
-        // who was no member has nothing in hand either
+        let has_all = revoked_at.is_none_or(|at| has_polled(self.last_poll, at));
+        // A consumer that was not a member holds no records of an earlier generation.
         if is_member && (has_all || self.known.generation_id < 0) {
             self.next = None;
             self.known = identity;
@@ -56,7 +58,7 @@ impl KnownIdentity {
         }
     }
 
-    /// As of the last poll.
+    /// The identity as of the last poll.
     pub(super) const fn get(&self) -> &GroupMetadata {
         &self.known
     }
@@ -85,32 +87,32 @@ mod tests {
     }
 
     #[test]
-    fn it_is_that_of_the_last_poll() {
+    fn the_visible_identity_is_that_of_the_last_poll() {
         let start = tokio::time::Instant::now().into_std();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut known = KnownIdentity::new(member(-1), start);
-        let mut change = |polled, taken: Option<u64>, now, generation, is_subscribed| {
+        let mut change = |polled, revoked: Option<u64>, now, generation, is_subscribed| {
             known.polled(polled);
-            known.change(at(now), taken.map(at), member(generation), is_subscribed);
+            known.change(at(now), revoked.map(at), member(generation), is_subscribed);
             known.get().generation_id
         };
         assert_eq!(change(LastPoll::At(at(0)), None, 0, 0, true), 0);
-        // while it polls, or keeps what it has, at once
+        // A change is visible at once during a poll, or if nothing was revoked since the last poll.
         assert_eq!(change(LastPoll::Until(at(9)), Some(1), 1, 1, true), 1);
         assert_eq!(change(LastPoll::At(at(2)), Some(1), 3, 2, true), 2);
-        // while it works on what it may have lost, with the next poll
+        // After a revocation between polls, the change waits for the next poll.
         assert_eq!(change(LastPoll::At(at(2)), Some(3), 3, 3, true), 2);
-        // of two rebalances with a poll between them the first one counts
+        // With a poll between two rebalances, the first one's generation is visible.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 7, 4, true), 3);
-        // thrown out, and back
+        // A removed member keeps its generation until it has rejoined.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 8, -1, true), 3);
         assert_eq!(change(LastPoll::Until(at(9)), Some(7), 9, 5, true), 5);
-        // it has left
+        // A member that has unsubscribed has no generation.
         assert_eq!(change(LastPoll::At(at(9)), Some(7), 10, -1, false), -1);
     }
 
     #[test]
-    fn a_poll_makes_it_known() {
+    fn a_poll_makes_the_new_generation_visible() {
         let start = tokio::time::Instant::now().into_std();
         let later = start + Duration::from_secs(1);
         let mut known = KnownIdentity::new(member(1), start);

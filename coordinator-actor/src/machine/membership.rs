@@ -1,4 +1,8 @@
-//! What both group protocols have in common: how the machine drives a member.
+//! The interface through which the machine drives a member of either group protocol.
+//!
+//! The inputs are the subscription, metadata, responses and group errors. The effects go into the [`Context`]. The
+//! caller must pass a response only if `awaits` accepts its id, and must call `act` after each input and at the time
+//! that `due` returns.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -10,48 +14,49 @@ use kafka_wire::WireError;
 use metadata_actor::messages::WatchTopics;
 
 use super::context::Context;
-use super::ownership::Seat;
+use super::ownership::Ownership;
 use crate::config::GroupConfig;
 use crate::error::GroupError;
-use crate::model::{Answer, AskId, Identity, LastPoll, LeaveOption, Request, Subscription};
+use crate::model::{Identity, LastPoll, LeaveOption, Request, RequestId, Response, Subscription};
 
 /// The reason that a failed member gives for leaving (KIP-800).
 pub(super) const FAILED: &str = "the consumer failed";
 
 pub(super) trait Membership: fmt::Debug {
-    fn seat(&self) -> &Seat;
-    fn seat_mut(&mut self) -> &mut Seat;
+    fn ownership(&self) -> &Ownership;
+    fn ownership_mut(&mut self) -> &mut Ownership;
 
     fn watched(&self) -> WatchTopics;
 
-    /// Reads this from now on.
+    /// Replaces the subscription.
     fn subscribe(
         &mut self,
         subscription: Subscription,
         context: &mut Context<'_>,
     ) -> Result<(), GroupError>;
 
-    /// Gives everything up and leaves.
+    /// Revokes all partitions and starts to leave the group.
     fn unsubscribe(&mut self, option: LeaveOption, context: &mut Context<'_>);
 
-    /// The application wants the group to be rebalanced.
+    /// Requests a rebalance, if the protocol lets a member do so.
     fn enforce_rebalance(&mut self, reason: &str);
 
     fn is_subscribed(&self) -> bool;
 
-    /// The topics that the application named; none of a pattern.
+    /// The topics that the application subscribed to by name; empty for a pattern.
     fn named(&self) -> BTreeSet<Arc<str>>;
 
-    /// Nothing is to be done to leave, or it is done.
+    /// Whether the member has no subscription, and has finished revoking and leaving.
     fn has_left(&self) -> bool;
 
     fn wants_coordinator(&self) -> bool;
 
-    /// As whom to commit: nobody without a subscription.
+    /// The identity to commit with: `None` for a consumer outside the group, and an error if the member cannot commit
+    /// now.
     fn identity(&self, context: &Context<'_>) -> Result<Option<Identity>, GroupError>;
 
-    /// Whether commits wait until it is known as whom to commit.
-    fn will_know_who(&self) -> bool {
+    /// Whether commits must wait, because a join or leave in progress is about to change the identity.
+    fn is_identity_pending(&self) -> bool {
         false
     }
 
@@ -63,32 +68,37 @@ pub(super) trait Membership: fmt::Debug {
     /// How long the coordinator keeps the member after a successful heartbeat, as far as the member can know.
     fn session_timeout(&self) -> Duration;
 
-    /// Its id and generation or epoch, for the application to see.
-    fn shown(&self) -> (Arc<str>, i32);
+    /// The member id and the generation or epoch; empty and -1 outside the group.
+    fn id_and_generation(&self) -> (Arc<str>, i32);
 
-    /// Metadata is new.
+    /// Reacts to a new metadata snapshot.
     fn cluster_changed(&mut self, context: &Context<'_>);
 
-    /// Nothing goes on before the application subscribes anew: what was owned is lost.
-    fn give_up(&mut self, context: &mut Context<'_>);
+    /// Ends the membership after a fatal error, and reports all partitions as lost.
+    fn abandon_membership(&mut self, context: &mut Context<'_>);
 
     /// The request with which the member leaves at once. `None` if it is not in the group, or keeps its place as a static member.
     fn leave_request(&self, reason: &'static str, config: &GroupConfig) -> Option<Request>;
 
-    /// Does what is due.
+    /// Sends the requests and makes the state changes that are due.
     fn act(&mut self, context: &mut Context<'_>);
 
     fn due(&self, context: &Context<'_>) -> Option<Instant>;
 
-    fn awaits(&self, id: AskId) -> bool;
+    fn awaits(&self, id: RequestId) -> bool;
 
-    fn answered(&mut self, id: AskId, answer: Result<Answer, WireError>, context: &mut Context<'_>);
+    fn handle_response(
+        &mut self,
+        id: RequestId,
+        response: Result<Response, WireError>,
+        context: &mut Context<'_>,
+    );
 
-    /// An error of the group, from whatever request.
-    fn in_trouble(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>);
+    /// Handles an error code that concerns the membership, from the response to any request.
+    fn handle_group_error(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>);
 }
 
-/// When a poll is due at the latest. One in progress has its own time before.
+/// The time at which `max.poll.interval.ms` expires. For a poll in progress it counts from that poll's deadline.
 pub(super) fn poll_deadline(context: &Context<'_>) -> Option<Instant> {
     let (LastPoll::Until(last) | LastPoll::At(last)) = context.last_poll;
     last.checked_add(context.config.max_poll_interval)

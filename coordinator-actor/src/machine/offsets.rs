@@ -1,4 +1,9 @@
-//! What the group committed (OffsetFetch): for positions of newly assigned partitions, and for the application.
+//! Fetches committed offsets with OffsetFetch, for the positions of newly assigned partitions and for the application's
+//! calls.
+//!
+//! The inputs are `look_up`, `call`, `retain` and `handle_response`. The effects are one request at a time, the
+//! positions for the buffer, and one result per call. The caller must call `expire` and `act` after each input and at
+//! the time that `due` returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -8,9 +13,11 @@ use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
 
 use super::context::{Context, Retry};
-use super::finder::refused;
+use super::finder::rejection_error;
 use crate::error::GroupError;
-use crate::model::{Answer, AskId, CallId, Effect, Fetched, Identity, OffsetAndMetadata, Request};
+use crate::model::{
+    CallId, Effect, Fetched, Identity, OffsetAndMetadata, Request, RequestId, Response,
+};
 
 #[derive(Debug, Default)]
 pub(super) struct CommittedOffsets {
@@ -18,13 +25,14 @@ pub(super) struct CommittedOffsets {
     positions: Vec<Wanted>,
     calls: Vec<Call>,
     retry: Retry,
-    /// The last request was for whatever was committed: it takes turns with those that name partitions, which may fail for long.
+    /// The last request was for all partitions. Such requests alternate with those that list partitions, which may keep
+    /// failing.
     was_for_all: bool,
 }
 
 #[derive(Debug)]
 struct InFlight {
-    id: AskId,
+    id: RequestId,
     identity: Option<Identity>,
 }
 
@@ -33,19 +41,20 @@ struct Wanted {
     partition: PartitionId,
     epoch: FetchEpoch,
     name: TopicPartition,
-    /// The request in flight asks for it. An answer to an older one may be older than the last owner's commits.
-    is_asked: bool,
+    /// The request in flight includes this lookup. The response to an earlier request could predate the previous
+    /// owner's last commit.
+    is_requested: bool,
 }
 
 #[derive(Debug)]
 struct Call {
     id: CallId,
     missing: BTreeSet<TopicPartition>,
-    /// Not these but whatever was committed, which takes a request of its own.
+    /// The call wants all of the group's offsets, which takes a separate request.
     wants_all: bool,
     found: BTreeMap<TopicPartition, Option<OffsetAndMetadata>>,
     deadline: Instant,
-    is_asked: bool,
+    is_requested: bool,
 }
 
 impl CommittedOffsets {
@@ -57,7 +66,7 @@ impl CommittedOffsets {
         !self.positions.is_empty()
     }
 
-    /// A partition starts where the group committed. A later lookup of the same one replaces it.
+    /// Queues the lookup of a partition's starting offset. It replaces an earlier lookup of the same partition.
     pub(super) fn look_up(
         &mut self,
         partition: PartitionId,
@@ -70,16 +79,16 @@ impl CommittedOffsets {
             partition,
             epoch,
             name,
-            is_asked: false,
+            is_requested: false,
         });
     }
 
-    /// Lookups of what is not assigned any more are not needed.
+    /// Drops the lookups of partitions that are no longer assigned.
     pub(super) fn retain(&mut self, is_owned: impl Fn(&TopicPartition) -> bool) {
         self.positions.retain(|wanted| is_owned(&wanted.name));
     }
 
-    /// The application wants to know.
+    /// Queues the application's call for the offsets of these partitions, or of all if `None`.
     pub(super) fn call(
         &mut self,
         id: CallId,
@@ -92,7 +101,7 @@ impl CommittedOffsets {
             missing: partitions.into_iter().flatten().collect(),
             found: BTreeMap::new(),
             deadline,
-            is_asked: false,
+            is_requested: false,
         });
     }
 
@@ -111,23 +120,23 @@ impl CommittedOffsets {
         let positions = self.positions.iter().map(|wanted| &wanted.name);
         let calls = self.calls.iter().flat_map(|call| &call.missing);
         let partitions: BTreeSet<TopicPartition> = positions.chain(calls).cloned().collect();
-        let someone_wants_all = self.calls.iter().any(|call| call.wants_all);
-        if partitions.is_empty() && !someone_wants_all {
+        let any_wants_all = self.calls.iter().any(|call| call.wants_all);
+        if partitions.is_empty() && !any_wants_all {
             return;
         }
-        let all = partitions.is_empty() || (someone_wants_all && !self.was_for_all);
+        let all = partitions.is_empty() || (any_wants_all && !self.was_for_all);
         let request = Request::OffsetFetch {
             identity: identity.clone(),
             partitions: (!all).then(|| partitions.into_iter().collect()),
         };
-        if let Some(id) = context.ask(request) {
+        if let Some(id) = context.send(request) {
             self.in_flight = Some(InFlight { id, identity });
             self.was_for_all = all;
             for wanted in &mut self.positions {
-                wanted.is_asked = !all;
+                wanted.is_requested = !all;
             }
             for call in &mut self.calls {
-                call.is_asked = call.wants_all == all;
+                call.is_requested = call.wants_all == all;
             }
         }
     }
@@ -152,22 +161,23 @@ impl CommittedOffsets {
         deadline.into_iter().chain(retry).min()
     }
 
-    pub(super) fn awaits(&self, id: AskId) -> bool {
+    pub(super) fn awaits(&self, id: RequestId) -> bool {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
 
-    /// The answer to what is in flight, while the member is `identity`. Returns what it says about coordinator and member.
-    pub(super) fn answered(
+    /// Handles the response to the request in flight, while the member is `identity`. Returns the group-level error
+    /// code, unless it concerns an earlier identity.
+    pub(super) fn handle_response(
         &mut self,
-        answer: Result<Answer, WireError>,
+        response: Result<Response, WireError>,
         identity: Option<&Identity>,
         context: &mut Context<'_>,
     ) -> ErrorCode {
         let Some(sent) = self.in_flight.take() else {
             return ErrorCode::NONE;
         };
-        match answer {
-            Ok(Answer::OffsetFetch(Ok(fetched))) => {
+        match response {
+            Ok(Response::OffsetFetch(Ok(fetched))) => {
                 let waits = self.found(&fetched, context);
                 if waits {
                     self.retry.failed(context);
@@ -176,15 +186,15 @@ impl CommittedOffsets {
                 }
                 ErrorCode::NONE
             }
-            Ok(Answer::OffsetFetch(Err(error))) => {
+            Ok(Response::OffsetFetch(Err(error))) => {
                 self.retry.failed(context);
-                // of a member that is about to be a new one, or to have a new epoch
-                let passes = error.is_retriable()
+                // The two member errors end when the member has rejoined or received its new epoch.
+                let is_retriable = error.is_retriable()
                     || matches!(
                         error,
                         ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::STALE_MEMBER_EPOCH
                     );
-                if !passes {
+                if !is_retriable {
                     self.fail_all(&unreadable(error, context), context);
                 }
                 let is_of_another = sent.identity.is_none() || sent.identity.as_ref() != identity;
@@ -205,14 +215,14 @@ impl CommittedOffsets {
         }
     }
 
-    /// Hands out what was found. Returns whether something of the answer has to be asked for again.
+    /// Passes the fetched offsets to the lookups and calls. Returns whether any partition must be requested again.
     fn found(&mut self, fetched: &Fetched, context: &mut Context<'_>) -> bool {
         let mut again = false;
         let mut positions = Vec::new();
         self.positions
             .retain(|wanted| match fetched.get(&wanted.name) {
-                _ if !wanted.is_asked => true,
-                // left out of the answer
+                _ if !wanted.is_requested => true,
+                // The response omits the partition.
                 None => {
                     again = true;
                     true
@@ -231,7 +241,7 @@ impl CommittedOffsets {
                 }
                 Some(Err(error)) => {
                     context.push(Effect::NoPosition(wanted.name.clone(), *error));
-                    // asked for again, as the application is told again, until it does something about it
+                    // The lookup is retried, and the error reported each time, until the application acts on it.
                     again = true;
                     true
                 }
@@ -240,7 +250,7 @@ impl CommittedOffsets {
             context.push(Effect::Positions(positions));
         }
         self.calls.retain_mut(|call| {
-            if !call.is_asked {
+            if !call.is_requested {
                 return true;
             }
             if call.wants_all {
@@ -285,13 +295,13 @@ impl CommittedOffsets {
         again
     }
 
-    /// Lookups of positions go on, since somebody may put it right.
+    /// Fails all calls. Position lookups report the error and are retried, since an operator may fix the cause.
     pub(super) fn fail_all(&mut self, why: &GroupError, context: &mut Context<'_>) {
         for call in self.calls.drain(..) {
             context.push(Effect::Fetched(call.id, Err(why.clone())));
         }
         if !self.positions.is_empty() {
-            context.complain(why.clone());
+            context.report_once(why.clone());
         }
     }
 }
@@ -299,7 +309,7 @@ impl CommittedOffsets {
 fn unreadable(error: ErrorCode, context: &Context<'_>) -> GroupError {
     match error {
         ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::INVALID_GROUP_ID => {
-            refused(context, error)
+            rejection_error(context, error)
         }
         _ => GroupError::OffsetsUnreadable {
             group: context.group(),

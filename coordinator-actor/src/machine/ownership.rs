@@ -1,9 +1,15 @@
-//! What a member owns, and how it is taken from the application and given to it.
+//! The partitions that a member owns, and their *handover*: the steps that pass assigned and revoked partitions to and
+//! from the application.
 //!
-//! Revoked partitions leave the buffer at once, so no later poll delivers their records. With automatic commits, the next poll marks
-//! the delivered records as processed; the member commits them, calls the listener, and then releases the partitions.
-//! Without a listener and without automatic commits, the member keeps partitions with
-//! delivered, uncommitted records until those are committed or the next poll begins.
+//! Revoked partitions leave the buffer at once, so no later poll delivers their records. With automatic commits, the
+//! next poll marks the delivered records as processed; the member commits them, calls the listener, and then releases
+//! the partitions. Without a listener and without automatic commits, the member keeps partitions with delivered,
+//! uncommitted records until those are committed or the next poll begins.
+//!
+//! The group protocol calls `assign` and `revoke`, and the handovers then run one at a time, in order. The effects are
+//! `Assign`, `Event`, `Collect`, `Inspect` and `Release`. The caller must report their results to `confirmed`,
+//! `committed` and `inspected`, call `inspect` after each commit response, and call `release` and `act` after each
+//! input and at the time that `due` returns.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -14,26 +20,26 @@ use super::context::Context;
 use crate::model::{Effect, EventId, LastPoll, RebalanceEvent};
 use crate::report::History;
 
-/// Who unsubscribes need not poll again, and its listener is called by a poll. For so long one is waited for before the member leaves: others
-/// may want its partitions.
-const FAREWELL: Duration = Duration::from_secs(5);
+/// How long a member waits after `unsubscribe` for a poll to call its listener. The application need not poll again,
+/// and other members may be waiting for the partitions.
+const LISTENER_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
-pub(super) struct Seat {
+pub(super) struct Ownership {
     owned: BTreeSet<TopicPartition>,
     handovers: VecDeque<Handover>,
     events: u64,
-    /// The application was told of new partitions and has not confirmed it.
+    /// The `Assigned` event that the application has yet to confirm.
     announced: Option<EventId>,
-    /// Asked to confirm that it polls.
-    roll_call: Option<EventId>,
-    /// Not held any more: others may own them by now.
-    let_go: Vec<TopicPartition>,
-    taken_at: Option<Instant>,
+    /// The event whose confirmation shows that the application polls again.
+    poll_check: Option<EventId>,
+    /// Partitions that other members may own by now, and whose pending commits have yet to be cancelled.
+    relinquished: Vec<TopicPartition>,
+    revoked_at: Option<Instant>,
     /// The listener may store offsets, which take a second automatic commit.
     pub(super) commits_after_listener: bool,
     pub(super) history: History,
-    /// Everything was lost, and nothing has been assigned since.
+    /// The member was removed from the group, and has received no assignment since.
     pub(super) is_removed: bool,
 }
 
@@ -42,36 +48,36 @@ struct Handover {
     kind: Kind,
     partitions: Vec<TopicPartition>,
     deadline: Instant,
-    /// What was given counts as processed, and is committed, when the application polls again.
+    /// The automatic commit waits for the next poll, which marks the delivered records as processed.
     waits_for_poll: bool,
     stage: Stage,
-    /// The listener of an application that has unsubscribed and does not poll is not waited for any longer than this.
+    /// After an unsubscribe, the time at which the member stops waiting for a poll to call the listener.
     absent_until: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Revoked,
-    /// They are somebody else's already.
+    /// Other members may already own the partitions.
     Lost,
-    /// New ones, after a revocation that the listener hears of first.
-    Given,
+    /// New partitions, which are queued so that the listener sees earlier revocations first.
+    Assigned,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Begin,
-    /// The application confirms that what it was given is processed.
+    /// Waits for a poll to confirm this event, which marks the delivered records as processed.
     Checkpoint(EventId),
-    /// What was processed is being committed.
+    /// Waits for the automatic commit of the processed records.
     Commit,
-    /// The listener is called.
+    /// Waits for the listener to handle this event.
     Callback(EventId),
-    /// What the listener stored is being committed.
+    /// Waits for the automatic commit of the offsets that the listener stored.
     Recommit,
     /// Waits to learn whether there are delivered, uncommitted records.
     Inspect,
-    /// There are: waits until they are committed, or until the next poll confirms this event.
+    /// Waits until the delivered records are committed, or until the next poll confirms this event.
     Uncommitted(EventId),
     /// Waits for the commits that the application has already started.
     Drain,
@@ -90,17 +96,18 @@ impl Handover {
     }
 }
 
-/// With a listener or automatic commits a handover waits for the next poll in any case.
+/// Whether a revocation must wait for manual commits. With a listener or automatic commits it waits for the next poll
+/// in any case.
 const fn holds_for_commits(context: &Context<'_>) -> bool {
     !context.config.has_listener && context.config.auto_commit.is_none()
 }
 
-impl Seat {
+impl Ownership {
     pub(super) const fn owned(&self) -> &BTreeSet<TopicPartition> {
         &self.owned
     }
 
-    /// What is owned, and what the application has not let go yet.
+    /// The owned partitions, and the revoked ones that the application has not released yet.
     pub(super) fn held(&self) -> BTreeSet<TopicPartition> {
         let going = self
             .handovers
@@ -110,23 +117,23 @@ impl Seat {
         self.owned.iter().chain(going).cloned().collect()
     }
 
-    /// Whether partitions were taken away that the application still has to let go.
+    /// Whether a handover is in progress.
     pub(super) fn is_handing_over(&self) -> bool {
         !self.handovers.is_empty()
     }
 
-    /// When partitions were last taken away: until the application polls, it may have records of them in hand.
-    pub(super) const fn taken_at(&self) -> Option<Instant> {
-        self.taken_at
+    /// The time of the last revocation. Until it polls again, the application may hold records of those partitions.
+    pub(super) const fn revoked_at(&self) -> Option<Instant> {
+        self.revoked_at
     }
 
-    /// Whether the application still has to take notice of new partitions.
+    /// Whether the application has yet to confirm new partitions.
     pub(super) const fn is_announcing(&self) -> bool {
         self.announced.is_some()
     }
 
-    /// Takes partitions away: `lost` if they are somebody else's already.
-    pub(super) fn take_away(
+    /// Revokes partitions. `lost` means that other members may already own them.
+    pub(super) fn revoke(
         &mut self,
         partitions: Vec<TopicPartition>,
         lost: bool,
@@ -135,12 +142,12 @@ impl Seat {
         if partitions.is_empty() {
             return;
         }
-        self.taken_at = Some(context.now);
+        self.revoked_at = Some(context.now);
         for partition in &partitions {
             self.owned.remove(partition);
         }
         if lost {
-            self.let_go.extend(partitions.iter().cloned());
+            self.relinquished.extend(partitions.iter().cloned());
         }
         let event = if lost {
             RebalanceEvent::Lost
@@ -165,23 +172,23 @@ impl Seat {
         });
     }
 
-    /// Takes everything away.
-    pub(super) fn take_all(&mut self, lost: bool, context: &mut Context<'_>) {
-        // nor is there anything to be given any more
+    /// Revokes all partitions.
+    pub(super) fn revoke_all(&mut self, lost: bool, context: &mut Context<'_>) {
+        // Queued assignments are cancelled too.
         self.handovers
-            .retain(|handover| handover.kind != Kind::Given);
+            .retain(|handover| handover.kind != Kind::Assigned);
         if lost {
             self.is_removed = true;
-            // nothing can be committed any more
+            // A removed member cannot commit, so waiting for commits is pointless.
             self.stop_holding(context);
         }
-        self.take_away(self.owned.iter().cloned().collect(), lost, context);
+        self.revoke(self.owned.iter().cloned().collect(), lost, context);
     }
 
-    /// Gives everything up because the application wants no more of it. What it has processed is committed, without waiting for
-    /// a poll, which may not come.
-    pub(super) fn resign(&mut self, context: &mut Context<'_>) {
-        self.take_all(false, context);
+    /// Revokes all partitions after an unsubscribe. The automatic commit does not wait for a poll, which may never
+    /// come.
+    pub(super) fn revoke_for_unsubscribe(&mut self, context: &mut Context<'_>) {
+        self.revoke_all(false, context);
         self.stop_holding(context);
         for handover in &mut self.handovers {
             handover.waits_for_poll = false;
@@ -190,7 +197,7 @@ impl Seat {
                     handover.stage = Stage::Commit;
                     context.push(Effect::Collect(Some(handover.partitions.clone())));
                 }
-                Stage::Callback(_) => handover.absent_until = Some(context.now + FAREWELL),
+                Stage::Callback(_) => handover.absent_until = Some(context.now + LISTENER_GRACE),
                 Stage::Begin
                 | Stage::Commit
                 | Stage::Recommit
@@ -201,19 +208,20 @@ impl Seat {
         }
     }
 
-    /// The application that wanted no more of it does: its listener has the time of any other.
-    pub(super) fn stay(&mut self) {
+    /// Handles a new subscription after an unsubscribe: pending handovers wait for polls again, with the normal
+    /// deadline.
+    pub(super) fn resubscribed(&mut self) {
         for handover in &mut self.handovers {
             handover.absent_until = None;
             handover.waits_for_poll = true;
         }
     }
 
-    /// Gives partitions; the application is told even if there are none.
-    pub(super) fn give(&mut self, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
+    /// Assigns partitions. The listener is called even if there are none.
+    pub(super) fn assign(&mut self, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
         self.is_removed = false;
         if context.config.has_listener {
-            self.queue(Kind::Given, partitions, context);
+            self.queue(Kind::Assigned, partitions, context);
             self.advance(context);
         } else {
             self.own(partitions, context);
@@ -229,25 +237,25 @@ impl Seat {
         }
     }
 
-    /// Asks the application for a sign that it polls.
-    pub(super) fn call_roll(&mut self, context: &mut Context<'_>) {
-        if self.roll_call.is_none() {
-            self.roll_call = Some(self.tell(RebalanceEvent::Checkpoint, context));
+    /// Emits an event whose confirmation shows that the application polls again.
+    pub(super) fn request_poll_check(&mut self, context: &mut Context<'_>) {
+        if self.poll_check.is_none() {
+            self.poll_check = Some(self.emit(RebalanceEvent::Checkpoint, context));
         }
     }
 
-    /// Whether it was asked and did not answer.
-    pub(super) const fn is_calling_roll(&self) -> bool {
-        self.roll_call.is_some()
+    /// Whether the event of [`request_poll_check`](Self::request_poll_check) is still unconfirmed.
+    pub(super) const fn awaits_poll_check(&self) -> bool {
+        self.poll_check.is_some()
     }
 
-    /// The application confirms an event, and with it those before.
+    /// Records that the application has handled this event and all earlier ones.
     pub(super) fn confirmed(&mut self, event: EventId, context: &mut Context<'_>) {
         if self.announced.is_some_and(|id| id <= event) {
             self.announced = None;
         }
-        if self.roll_call.is_some_and(|id| id <= event) {
-            self.roll_call = None;
+        if self.poll_check.is_some_and(|id| id <= event) {
+            self.poll_check = None;
         }
         if let Some(handover) = self.handovers.front_mut() {
             match handover.stage {
@@ -272,14 +280,14 @@ impl Seat {
         }
     }
 
-    /// Asks whether the first handover still has to wait for a commit.
+    /// Emits an [`Effect::Inspect`] if the first handover is waiting for manual commits.
     pub(super) fn inspect(&self, context: &mut Context<'_>) {
         if let Some(handover) = self.handovers.front().filter(|first| first.is_held()) {
             context.push(Effect::Inspect(handover.partitions.clone()));
         }
     }
 
-    /// The result of [`inspect`](Self::inspect).
+    /// Takes the result of [`inspect`](Self::inspect).
     pub(super) fn inspected(
         &mut self,
         partitions: &[TopicPartition],
@@ -293,7 +301,7 @@ impl Seat {
         if !has_uncommitted {
             handover.drain(context);
         } else if handover.stage == Stage::Inspect {
-            handover.stage = Stage::Uncommitted(self.tell(RebalanceEvent::Checkpoint, context));
+            handover.stage = Stage::Uncommitted(self.emit(RebalanceEvent::Checkpoint, context));
         }
         self.handovers.push_front(handover);
     }
@@ -334,7 +342,7 @@ impl Seat {
         has_released
     }
 
-    /// The commit that a handover waits for has ended, one way or the other.
+    /// Advances the first handover after its automatic commit has succeeded or failed.
     pub(super) fn committed(&mut self, context: &mut Context<'_>) {
         match self.handovers.front_mut() {
             Some(handover) if handover.stage == Stage::Commit => self.call_listener(context),
@@ -343,18 +351,21 @@ impl Seat {
         }
     }
 
-    /// Until when the first handover may take.
+    /// The deadline of the first handover.
     pub(super) fn deadline(&self) -> Option<Instant> {
         Some(self.handovers.front()?.deadline)
     }
 
-    /// The same, or until a close is over, or the application has been away for long after it unsubscribed.
+    /// When the first handover is cut short: at its deadline, at that of a close, or when the [`LISTENER_GRACE`] ends.
     pub(super) fn due(&self, context: &Context<'_>) -> Option<Instant> {
         let first = self.handovers.front()?;
         let absent_until = match context.last_poll {
-            // one whose polls are dropped comes back to its listener with the next
-            LastPoll::At(at) => first.absent_until.map(|until| until.max(at + FAREWELL)),
-            // it is with its listener, or about to be
+            // The grace restarts with each poll, because the next poll resumes a listener call whose poll was
+            // cancelled.
+            LastPoll::At(at) => first
+                .absent_until
+                .map(|until| until.max(at + LISTENER_GRACE)),
+            // A poll is in progress, so the listener is running or about to run.
             LastPoll::Until(_) => None,
         };
         [Some(first.deadline), absent_until, context.closes_at]
@@ -363,7 +374,8 @@ impl Seat {
             .min()
     }
 
-    /// An application that takes too long is not waited for. It hears of what it lost that way before anything else.
+    /// Ends the handovers that are overdue. A listener that was not called for their partitions gets a `Lost` event
+    /// before any other.
     pub(super) fn act(&mut self, context: &mut Context<'_>) {
         while self.due(context).is_some_and(|due| due <= context.now) {
             if let Some(late) = self.handovers.front()
@@ -374,27 +386,27 @@ impl Seat {
                 && context.config.has_listener
             {
                 let event = RebalanceEvent::Lost(late.partitions.clone());
-                self.tell(event, context);
+                self.emit(event, context);
             }
             self.end_first(context);
             self.advance(context);
         }
     }
 
-    /// The first handover is over.
+    /// Ends the first handover and releases its partitions.
     fn end_first(&mut self, context: &mut Context<'_>) {
         let Some(mut ended) = self.handovers.pop_front() else {
             return;
         };
         ended.drain(context);
         if ended.kind == Kind::Revoked {
-            self.let_go.extend(ended.partitions);
+            self.relinquished.extend(ended.partitions);
         }
     }
 
-    /// What is not held any more since this was last asked for.
-    pub(super) fn take_let_go(&mut self) -> Vec<TopicPartition> {
-        std::mem::take(&mut self.let_go)
+    /// Returns the partitions that were lost or released since the last call.
+    pub(super) fn take_relinquished(&mut self) -> Vec<TopicPartition> {
+        std::mem::take(&mut self.relinquished)
     }
 
     fn advance(&mut self, context: &mut Context<'_>) {
@@ -411,7 +423,7 @@ impl Seat {
                     }
                 }
                 Kind::Revoked if context.config.auto_commit.is_some() => {
-                    let id = self.tell(RebalanceEvent::Checkpoint, context);
+                    let id = self.emit(RebalanceEvent::Checkpoint, context);
                     if let Some(handover) = self.handovers.front_mut() {
                         handover.stage = Stage::Checkpoint(id);
                     }
@@ -423,22 +435,23 @@ impl Seat {
                     self.inspect(context);
                 }
                 Kind::Revoked | Kind::Lost => self.call_listener(context),
-                Kind::Given => {
-                    let Some(given) = self.handovers.pop_front() else {
+                Kind::Assigned => {
+                    let Some(assigned) = self.handovers.pop_front() else {
                         return;
                     };
-                    // first, so that the application hears of them before it gets their records
-                    let event = RebalanceEvent::Assigned(given.partitions.clone());
-                    let id = self.tell(event, context);
-                    // a listener that has used up the rebalance timeout is not waited for again
-                    self.announced = (context.now < given.deadline).then_some(id);
-                    self.own(given.partitions, context);
+                    // The event goes first, so that the listener runs before any record of these partitions is
+                    // delivered.
+                    let event = RebalanceEvent::Assigned(assigned.partitions.clone());
+                    let id = self.emit(event, context);
+                    // The member does not wait again for a listener that has used up the rebalance timeout.
+                    self.announced = (context.now < assigned.deadline).then_some(id);
+                    self.own(assigned.partitions, context);
                 }
             }
         }
     }
 
-    /// The last step of the first handover; without a listener it is done.
+    /// Calls the listener for the first handover, or skips that step if there is no listener.
     fn call_listener(&mut self, context: &mut Context<'_>) {
         let Some(handover) = self.handovers.front_mut() else {
             return;
@@ -450,17 +463,17 @@ impl Seat {
         let partitions = handover.partitions.clone();
         let event = match handover.kind {
             Kind::Lost => RebalanceEvent::Lost(partitions),
-            Kind::Revoked | Kind::Given => RebalanceEvent::Revoked(partitions),
+            Kind::Revoked | Kind::Assigned => RebalanceEvent::Revoked(partitions),
         };
-        let id = self.tell(event, context);
+        let id = self.emit(event, context);
         if let Some(handover) = self.handovers.front_mut() {
             handover.stage = Stage::Callback(id);
             let has_resigned = !handover.waits_for_poll;
-            handover.absent_until = has_resigned.then(|| context.now + FAREWELL);
+            handover.absent_until = has_resigned.then(|| context.now + LISTENER_GRACE);
         }
     }
 
-    fn tell(&mut self, event: RebalanceEvent, context: &mut Context<'_>) -> EventId {
+    fn emit(&mut self, event: RebalanceEvent, context: &mut Context<'_>) -> EventId {
         self.events += 1;
         let id = EventId(self.events);
         context.push(Effect::Event(id, event));

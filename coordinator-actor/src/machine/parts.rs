@@ -1,20 +1,20 @@
-//! One event through all parts of the machine: what each finds out concerns the others.
+//! Routes each input to the parts of the machine, and passes each part's findings on to the others.
 
 use kafka_protocol::messages::ApiKey;
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
 use super::auto_commit::AutoCommit;
-use super::commits::{self, Commits, Ended, Who};
+use super::commits::{self, Commits, Ended, Requester};
 use super::context::Context;
 use super::finder::Finder;
 use super::health::{Activity, Health};
 use super::membership::{FAILED, Membership};
 use super::offsets::CommittedOffsets;
 use crate::error::GroupError;
-use crate::model::{Answer, AskId, Connection, Effect, Identity};
+use crate::model::{Connection, Effect, Identity, RequestId, Response};
 
-/// The parts of the machine while it handles an event.
+/// The parts of the machine, borrowed while it handles an input.
 pub(super) struct Parts<'a> {
     pub(super) finder: &'a mut Finder,
     pub(super) member: &'a mut dyn Membership,
@@ -27,15 +27,15 @@ pub(super) struct Parts<'a> {
 }
 
 impl Parts<'_> {
-    pub(super) fn answered(
+    pub(super) fn handle_response(
         &mut self,
-        id: AskId,
-        answer: Result<Answer, WireError>,
+        id: RequestId,
+        response: Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
-        self.observe(id, &answer, context);
+        self.observe(id, &response, context);
         if self.finder.awaits(id) {
-            if let Err(error) = self.finder.answered(answer, context) {
+            if let Err(error) = self.finder.handle_response(response, context) {
                 self.commits.fail_all(&error, self.ended);
                 self.committed.fail_all(&error, context);
                 if self.member.is_subscribed() {
@@ -45,44 +45,46 @@ impl Parts<'_> {
             context.coordinator = self.finder.known().cloned();
             return;
         }
-        let is_answer = answer.is_ok();
+        let has_response = response.is_ok();
         if self.member.awaits(id) {
-            self.member.answered(id, answer, context);
+            self.member.handle_response(id, response, context);
         } else if self.commits.awaits(id) {
-            let failed = answer.as_ref().err().cloned();
+            let failed = response.as_ref().err().cloned();
             let identity = self.identity(context);
-            let learned = self
-                .commits
-                .answered(answer, identity.as_ref(), self.ended, context);
-            self.learn(learned, failed, context);
-            self.member.seat().inspect(context);
+            let code =
+                self.commits
+                    .handle_response(response, identity.as_ref(), self.ended, context);
+            self.apply_error(code, failed, context);
+            self.member.ownership().inspect(context);
         } else if self.committed.awaits(id) {
-            let failed = answer.as_ref().err().cloned();
+            let failed = response.as_ref().err().cloned();
             let identity = self.identity(context).filter(|identity| identity.by_epoch);
-            let learned = self.committed.answered(answer, identity.as_ref(), context);
-            self.learn(learned, failed, context);
+            let code = self
+                .committed
+                .handle_response(response, identity.as_ref(), context);
+            self.apply_error(code, failed, context);
         }
-        // one that says that it is not the coordinator is none, as often as it says so
-        if is_answer && context.verdict.lost.is_none() {
-            self.finder.works();
+        // A NOT_COORDINATOR response must not reset the backoff, or rediscovery would run in a tight loop.
+        if has_response && context.verdict.lost.is_none() {
+            self.finder.confirm_working();
         }
     }
 
     /// Counts the outcome of a request for or against the activities that waited for it.
     fn observe(
         &mut self,
-        id: AskId,
-        answer: &Result<Answer, WireError>,
+        id: RequestId,
+        response: &Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
         let Some(sent) = context.requests.end(id) else {
             return;
         };
         if self.member.awaits(id) {
-            self.health.observe_session(&sent, answer);
+            self.health.observe_session(&sent, response);
         }
         // Only JoinGroup and SyncGroup show whether a rebalance makes progress.
-        let is_heartbeat_response = sent.api == ApiKey::Heartbeat && answer.is_ok();
+        let is_heartbeat_response = sent.api == ApiKey::Heartbeat && response.is_ok();
         if sent.connection == Connection::Spare
             || (is_heartbeat_response && self.member.is_rejoining())
         {
@@ -100,7 +102,7 @@ impl Parts<'_> {
                 Activity::Commit => self.commits.awaits(id),
             };
             if waited {
-                self.health.observe(activity, &sent, answer, context);
+                self.health.observe(activity, &sent, response, context);
                 if is_decisive {
                     self.health.escalate(activity, context.now);
                 }
@@ -122,9 +124,10 @@ impl Parts<'_> {
         if !self.is_pending(Activity::Membership) {
             self.health.clear(Activity::Membership, context);
         }
-        let seat = self.member.seat();
+        let ownership = self.member.ownership();
         let is_outside = self.member.identity(context).is_err();
-        let waits_for_listener = is_outside && (seat.is_handing_over() || seat.is_announcing());
+        let waits_for_listener =
+            is_outside && (ownership.is_handing_over() || ownership.is_announcing());
         let is_background = |activity| match activity {
             Activity::Membership => !waits_for_listener,
             Activity::Lookup => {
@@ -137,12 +140,14 @@ impl Parts<'_> {
 
     fn send_commits(&mut self, context: &mut Context<'_>) {
         if self.member.is_subscribed() {
-            // else they are another's only when the member has left, for which commits are waited for
-            let let_go = self.member.seat_mut().take_let_go();
+            // After an unsubscribe the commits continue: the partitions move only when the member leaves, and leaving
+            // waits for commits.
+            let relinquished = self.member.ownership_mut().take_relinquished();
             let cause = self.health.cause(Activity::Commit);
-            self.commits.let_go(&let_go, cause, self.ended, context);
+            self.commits
+                .cancel_partitions(&relinquished, cause, self.ended, context);
         }
-        let identity = !self.member.will_know_who();
+        let identity = !self.member.is_identity_pending();
         let identity = identity.then(|| self.member.identity(context));
         self.commits.act(identity, self.ended, context);
     }
@@ -150,15 +155,20 @@ impl Parts<'_> {
     /// Ends the handovers that only waited for commits. Returns whether there was one.
     fn release(&mut self, context: &mut Context<'_>) -> bool {
         let is_committing = |partitions: &_| self.commits.concerns(partitions);
-        self.member.seat_mut().release(is_committing, context)
+        self.member.ownership_mut().release(is_committing, context)
     }
 
     fn identity(&self, context: &Context<'_>) -> Option<Identity> {
         self.member.identity(context).ok().flatten()
     }
 
-    /// What the answer to a commit or a lookup says about coordinator and membership.
-    fn learn(&mut self, error: ErrorCode, failed: Option<WireError>, context: &mut Context<'_>) {
+    /// Applies the error of a commit or lookup to the coordinator and the membership.
+    fn apply_error(
+        &mut self,
+        error: ErrorCode,
+        failed: Option<WireError>,
+        context: &mut Context<'_>,
+    ) {
         match error {
             ErrorCode::NETWORK_EXCEPTION => {
                 context.lose_coordinator("a request got no response", failed);
@@ -175,30 +185,31 @@ impl Parts<'_> {
             | ErrorCode::FENCED_INSTANCE_ID
                 if self.member.is_subscribed() =>
             {
-                self.member.in_trouble(error, String::new(), context);
+                self.member
+                    .handle_group_error(error, String::new(), context);
             }
             _ => {}
         }
     }
 
-    /// Does all that can be done now.
+    /// Runs all parts until none can make further progress.
     pub(super) fn settle(&mut self, context: &mut Context<'_>) {
         let cause = |activity| self.health.cause(activity).or(self.finder.last_error());
         self.commits
             .expire(cause(Activity::Commit), self.ended, context);
         self.committed.expire(cause(Activity::Lookup), context);
         loop {
-            self.judge(context);
+            self.apply_verdict(context);
             self.report_failures(context);
             self.release(context);
             // Commits go first: a JoinGroup request would hold them up for a whole rebalance.
             self.send_commits(context);
             if *self.has_failed {
-                self.member.seat_mut().act(context);
+                self.member.ownership_mut().act(context);
             } else {
                 self.member.act(context);
             }
-            self.judge(context);
+            self.apply_verdict(context);
             self.send_commits(context);
             let by_epoch = self.identity(context).filter(|identity| identity.by_epoch);
             self.committed.act(by_epoch, context);
@@ -206,23 +217,25 @@ impl Parts<'_> {
                 break;
             }
             for ended in std::mem::take(self.ended) {
-                if ended.who == Who::Handover {
-                    self.member.seat_mut().committed(context);
+                if ended.requester == Requester::Handover {
+                    self.member.ownership_mut().committed(context);
                 }
-                if ended.who == Who::Interval
+                if ended.requester == Requester::Interval
                     && let Some(auto_commit) = self.auto_commit
                 {
                     if ended.outcome.error().is_none() && self.commits.is_idle() {
-                        // also when there was nothing left to commit
+                        // An automatic commit with nothing left to commit also ends the failure.
                         self.health.clear(Activity::Commit, context);
                     }
-                    let passes = ended.outcome.error().is_some_and(GroupError::is_retriable);
-                    let retry = passes.then(|| self.commits.retry_at(context.now)).flatten();
+                    let is_retriable = ended.outcome.error().is_some_and(GroupError::is_retriable);
+                    let retry = is_retriable
+                        .then(|| self.commits.retry_at(context.now))
+                        .flatten();
                     if auto_commit.ended(retry) && context.closes_at.is_none() {
                         context.push(Effect::Collect(None));
                     }
                 }
-                commits::tell(ended, context);
+                commits::report_outcome(ended, context);
             }
             context.may_leave = self.commits.is_idle();
         }
@@ -232,7 +245,7 @@ impl Parts<'_> {
         self.report_failures(context);
     }
 
-    /// The application begins anew, or wants nothing of the group any more.
+    /// Clears the membership and lookup failures when the application subscribes or unsubscribes.
     pub(super) fn recover(&mut self, context: &mut Context<'_>) {
         self.health.clear(Activity::Membership, context);
         self.health.clear(Activity::Lookup, context);
@@ -241,8 +254,8 @@ impl Parts<'_> {
         }
     }
 
-    /// What has been found out about coordinator and membership.
-    fn judge(&mut self, context: &mut Context<'_>) {
+    /// Acts on a lost coordinator, a rejection or a fatal error that a part has recorded.
+    fn apply_verdict(&mut self, context: &mut Context<'_>) {
         if let Some((why, error)) = context.verdict.lost.take() {
             self.finder.lost(why, error, context);
         }
@@ -250,18 +263,19 @@ impl Parts<'_> {
             self.health.report(Activity::Membership, error, context);
         }
         if let Some(error) = context.verdict.fatal.take() {
-            // Otherwise the group waits for this member until its session expires. A fenced one has been replaced.
+            // The member leaves, or the group would wait until its session expires. A fenced member has already been
+            // replaced.
             if !matches!(error, GroupError::Fenced { .. })
                 && let Some(leave) = self.member.leave_request(FAILED, context.config)
             {
-                context.ask(leave);
+                context.send(leave);
             }
-            // whoever wants nothing more of the group does not mind
+            // The error does not matter to an application that has unsubscribed.
             if self.member.is_subscribed() {
                 *self.has_failed = true;
                 context.push(Effect::Fail(error));
             }
-            self.member.give_up(context);
+            self.member.abandon_membership(context);
         }
     }
 

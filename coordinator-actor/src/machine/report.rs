@@ -12,7 +12,7 @@ use crate::report::{GroupReport, Standing};
 impl CoordinatorMachine {
     pub(crate) fn standing(&self, now: Instant) -> Standing {
         Standing {
-            is_removed: self.member.seat().is_removed,
+            is_removed: self.member.ownership().is_removed,
             unconfirmed_for: now - self.health.session_renewed.unwrap_or(now),
             session_timeout: self.member.session_timeout(),
         }
@@ -30,9 +30,9 @@ impl CoordinatorMachine {
                 .get(&topic)
                 .map(|error| (topic, *error))
         };
-        let is_changing = self.member.is_rejoining() || self.member.seat().is_handing_over();
+        let is_changing = self.member.is_rejoining() || self.member.ownership().is_handing_over();
         GroupReport {
-            member: self.shown.clone(),
+            member: self.current_identity.clone(),
             coordinator: self.finder.known().and_then(|peer| peer.node),
             is_rebalancing: self.member.is_subscribed() && is_changing,
             fatal,
@@ -44,7 +44,7 @@ impl CoordinatorMachine {
                 .into_iter()
                 .filter_map(missing)
                 .collect(),
-            changes: self.member.seat().history.0.clone(),
+            changes: self.member.ownership().history.0.clone(),
         }
     }
 }

@@ -6,12 +6,12 @@ use std::time::Instant;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::Peer;
 
-use crate::model::{AskId, Connection};
+use crate::model::{Connection, RequestId};
 
 #[derive(Debug, Default)]
 pub(super) struct Requests {
     count: u64,
-    in_flight: BTreeMap<AskId, Sent>,
+    in_flight: BTreeMap<RequestId, Sent>,
 }
 
 #[derive(Debug)]
@@ -23,14 +23,14 @@ pub(super) struct Sent {
 }
 
 impl Requests {
-    pub(super) fn begin(&mut self, sent: Sent) -> AskId {
+    pub(super) fn begin(&mut self, sent: Sent) -> RequestId {
         self.count += 1;
-        let id = AskId(self.count);
+        let id = RequestId(self.count);
         self.in_flight.insert(id, sent);
         id
     }
 
-    pub(super) fn end(&mut self, id: AskId) -> Option<Sent> {
+    pub(super) fn end(&mut self, id: RequestId) -> Option<Sent> {
         self.in_flight.remove(&id)
     }
 

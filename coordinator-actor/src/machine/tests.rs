@@ -1,4 +1,4 @@
-//! The machine between a scripted application and a scripted coordinator.
+//! Tests the state machine with a scripted application and a scripted coordinator.
 
 mod classic;
 mod close;
@@ -31,14 +31,15 @@ use uuid::Uuid;
 use self::world::World;
 use super::CoordinatorMachine;
 use crate::assign::{
-    Assignment, Assignor, CooperativeSticky, Member, Range, Subscription as Told, TopicsMetadata,
+    Assignment, Assignor, CooperativeSticky, Member, Range, Subscription as JoinMetadata,
+    TopicsMetadata,
 };
 use crate::commit::{BoundOffset, BoundOffsets};
 use crate::config::{GroupConfig, GroupProtocol};
 use crate::error::GroupError;
 use crate::model::{
-    Answer, AskId, CallId, ConsumerHeartbeatAnswer, Effect, EventId, JoinGroup, Joined, LastPoll,
-    LeaveOption, OffsetAndMetadata, Offsets, RebalanceEvent, Request, Subscription,
+    CallId, ConsumerHeartbeatResponse, Effect, EventId, JoinGroup, Joined, LastPoll, LeaveOption,
+    OffsetAndMetadata, Offsets, RebalanceEvent, Request, RequestId, Response, Subscription,
 };
 
 const SESSION: Duration = Duration::from_secs(45);
@@ -46,7 +47,7 @@ const HEARTBEAT: Duration = Duration::from_secs(3);
 const MAX_POLL: Duration = Duration::from_secs(300);
 const MEMBER: &str = "m-1";
 
-/// The application is in a poll that takes as long as anything here.
+/// A poll in progress that outlasts every test.
 fn in_a_poll(now: Instant) -> LastPoll {
     LastPoll::Until(now + 1000 * MAX_POLL)
 }
@@ -104,29 +105,29 @@ fn auto_commit(config: GroupConfig) -> GroupConfig {
     }
 }
 
-/// Commits automatically, but not now.
-fn rarely(config: GroupConfig) -> GroupConfig {
+/// Enables automatic commits with an interval too long for a periodic commit to occur in a test.
+fn rare_auto_commit(config: GroupConfig) -> GroupConfig {
     GroupConfig {
         auto_commit: Some(Duration::from_secs(3600)),
         ..config
     }
 }
 
-fn silent(config: GroupConfig) -> GroupConfig {
+fn without_listener(config: GroupConfig) -> GroupConfig {
     GroupConfig {
         has_listener: false,
         ..config
     }
 }
 
-fn fixed(config: GroupConfig) -> GroupConfig {
+fn static_member(config: GroupConfig) -> GroupConfig {
     GroupConfig {
         instance_id: Some("i-1".into()),
         ..config
     }
 }
 
-/// `t-0` and the like.
+/// Parses a partition name such as `t-0`.
 fn part(name: &str) -> TopicPartition {
     let (topic, index) = name.rsplit_once('-').unwrap();
     TopicPartition::new(topic, index.parse().unwrap())
@@ -154,7 +155,7 @@ fn topics(names: &[&str]) -> Subscription {
     Subscription::Topics(names.iter().map(|name| Arc::from(*name)).collect())
 }
 
-/// The id of a topic, from its name.
+/// Derives a topic's id from its name.
 fn id(topic: &str) -> Uuid {
     Uuid::from_u128(
         topic
@@ -174,7 +175,7 @@ fn target(names: &[&str]) -> Vec<(Uuid, Vec<i32>)> {
     by_topic.into_iter().collect()
 }
 
-/// Topics with four partitions each.
+/// A cluster with these topics, each with four partitions.
 fn cluster(names: &[&str]) -> Arc<ClusterSnapshot> {
     let mut cluster = ClusterSnapshot::default();
     cluster
@@ -226,8 +227,8 @@ const fn kind(request: &Request) -> &'static str {
     }
 }
 
-fn joined(generation: i32) -> Answer {
-    Answer::JoinGroup(Ok(Joined {
+fn joined(generation: i32) -> Response {
+    Response::JoinGroup(Ok(Joined {
         member_id: MEMBER.into(),
         generation,
         protocol: "range".into(),
@@ -237,13 +238,13 @@ fn joined(generation: i32) -> Answer {
     }))
 }
 
-fn synced(names: &[&str]) -> Answer {
+fn synced(names: &[&str]) -> Response {
     let assignment = Assignment::new(parts(names)).encode(Assignment::VERSION);
-    Answer::SyncGroup(Ok(assignment.unwrap()))
+    Response::SyncGroup(Ok(assignment.unwrap()))
 }
 
-fn beaten(epoch: i32, assignment: Option<&[&str]>) -> Answer {
-    Answer::ConsumerHeartbeat(Ok(ConsumerHeartbeatAnswer {
+fn heartbeat_response(epoch: i32, assignment: Option<&[&str]>) -> Response {
+    Response::ConsumerHeartbeat(Ok(ConsumerHeartbeatResponse {
         member_id: Some(MEMBER.into()),
         epoch,
         interval: Duration::from_secs(5),
@@ -251,20 +252,20 @@ fn beaten(epoch: i32, assignment: Option<&[&str]>) -> Answer {
     }))
 }
 
-/// The answer to a request with an error.
-fn error(request: &Request, code: ErrorCode) -> Answer {
+/// Builds the response to `request` with this error code.
+fn error(request: &Request, code: ErrorCode) -> Response {
     match request {
-        Request::FindCoordinator => Answer::Coordinator(Err(code)),
-        Request::JoinGroup(_) => Answer::JoinGroup(Err((code, "m-given".into()))),
-        Request::SyncGroup(_) => Answer::SyncGroup(Err(code)),
-        Request::Heartbeat(_) | Request::LeaveGroup { .. } => Answer::Done(code),
+        Request::FindCoordinator => Response::Coordinator(Err(code)),
+        Request::JoinGroup(_) => Response::JoinGroup(Err((code, "m-new".into()))),
+        Request::SyncGroup(_) => Response::SyncGroup(Err(code)),
+        Request::Heartbeat(_) | Request::LeaveGroup { .. } => Response::Done(code),
         Request::ConsumerHeartbeat(_) => {
-            Answer::ConsumerHeartbeat(Err((code, "says the broker".to_owned())))
+            Response::ConsumerHeartbeat(Err((code, "the broker's message".to_owned())))
         }
         Request::OffsetCommit { offsets, .. } => {
             let names = offsets.keys();
-            Answer::OffsetCommit(names.map(|name| (name.clone(), code)).collect())
+            Response::OffsetCommit(names.map(|name| (name.clone(), code)).collect())
         }
-        Request::OffsetFetch { .. } => Answer::OffsetFetch(Err(code)),
+        Request::OffsetFetch { .. } => Response::OffsetFetch(Err(code)),
     }
 }

@@ -1,21 +1,22 @@
-//! From a flow to the cheapest one, by cancelling negative cycles: there is a cheaper flow exactly if partitions can be passed around a ring of
-//! members, or along a chain from one that has more to one that has less, at a negative cost.
+//! Turns a flow into the cheapest one by cancelling negative cycles. A cheaper flow exists exactly if partitions can be
+//! passed at a negative cost around a ring of members, or along a chain from a member with more partitions to one with
+//! fewer.
 
 use std::collections::BTreeSet;
 
 use super::Flow;
 
-/// Lowers the cost until nothing does.
+/// Cancels negative cycles until none is left.
 pub(super) fn improve(flow: &mut Flow<'_>) {
     let mut passes = Passes::new(flow);
     while let Some(ring) = passes.negative_ring(&flow.loads) {
         let mut changed = BTreeSet::new();
         for (from, to) in ring {
             let class = passes.at(from, to).class;
-            flow.take(class, from);
-            flow.give(class, to);
+            flow.unassign(class, from);
+            flow.assign(class, to);
             changed.extend([from, to]);
-            // what they give and take has another price now
+            // The costs have also changed for the other members that hold partitions of this class.
             let shares = flow.classes[class].shares.iter();
             changed.extend(
                 shares
@@ -45,11 +46,11 @@ const NO_PASS: Pass = Pass {
 #[derive(Debug)]
 struct Passes {
     members: usize,
-    /// By giver, then by taker.
+    /// A matrix whose rows are the source members and whose columns are the destination members.
     passes: Vec<Pass>,
-    /// What one partition farther costs, where one partition moved costs 1: more than a whole ring can move.
+    /// The cost of a partition outside its member's rack. A move costs 1, and this exceeds the moves of a whole ring.
     far: i32,
-    /// What a unit of load costs: more than a whole ring can save otherwise.
+    /// The cost of a unit of squared load. It exceeds all that a ring can save in locality and moves.
     load: i64,
 }
 
@@ -73,7 +74,7 @@ impl Passes {
         self.passes[from * self.members + to]
     }
 
-    /// Looks again at what a member can give.
+    /// Recomputes the cheapest pass from the member `from` to each other member.
     fn update(&mut self, flow: &Flow<'_>, from: usize) {
         let far = |class, rank| {
             if flow.is_far(class, rank) {
@@ -104,8 +105,8 @@ impl Passes {
         }
     }
 
-    /// Passes that together cost less than nothing, by Bellman and Ford's search. One more node stands for the loads: a way from it to a member
-    /// and back from another one takes load from the first and puts it on the second.
+    /// Finds passes with a negative total cost, using Bellman-Ford. An extra node, the hub, represents the loads: a
+    /// path from the hub to one member and back from another moves load from the first to the second.
     fn negative_ring(&self, loads: &[usize]) -> Option<Vec<(usize, usize)>> {
         let hub = self.members;
         let mut costs = vec![0; self.members + 1];
@@ -153,9 +154,9 @@ fn as_cost(load: usize) -> i64 {
     i64::try_from(load).unwrap_or(i64::MAX)
 }
 
-/// A ring in the nodes' predecessors, as pairs of neighbours: it is there once costs would fall for ever.
+/// Returns the edges of a cycle in the predecessor graph. One appears eventually if there is a negative cycle.
 fn ring(before: &[Option<usize>]) -> Option<Vec<(usize, usize)>> {
-    // the walk that first came by; 0 for none
+    // Each node records the first walk that visited it, or 0.
     let mut seen = vec![0; before.len()];
     for start in 0..before.len() {
         let mut node = start;

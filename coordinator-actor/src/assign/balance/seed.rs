@@ -1,17 +1,19 @@
-//! A flow that is even and cheap if all subscriptions are equal and racks do not matter, and a good beginning otherwise.
+//! Builds the initial flow. It is balanced and cheap if all subscriptions are equal and racks do not matter, and a good
+//! starting point otherwise.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::Flow;
 
-/// Lets members keep what they owned up to a fair share, and gives the rest to those that have least.
+/// Lets members keep their partitions up to a fair share, and assigns the rest to the least loaded members.
 pub(super) fn seed(flow: &mut Flow<'_>) {
     keep(flow);
     fill(flow);
 }
 
-/// Where the partitions do not come out even, the larger shares go to those that owned most, so that fewer have to move.
+/// Lets each member keep up to a fair share. If the partitions do not divide evenly, the members that owned most get
+/// the larger shares, so that fewer partitions move.
 fn keep(flow: &mut Flow<'_>) {
     let mut owned: Vec<Vec<(usize, usize)>> = vec![Vec::new(); flow.loads.len()];
     for (place, class) in flow.classes.iter().enumerate() {
@@ -47,17 +49,18 @@ fn keep(flow: &mut Flow<'_>) {
             larger -= 1;
             kept += 1;
         }
-        // over all topics rather than topic by topic, so that no topic is given up as a whole
+        // Sorting by partition index spreads the kept partitions over all topics, so that the member loses no topic
+        // entirely.
         owned.sort_unstable();
         for &(_, class) in owned.iter().take(kept) {
-            flow.give(class, rank);
+            flow.assign(class, rank);
         }
     }
 }
 
 fn fill(flow: &mut Flow<'_>) {
     let mut order: Vec<usize> = (0..flow.classes.len()).collect();
-    // those that few can have first: the others find members with less all the same
+    // Classes with few subscribers go first, because the others can still find lightly loaded members afterwards.
     order.sort_by_key(|class| flow.classes[*class].subscribers.len());
     for class in order {
         let free = flow.classes[class].free();
@@ -78,7 +81,7 @@ fn fill(flow: &mut Flow<'_>) {
                 break;
             };
             let rank = first.0.3;
-            flow.give(class, rank);
+            flow.assign(class, rank);
             *first = price(flow, rank);
         }
     }

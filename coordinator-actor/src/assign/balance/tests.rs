@@ -1,4 +1,4 @@
-//! The flow against all assignments there are, of groups that are small enough for that.
+//! Compares the algorithm's result with an exhaustive search, on small groups.
 
 use fastrand::Rng;
 use kafka_types::TopicPartition;
@@ -8,10 +8,12 @@ use crate::assign::owners::{Claims, Owner, Owners};
 use crate::assign::subscribers::Subscribers;
 use crate::assign::{Member, PartitionMetadata, Subscription, TopicsMetadata};
 
-/// Sum of squares of the loads, partitions far from their member, partitions that move.
+/// The sum of the squared loads, the number of partitions outside their member's rack, and the number of moved
+/// partitions.
 type Cost = (usize, usize, usize);
 
-/// A partition as it counts here: for each member whether it may have it and, if so, whether it is far and whether it owned it.
+/// The candidates for one partition. Each member has `None` if it is not subscribed, and otherwise whether it is
+/// outside the replicas' racks and whether it owned the partition.
 type Choices = Vec<Option<(bool, bool)>>;
 
 fn cost(choices: &[Choices], taken: &[usize], members: usize) -> Cost {
@@ -50,7 +52,7 @@ fn cheapest(choices: &[Choices], members: usize) -> Cost {
 }
 
 #[test]
-fn f022_b148_no_assignment_is_better() {
+fn f022_b148_sticky_matches_an_exhaustive_search() {
     let racks = ["a", "b", "c"];
     let (mut moved, mut far, mut uneven) = (0, 0, 0);
     for seed in 0..3_000 {
@@ -145,7 +147,7 @@ fn f022_b148_no_assignment_is_better() {
         far += usize::from(best.1 > 0);
         uneven += usize::from(!equal);
     }
-    // the groups are of all kinds
+    // The random groups must cover moves, rack mismatches and unequal subscriptions.
     assert!(
         moved > 500 && far > 100 && uneven > 500,
         "{moved} {far} {uneven}"

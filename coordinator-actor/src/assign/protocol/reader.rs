@@ -5,7 +5,7 @@ use kafka_types::TopicPartition;
 
 use crate::assign::AssignError;
 
-/// Reads the consumer protocol's types, none longer than what is left.
+/// Decodes the consumer protocol's types, and validates every length against the remaining bytes.
 #[derive(Debug)]
 pub(super) struct Reader<'a> {
     bytes: &'a Bytes,
@@ -22,7 +22,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Anything from 0 on.
+    /// Reads the version, and rejects a negative one.
     pub(super) fn version(&mut self) -> Result<i16, AssignError> {
         let version = i16::from_be_bytes(self.array("version")?);
         if version < 0 {
@@ -38,7 +38,8 @@ impl<'a> Reader<'a> {
         Ok(i32::from_be_bytes(self.array(field)?))
     }
 
-    /// The number of elements of an array, as far as that many of at least `element` bytes can follow.
+    /// Reads an array's length, and checks that the remaining bytes can hold that many elements of at least `element`
+    /// bytes.
     pub(super) fn count(
         &mut self,
         field: &'static str,
@@ -93,13 +94,13 @@ impl<'a> Reader<'a> {
         Ok(Some(self.bytes.slice_ref(taken)))
     }
 
-    /// An array of topics with an array of partition numbers each.
+    /// Reads an array of topics, each with an array of partition numbers.
     pub(super) fn partitions(
         &mut self,
         field: &'static str,
     ) -> Result<Vec<TopicPartition>, AssignError> {
         let mut partitions = Vec::new();
-        // a topic has at least the lengths of its name and of its array
+        // A topic takes at least 6 bytes: the lengths of its name and of its array.
         for _ in 0..self.count(field, 6)? {
             let topic: Arc<str> = self.string(field)?.into();
             for _ in 0..self.count(field, 4)? {

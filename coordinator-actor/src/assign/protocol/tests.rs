@@ -13,7 +13,7 @@ fn text(text: &'static str) -> StrBytes {
     StrBytes::from_static_str(text)
 }
 
-/// As another client writes it.
+/// Encodes a message with kafka-protocol, as another client would.
 fn written(message: &impl Encodable, version: i16) -> Bytes {
     let mut bytes = BytesMut::new();
     bytes.put_i16(version);
@@ -52,7 +52,7 @@ fn full_subscription() -> Subscription {
 }
 
 #[test]
-fn what_others_write_is_read_in_every_version() {
+fn subscriptions_of_other_clients_decode_in_every_version() {
     for version in 0..=3 {
         let mut foreign = foreign_subscription();
         let mut expected = full_subscription();
@@ -80,7 +80,7 @@ fn what_others_write_is_read_in_every_version() {
 }
 
 #[test]
-fn what_we_write_is_read_by_others_and_sorted() {
+fn encoded_messages_are_sorted_and_decodable_by_other_clients() {
     let bytes = full_subscription().encode(Subscription::VERSION).unwrap();
     let read = ConsumerProtocolSubscription::decode(&mut bytes.slice(2..), 3).unwrap();
     let owned = consumer_protocol_subscription::TopicPartition::default()
@@ -109,7 +109,7 @@ fn what_we_write_is_read_by_others_and_sorted() {
 }
 
 #[test]
-fn older_versions_leave_out_what_they_do_not_know() {
+fn older_versions_omit_newer_fields() {
     for version in 0..=3 {
         let bytes = full_subscription().encode(version).unwrap();
         let read = Subscription::decode(&bytes).unwrap();
@@ -121,7 +121,7 @@ fn older_versions_leave_out_what_they_do_not_know() {
 }
 
 #[test]
-fn a_newer_version_is_read_as_far_as_it_is_known() {
+fn unknown_fields_of_a_newer_version_are_ignored() {
     let mut bytes = BytesMut::from(&full_subscription().encode(3).unwrap()[..]);
     bytes[..2].copy_from_slice(&9_i16.to_be_bytes());
     bytes.put_slice(b"what is new");
@@ -137,33 +137,33 @@ fn a_newer_version_is_read_as_far_as_it_is_known() {
 }
 
 #[test]
-fn a_version_that_does_not_exist_is_refused() {
+fn an_invalid_version_is_rejected() {
     let negative = Bytes::from_static(&[0xff, 0xff, 0, 0, 0, 0]);
-    let refused = AssignError::UnsupportedVersion {
+    let rejected = AssignError::UnsupportedVersion {
         message: "Subscription",
         version: -1,
     };
-    assert_eq!(Subscription::decode(&negative), Err(refused));
+    assert_eq!(Subscription::decode(&negative), Err(rejected));
     for version in [-1, 4] {
-        let refused = Subscription::default().encode(version);
+        let rejected = Subscription::default().encode(version);
         assert!(
-            matches!(refused, Err(AssignError::UnsupportedVersion { .. })),
-            "{refused:?}"
+            matches!(rejected, Err(AssignError::UnsupportedVersion { .. })),
+            "{rejected:?}"
         );
-        let refused = Assignment::default().encode(version);
+        let rejected = Assignment::default().encode(version);
         assert!(
-            matches!(refused, Err(AssignError::UnsupportedVersion { .. })),
-            "{refused:?}"
+            matches!(rejected, Err(AssignError::UnsupportedVersion { .. })),
+            "{rejected:?}"
         );
     }
 }
 
 #[test]
-fn what_does_not_fit_is_refused() {
-    let refused = Subscription::new(["t".repeat(32_768)])
+fn an_overlong_topic_name_is_rejected() {
+    let rejected = Subscription::new(["t".repeat(32_768)])
         .encode(3)
         .unwrap_err();
-    assert!(refused.to_string().contains("32768 bytes"), "{refused}");
+    assert!(rejected.to_string().contains("32768 bytes"), "{rejected}");
     let longest = Subscription::new(["t".repeat(32_767)]);
     assert_eq!(
         Subscription::decode(&longest.encode(3).unwrap()),
@@ -171,67 +171,67 @@ fn what_does_not_fit_is_refused() {
     );
 }
 
-/// A member that the leader forgot is sent no bytes at all by the coordinator.
+/// The coordinator sends zero bytes to a member that the leader omitted.
 #[test]
-fn no_bytes_are_an_empty_assignment() {
+fn empty_input_decodes_as_an_empty_assignment() {
     assert_eq!(Assignment::decode(&Bytes::new()), Ok(Assignment::default()));
     assert!(Subscription::decode(&Bytes::new()).is_err());
 }
 
 #[test]
-fn f022_every_cut_is_refused_and_names_its_field() {
+fn f022_every_truncation_is_rejected_and_names_its_field() {
     let whole = full_subscription().encode(3).unwrap();
     for end in 0..whole.len() {
-        let refused = Subscription::decode(&whole.slice(..end));
+        let rejected = Subscription::decode(&whole.slice(..end));
         assert!(
-            matches!(refused, Err(AssignError::Truncated { .. })),
-            "{end}: {refused:?}"
+            matches!(rejected, Err(AssignError::Truncated { .. })),
+            "{end}: {rejected:?}"
         );
     }
-    let refused = Subscription::decode(&whole.slice(..whole.len() - 1)).unwrap_err();
+    let rejected = Subscription::decode(&whole.slice(..whole.len() - 1)).unwrap_err();
     assert!(
-        refused
+        rejected
             .to_string()
             .contains("rack id: it needs 5 bytes, 4 are left"),
-        "{refused}"
+        "{rejected}"
     );
 }
 
-/// kafka-protocol's decoder asks for room for two billion names for the first of these, which ends the process.
+/// For the first input, kafka-protocol's decoder would allocate two billion names and abort the process.
 #[test]
-fn f022_a_count_or_length_that_cannot_be_is_refused_without_an_allocation() {
+fn f022_an_invalid_count_or_length_is_rejected_without_allocating() {
     let huge = [0, 3, 0x7f, 0xff, 0xff, 0xff];
-    let refused = Subscription::decode(&Bytes::copy_from_slice(&huge));
+    let rejected = Subscription::decode(&Bytes::copy_from_slice(&huge));
     let expected = AssignError::Truncated {
         message: "Subscription",
         field: "topics",
         needed: usize::try_from(i32::MAX).unwrap() * 2,
         left: 0,
     };
-    assert_eq!(refused, Err(expected));
-    let refused = Assignment::decode(&Bytes::copy_from_slice(&huge));
+    assert_eq!(rejected, Err(expected));
+    let rejected = Assignment::decode(&Bytes::copy_from_slice(&huge));
     assert!(
         matches!(
-            refused,
+            rejected,
             Err(AssignError::Truncated {
                 field: "partitions",
                 ..
             })
         ),
-        "{refused:?}"
+        "{rejected:?}"
     );
 
     let cases: [(&[u8], AssignError); 4] = [
-        // no topics
+        // The topic array is null.
         (&[0, 3, 0xff, 0xff, 0xff, 0xff], negative("topics", -1)),
-        // a topic without a name
+        // A topic name is null.
         (&[0, 3, 0, 0, 0, 1, 0xff, 0xff], negative("topics", -1)),
-        // user data of -2 bytes
+        // The user data has a length of -2.
         (
             &[0, 3, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xfe],
             negative("user data", -2),
         ),
-        // a name that is no text
+        // A topic name is not UTF-8.
         (
             &[0, 3, 0, 0, 0, 1, 0, 1, 0xff],
             AssignError::NotUtf8 {
@@ -267,7 +267,7 @@ fn f022_random_bytes_never_panic() {
             bytes[place] = rng.u8(..);
         }
         let bytes = Bytes::from(bytes);
-        // whatever is read can be written and read again
+        // Every decoded value must survive a round trip.
         if let Ok(read) = Subscription::decode(&bytes) {
             let again = Subscription::decode(&read.encode(3).unwrap()).unwrap();
             assert_eq!(again.topics.len(), read.topics.len(), "seed {seed}");
@@ -281,9 +281,9 @@ fn f022_random_bytes_never_panic() {
     }
 }
 
-/// By hand, after Java's schema: previous_assignment [{topic, partitions}], generation.
+/// The expected bytes follow Java's schema: previous_assignment [{topic, partitions}], generation.
 #[test]
-fn the_user_data_of_sticky_is_that_of_java() {
+fn sticky_user_data_matches_the_java_schema() {
     let partitions = [("b", 1), ("a", 2)].map(|(topic, number)| TopicPartition::new(topic, number));
     let bytes = StickyUserData::encode(&partitions, 5).unwrap();
     let expected = [
@@ -301,7 +301,7 @@ fn the_user_data_of_sticky_is_that_of_java() {
         generation,
     };
     assert_eq!(StickyUserData::decode(&bytes), Ok(read(Some(5))));
-    // version 0 ends before the generation
+    // Version 0 has no generation.
     assert_eq!(
         StickyUserData::decode(&bytes.slice(..bytes.len() - 4)),
         Ok(read(None))

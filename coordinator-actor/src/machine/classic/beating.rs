@@ -11,15 +11,16 @@ use super::super::context::Context;
 use super::super::membership::Membership;
 use super::heartbeat::Beat;
 use super::{Classic, State};
-use crate::model::{Answer, Connection, Request};
+use crate::model::{Connection, Request, Response};
 
 impl Classic {
     /// The connection for the next heartbeat, if the member sends any.
     pub(super) fn heartbeat_connection(&self) -> Option<Connection> {
         match self.state {
             _ if !self.is_member() => None,
-            // The pending request keeps the member in the group, and without partitions it needs no proof of that.
-            State::Joining(_) if self.seat.owned().is_empty() => None,
+            // The pending JoinGroup request keeps the member in the group, and a member without partitions needs no
+            // proof that its session is alive.
+            State::Joining(_) if self.ownership.owned().is_empty() => None,
             State::Joining(_) | State::Syncing(_) => Some(Connection::Spare),
             State::Unjoined | State::Assigning(..) | State::Stable => Some(Connection::Main),
         }
@@ -40,7 +41,9 @@ impl Classic {
                 context.lose_coordinator("no heartbeat response within session.timeout.ms", None);
             }
             Beat::Due => {
-                if let Some(id) = context.ask_on(connection, Request::Heartbeat(self.who())) {
+                if let Some(id) =
+                    context.send_on(connection, Request::Heartbeat(self.current_identity()))
+                {
                     self.heartbeat.sent(id, connection, context.now);
                 }
             }
@@ -49,7 +52,7 @@ impl Classic {
 
     pub(super) fn handle_heartbeat(&mut self, error: ErrorCode, context: &mut Context<'_>) {
         let is_member = error.is_ok() || error == ErrorCode::REBALANCE_IN_PROGRESS;
-        self.heartbeat.answered(context.now, is_member);
+        self.heartbeat.handle_response(context.now, is_member);
         if error == ErrorCode::REBALANCE_IN_PROGRESS && !matches!(self.state, State::Stable) {
             // The member is already rejoining.
             return;
@@ -58,16 +61,17 @@ impl Classic {
             // The response that carried the new generation was lost; the next JoinGroup request recovers it.
             return;
         }
-        self.in_trouble(error, String::new(), context);
+        self.handle_group_error(error, String::new(), context);
     }
 
-    /// Most outcomes are left to the pending request. If its response is lost, the session ends here and the member joins again.
+    /// Handles a heartbeat response from the spare connection. Most errors are left to the pending JoinGroup or
+    /// SyncGroup request. If its response is lost, the session timer expires and the member joins again.
     pub(super) fn handle_spare_heartbeat(
         &mut self,
-        answer: &Result<Answer, WireError>,
+        response: &Result<Response, WireError>,
         context: &mut Context<'_>,
     ) {
-        let error = answer.as_ref().map(Answer::error);
+        let error = response.as_ref().map(Response::error);
         let is_waiting = match error {
             Ok(Some(ErrorCode::REBALANCE_IN_PROGRESS)) => true,
             // A group that is not rebalancing holds no JoinGroup request.
@@ -75,7 +79,7 @@ impl Classic {
             // ILLEGAL_GENERATION may have overtaken the response with the new generation.
             _ => false,
         };
-        self.heartbeat.answered(context.now, is_waiting);
+        self.heartbeat.handle_response(context.now, is_waiting);
         if let Ok(Some(
             error @ (ErrorCode::UNKNOWN_MEMBER_ID
             | ErrorCode::FENCED_INSTANCE_ID
@@ -84,7 +88,7 @@ impl Classic {
         )) = error
         {
             context.lose_coordinator("a heartbeat was rejected during a rebalance", None);
-            self.in_trouble(error, String::new(), context);
+            self.handle_group_error(error, String::new(), context);
         }
     }
 }

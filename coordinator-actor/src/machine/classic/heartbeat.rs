@@ -1,20 +1,20 @@
-//! When a member sends its heartbeats, and when it takes the coordinator for dead.
+//! Schedules a classic member's heartbeats, and detects a coordinator that has stopped responding.
 
 use std::time::{Duration, Instant};
 
-use crate::model::{AskId, Connection};
+use crate::model::{Connection, RequestId};
 
 #[derive(Debug)]
 pub(super) struct Heartbeat {
     interval: Duration,
     session_timeout: Duration,
     next: Option<Instant>,
-    in_flight: Option<(AskId, Connection, Instant)>,
-    /// Without an answer until then nobody is there.
+    in_flight: Option<(RequestId, Connection, Instant)>,
+    /// The coordinator counts as dead if no successful response arrives by this time.
     session_end: Option<Instant>,
 }
 
-/// What is to be done.
+/// The next action: wait, send a heartbeat, or treat the coordinator as dead.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Beat {
     Wait,
@@ -38,14 +38,14 @@ impl Heartbeat {
         self.interval
     }
 
-    /// A generation begins. A member that sent heartbeats while it joined keeps their schedule.
+    /// Starts the timers for a new generation. A member that sent heartbeats while it joined keeps their schedule.
     pub(super) fn begin(&mut self, now: Instant) {
         self.abandon();
         self.next.get_or_insert(now + self.interval);
         self.session_end = Some(now + self.session_timeout);
     }
 
-    /// There is nothing to keep alive.
+    /// Stops the heartbeats and the session timer.
     pub(super) const fn end(&mut self) {
         self.next = None;
         self.in_flight = None;
@@ -69,7 +69,7 @@ impl Heartbeat {
         }
     }
 
-    pub(super) const fn sent(&mut self, id: AskId, connection: Connection, now: Instant) {
+    pub(super) const fn sent(&mut self, id: RequestId, connection: Connection, now: Instant) {
         self.in_flight = Some((id, connection, now));
     }
 
@@ -78,14 +78,14 @@ impl Heartbeat {
         self.in_flight.map(|(_, connection, _)| connection)
     }
 
-    pub(super) fn awaits(&self, id: AskId) -> bool {
-        self.in_flight.is_some_and(|(asked, ..)| asked == id)
+    pub(super) fn awaits(&self, id: RequestId) -> bool {
+        self.in_flight.is_some_and(|(sent, ..)| sent == id)
     }
 
-    /// An answer came; `is_member` if it says that the coordinator knows this member.
-    pub(super) fn answered(&mut self, now: Instant, is_member: bool) {
+    /// Records a response. `is_member` is true if it shows that the coordinator knows this member.
+    pub(super) fn handle_response(&mut self, now: Instant, is_member: bool) {
         if let Some((_, _, sent)) = self.in_flight.take() {
-            // no burst after a slow answer
+            // A slow response must not cause a burst of heartbeats.
             self.next = Some((sent + self.interval).max(now));
             if is_member {
                 self.session_end = Some(sent + self.session_timeout);
@@ -95,15 +95,17 @@ impl Heartbeat {
         }
     }
 
-    /// No answer will come; the next one is due at once, to whoever is the coordinator then.
-    pub(super) const fn unanswered(&mut self) {
+    /// Records that the request failed. The next heartbeat is due as soon as a coordinator is known.
+    pub(super) const fn handle_no_response(&mut self) {
         self.in_flight = None;
         self.next = None;
     }
 
-    /// When it is time, if somebody `listens`.
-    pub(super) fn due(&self, listens: bool) -> Option<Instant> {
-        let next = self.next.filter(|_| listens && self.in_flight.is_none());
+    /// The end of the session or, if it is earlier and a coordinator is known, the time of the next heartbeat.
+    pub(super) fn due(&self, has_coordinator: bool) -> Option<Instant> {
+        let next = self
+            .next
+            .filter(|_| has_coordinator && self.in_flight.is_none());
         next.into_iter().chain(self.session_end).min()
     }
 }

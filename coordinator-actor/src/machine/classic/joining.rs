@@ -1,4 +1,4 @@
-//! From JoinGroup to an assignment.
+//! The steps of a classic rebalance: JoinGroup, SyncGroup and applying the assignment.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kafka_types::{ErrorCode, TopicPartition};
 
 use super::super::context::Context;
-use super::super::finder::refused;
+use super::super::finder::rejection_error;
 use super::super::membership::Membership;
 use super::leader::Leader;
 use super::topics::Topics;
@@ -17,17 +17,18 @@ use crate::assign::{AssignError, Assignment, Assignor, RebalanceProtocol, Subscr
 use crate::error::GroupError;
 use crate::model::{JoinGroup, Joined, Note, Request, SyncGroup};
 
-/// JoinGroup is answered when all members have joined, which may take this much longer than `max.poll.interval.ms`.
+/// The JoinGroup timeout exceeds `max.poll.interval.ms` by this margin, because the response waits until all members
+/// have joined.
 const JOIN_MARGIN: Duration = Duration::from_secs(5);
 
 impl Classic {
     pub(super) fn join(&mut self, context: &mut Context<'_>) {
-        let given_up = match self.rebalances {
-            RebalanceProtocol::Eager => self.seat.owned().iter().cloned().collect(),
+        let revoked = match self.rebalances {
+            RebalanceProtocol::Eager => self.ownership.owned().iter().cloned().collect(),
             RebalanceProtocol::Cooperative => self.unsubscribed(),
         };
-        self.seat.take_away(given_up, false, context);
-        let is_busy = self.seat.is_handing_over() || self.seat.is_announcing();
+        self.ownership.revoke(revoked, false, context);
+        let is_busy = self.ownership.is_handing_over() || self.ownership.is_announcing();
         if is_busy || !self.retry.is_due(context.now) {
             return;
         }
@@ -45,16 +46,16 @@ impl Classic {
             protocols,
             reason: self.rejoin.clone().unwrap_or_default(),
         });
-        let patience = context.config.max_poll_interval.saturating_add(JOIN_MARGIN);
-        let limit = context.config.request_timeout.max(patience);
-        if let Some(id) = context.ask_within(request, limit) {
+        let max_wait = context.config.max_poll_interval.saturating_add(JOIN_MARGIN);
+        let limit = context.config.request_timeout.max(max_wait);
+        if let Some(id) = context.send_within(request, limit) {
             if let Some(reason) = &self.rejoin
                 && self.is_member()
             {
                 context.log(Note::Rejoins(Arc::clone(reason)));
             }
             self.rejoin = None;
-            if self.seat.owned().is_empty() {
+            if self.ownership.owned().is_empty() {
                 self.heartbeat.end();
             } else {
                 self.heartbeat.abandon();
@@ -64,13 +65,13 @@ impl Classic {
         }
     }
 
-    /// Owned partitions of topics that are not read any more.
+    /// The owned partitions of topics that are no longer subscribed.
     fn unsubscribed(&self) -> Vec<TopicPartition> {
         let topics = self.topics.as_ref();
         let is_read = |name: &&TopicPartition| {
             topics.is_some_and(|topics| topics.names().contains(name.topic()))
         };
-        let owned = self.seat.owned().iter();
+        let owned = self.ownership.owned().iter();
         owned.filter(|name| !is_read(name)).cloned().collect()
     }
 
@@ -80,7 +81,7 @@ impl Classic {
         let assigned = &self.assigned;
         let metadata = |used: &Arc<dyn Assignor>| {
             let mut subscription = Subscription::new(topics.iter().cloned());
-            // an assignor is told of what it assigned itself
+            // Only the assignor that computed the last assignment receives it.
             let (owned, generation) = if used.name() == &*assigned.assignor {
                 (&assigned.partitions[..], assigned.generation)
             } else {
@@ -88,7 +89,7 @@ impl Classic {
             };
             let generation = generation.unwrap_or(-1);
             subscription.user_data = verified::user_data(&**used, owned, generation, &topics)?;
-            subscription.owned_partitions = self.seat.owned().iter().cloned().collect();
+            subscription.owned_partitions = self.ownership.owned().iter().cloned().collect();
             subscription.generation_id = assigned.generation;
             subscription.rack_id = context.config.rack.as_deref().map(str::to_owned);
             subscription.encode(Subscription::VERSION)
@@ -99,7 +100,7 @@ impl Classic {
             .collect()
     }
 
-    pub(super) fn join_refused(
+    pub(super) fn handle_join_error(
         &mut self,
         error: ErrorCode,
         member_id: Arc<str>,
@@ -108,14 +109,15 @@ impl Classic {
         self.want_rejoin("JoinGroup was rejected");
         if error == ErrorCode::MEMBER_ID_REQUIRED {
             if !self.member_id.is_empty() || member_id.is_empty() {
-                // whoever has an id is not asked for one, and an empty one is none
+                // The member already had an id, or the new one is empty. The backoff prevents a tight loop with such a
+                // broker.
                 self.retry.failed(context);
             }
-            // KIP-394: with the id that was given, at once
+            // The member joins again with the id from the response, normally without a backoff (KIP-394).
             self.member_id = member_id;
             return;
         }
-        self.in_trouble(error, String::new(), context);
+        self.handle_group_error(error, String::new(), context);
     }
 
     pub(super) fn joined(&mut self, joined: Joined, context: &mut Context<'_>) {
@@ -132,7 +134,7 @@ impl Classic {
         if !known {
             self.member_id = joined.member_id;
             self.start_over(
-                refused(context, ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
+                rejection_error(context, ErrorCode::INCONSISTENT_GROUP_PROTOCOL),
                 context,
             );
             return;
@@ -142,14 +144,15 @@ impl Classic {
         self.heartbeat.begin(context.now);
         self.leader = Leader::default();
         if joined.is_leader {
-            self.leader.learn(&joined);
+            self.leader.set_members(&joined);
         }
-        let patience = self.session_timeout.min(context.config.max_poll_interval) / 2;
-        self.state = State::Assigning(joined, context.now + patience);
+        let max_wait = self.session_timeout.min(context.config.max_poll_interval) / 2;
+        self.state = State::Assigning(joined, context.now + max_wait);
         self.assign(context);
     }
 
-    /// The coordinator or the leader sent something unusable. The next generation may have another leader.
+    /// Reports an invalid response from the coordinator or the leader, and rejoins. The next generation may have
+    /// another leader.
     fn start_over(&mut self, error: GroupError, context: &mut Context<'_>) {
         self.forget_generation(context);
         self.want_rejoin("the result of the rebalance was invalid");
@@ -157,7 +160,7 @@ impl Classic {
         context.reject(error);
     }
 
-    /// Sends the assignment, or asks for it, once everything is known that it takes.
+    /// Sends SyncGroup. The leader first waits for the metadata of the group's topics, and computes the assignment.
     pub(super) fn assign(&mut self, context: &mut Context<'_>) {
         let State::Assigning(joined, until) = &self.state else {
             return;
@@ -166,7 +169,8 @@ impl Classic {
             return;
         }
         let computes = joined.is_leader && !joined.skip_assignment;
-        // also where it has not to assign (KIP-814): what it did not know would look like a change when it comes
+        // A leader that skips the assignment (KIP-814) waits too, because late metadata would look like a change and
+        // cause a rebalance.
         let is_ready = !joined.is_leader || self.leader.knows_enough(context.cluster);
         if !is_ready && context.now < *until {
             return;
@@ -194,12 +198,12 @@ impl Classic {
             self.leader.remember(context.cluster);
         }
         let request = Request::SyncGroup(SyncGroup {
-            identity: self.who(),
+            identity: self.current_identity(),
             protocol: Arc::clone(&joined.protocol),
             assignments,
         });
         let protocol = Arc::clone(&joined.protocol);
-        if let Some(id) = context.ask(request) {
+        if let Some(id) = context.send(request) {
             self.assigned.assignor = protocol;
             self.state = State::Syncing(id);
         }
@@ -223,7 +227,7 @@ impl Classic {
             member_id: Arc::clone(&self.member_id),
         });
         if self.topics.is_none() {
-            // it is about to leave
+            // The member is about to leave, so it ignores the assignment.
             return;
         }
         let topics = self.topics.as_ref();
@@ -233,22 +237,22 @@ impl Classic {
             .cloned()
             .collect();
         if !foreign.is_empty() {
-            // the subscription changed while the group was rebalanced
+            // The subscription changed during the rebalance.
             context.log(Note::AssignmentOfOthers(foreign));
             self.want_rejoin("the assignment has topics that are not subscribed to");
             return;
         }
         self.assigned.generation = Some(self.generation);
         self.assigned.partitions = assigned.iter().cloned().collect();
-        let owned = self.seat.owned();
+        let owned = self.ownership.owned();
         let gone: Vec<_> = owned.difference(&assigned).cloned().collect();
         let new: Vec<_> = assigned.difference(owned).cloned().collect();
         if !gone.is_empty() {
-            // KIP-429: what moves is free in the next generation
-            self.seat.take_away(gone, false, context);
+            // The revoked partitions can be assigned to others only in the next generation (KIP-429).
+            self.ownership.revoke(gone, false, context);
             self.want_rejoin("partitions were revoked");
         }
-        self.seat.give(new, context);
+        self.ownership.assign(new, context);
     }
 }
 

@@ -1,4 +1,5 @@
-//! What the leader of a group does for all: computes the assignment, and watches the topics of all members.
+//! The duties of a classic group's leader: it computes the assignment, and watches the topics of all members for
+//! changes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,18 +17,18 @@ use crate::model::Joined;
 pub(super) struct Leader {
     members: Vec<Member>,
     topics: BTreeSet<Arc<str>>,
-    /// What the last assignment went by. `None`: this member is not the leader.
-    assigned_by: Option<BTreeMap<Arc<str>, Vec<PartitionMetadata>>>,
+    /// The metadata on which the last assignment was based; `None` if this member is not the leader.
+    last_inputs: Option<BTreeMap<Arc<str>, Vec<PartitionMetadata>>>,
 }
 
 impl Leader {
-    /// Topics of all members.
+    /// The topics to which any member subscribes.
     pub(super) const fn topics(&self) -> &BTreeSet<Arc<str>> {
         &self.topics
     }
 
-    /// Who is in the group. A member whose subscription cannot be read gets nothing.
-    pub(super) fn learn(&mut self, joined: &Joined) {
+    /// Stores the members from a JoinGroup response. A member whose subscription cannot be decoded gets no partitions.
+    pub(super) fn set_members(&mut self, joined: &Joined) {
         let members = joined.members.iter().map(|(id, instance_id, metadata)| {
             let subscription = Subscription::decode(metadata).unwrap_or_default();
             let member = Member::new(&**id, subscription);
@@ -44,7 +45,7 @@ impl Leader {
         self.topics = subscribed.flatten().cloned().collect();
     }
 
-    /// Whether metadata has told of all topics, if only that there is none of a name.
+    /// Whether the snapshot has metadata or an error for each of the group's topics.
     pub(super) fn knows_enough(&self, cluster: &ClusterSnapshot) -> bool {
         let is_known = |topic: &Arc<str>| {
             cluster.topics.contains_key(topic) || cluster.missing.contains_key(topic)
@@ -73,14 +74,17 @@ impl Leader {
             .collect()
     }
 
-    /// An assignment goes by what is known now.
+    /// Records the metadata on which the current assignment is based.
     pub(super) fn remember(&mut self, cluster: &ClusterSnapshot) {
-        self.assigned_by = Some(self.grounds(cluster));
+        self.last_inputs = Some(self.assignment_inputs(cluster));
     }
 
-    /// What an assignment goes by. Where replicas are matters to members that have a rack (KIP-881): to others a broker that went, with its rack, is
-    /// no reason to begin anew.
-    fn grounds(&self, cluster: &ClusterSnapshot) -> BTreeMap<Arc<str>, Vec<PartitionMetadata>> {
+    /// The metadata that affects an assignment. Replica racks are included only if a member has a rack (KIP-881), so
+    /// that the loss of a broker does not rebalance other groups.
+    fn assignment_inputs(
+        &self,
+        cluster: &ClusterSnapshot,
+    ) -> BTreeMap<Arc<str>, Vec<PartitionMetadata>> {
         let mut members = self.members.iter();
         if members.any(|member| member.subscription.rack_id.is_some()) {
             self.shape(cluster, &cluster.racks)
@@ -89,15 +93,15 @@ impl Leader {
         }
     }
 
-    /// Whether the last assignment does not fit any more. Says so once.
+    /// Whether the metadata has changed since the last assignment. Each change is reported once.
     pub(super) fn sees_change(&mut self, cluster: &ClusterSnapshot) -> bool {
-        let Some(assigned_by) = &self.assigned_by else {
+        let Some(last_inputs) = &self.last_inputs else {
             return false;
         };
-        let grounds = self.grounds(cluster);
-        let differs = *assigned_by != grounds;
+        let assignment_inputs = self.assignment_inputs(cluster);
+        let differs = *last_inputs != assignment_inputs;
         if differs {
-            self.assigned_by = Some(grounds);
+            self.last_inputs = Some(assignment_inputs);
         }
         differs
     }

@@ -1,4 +1,4 @@
-//! From `unsubscribe` or `close` to LeaveGroup.
+//! Leaves a classic group after `unsubscribe` or `close`.
 
 use std::sync::Arc;
 
@@ -16,14 +16,14 @@ impl Classic {
         else {
             return;
         };
-        let is_busy = self.seat.is_handing_over() || !context.may_leave;
+        let is_busy = self.ownership.is_handing_over() || !context.may_leave;
         if self.is_joining() {
             if (is_busy || self.awaits_member_id(context)) && context.now < joins_until {
                 self.assign(context);
                 self.beat(context);
                 return;
             }
-            self.give_up_joining(context);
+            self.abandon_join(context);
         }
         if is_busy {
             self.beat(context);
@@ -35,30 +35,30 @@ impl Classic {
             LeaveOption::LeaveGroup => false,
             LeaveOption::RemainInGroup => true,
         };
-        // by then it misses this member's heartbeats
+        // By that time the session has expired, so LeaveGroup is unnecessary.
         let is_forgotten = context.coordinator.is_none() && until <= context.now;
         if stays || self.member_id.is_empty() || is_forgotten {
-            self.gone(context);
+            self.finish_leaving(context);
             return;
         }
-        if let Some(id) = context.ask(Request::LeaveGroup {
+        if let Some(id) = context.send(Request::LeaveGroup {
             member_id: Arc::clone(&self.member_id),
             reason: "the consumer unsubscribed or was closed",
         }) {
-            self.leaving = Some(Leaving::Asked(id));
+            self.leaving = Some(Leaving::InFlight(id));
             self.heartbeat.end();
         } else {
             self.beat(context);
         }
     }
 
-    /// The response in flight brings the member id (KIP-394). The group's next rebalance waits for that id to join or leave, so the
-    /// response must not be abandoned.
+    /// Whether the JoinGroup response in flight brings the member id (KIP-394). The group's next rebalance waits for
+    /// that id to join or leave, so the response must not be abandoned.
     pub(super) fn awaits_member_id(&self, context: &Context<'_>) -> bool {
         self.member_id.is_empty() && context.config.instance_id.is_none()
     }
 
-    /// A generation is on its way.
+    /// Whether the member is between its JoinGroup request and the SyncGroup response.
     pub(super) const fn is_joining(&self) -> bool {
         match self.state {
             State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
@@ -66,13 +66,14 @@ impl Classic {
         }
     }
 
-    /// The connection is taken until all members have joined, or the leader has assigned.
-    pub(super) fn give_up_joining(&mut self, context: &mut Context<'_>) {
+    /// Abandons the join by closing the connection, which is otherwise blocked until all members have joined or the
+    /// leader has assigned.
+    pub(super) fn abandon_join(&mut self, context: &mut Context<'_>) {
         context.lose_coordinator("JoinGroup was abandoned to leave the group", None);
         self.state = State::Unjoined;
     }
 
-    pub(super) fn gone(&mut self, context: &mut Context<'_>) {
+    pub(super) fn finish_leaving(&mut self, context: &mut Context<'_>) {
         self.leaving = None;
         self.rejoin = None;
         self.member_id = "".into();

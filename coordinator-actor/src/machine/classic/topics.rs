@@ -1,4 +1,4 @@
-//! What a member subscribes to, a pattern included, which it evaluates itself.
+//! A classic member's subscribed topics. The member evaluates a pattern itself.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,8 +37,12 @@ impl Topics {
         &self.names
     }
 
-    /// Evaluates the pattern. Returns whether other topics match than before.
-    pub(super) fn look(&mut self, cluster: &ClusterSnapshot, exclude_internal: bool) -> bool {
+    /// Evaluates the pattern, and returns whether the set of matching topics has changed.
+    pub(super) fn match_pattern(
+        &mut self,
+        cluster: &ClusterSnapshot,
+        exclude_internal: bool,
+    ) -> bool {
         let Some(pattern) = &self.pattern else {
             return false;
         };

@@ -1,10 +1,10 @@
-//! What the error codes of an OffsetCommit response mean.
+//! Classifies the error codes of an OffsetCommit response.
 
 use kafka_types::{ErrorCode, TopicPartition};
 
 use crate::error::GroupError;
 use crate::machine::context::Context;
-use crate::machine::finder::refused;
+use crate::machine::finder::rejection_error;
 
 /// Whether the same commit may be made again, by the same member.
 pub(super) const fn is_retried(code: ErrorCode) -> bool {
@@ -45,7 +45,7 @@ pub(super) const fn is_about_the_partition(code: ErrorCode) -> bool {
         )
 }
 
-/// Whether it says something about who committed, rather than about the commit.
+/// Whether the error concerns the membership rather than the offsets.
 pub(super) const fn is_about_the_member(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -90,7 +90,7 @@ pub(super) fn commit_error(
         | ErrorCode::STALE_MEMBER_EPOCH
         | ErrorCode::FENCED_MEMBER_EPOCH => GroupError::CommitFailed { group, error },
         ErrorCode::GROUP_AUTHORIZATION_FAILED | ErrorCode::INVALID_GROUP_ID => {
-            refused(context, error)
+            rejection_error(context, error)
         }
         _ => GroupError::OffsetRefused {
             group,

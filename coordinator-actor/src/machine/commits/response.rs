@@ -9,19 +9,20 @@ use super::codes::{
     commit_error, is_about_the_member, is_about_the_partition, is_missing, is_retried,
     may_be_too_large, severity,
 };
-use super::{Commits, Ended, Waiter, Who, topics};
+use super::{Commits, Ended, Requester, Waiter, topics};
 use crate::commit::BoundOffsets;
 use crate::error::GroupError;
 use crate::machine::context::Context;
-use crate::model::{Answer, Effect, Identity};
+use crate::model::{Effect, Identity, Response};
 
-/// What becomes of an offset that was not stored.
+/// The next step for an offset that was not stored.
 enum Fate {
-    /// It did not fit into the request, and goes into the next.
+    /// The offset did not fit into the request, and goes into the next.
     Deferred,
     /// Every commit retries it, except a periodic one, which starts over with newer offsets.
     Retried(GroupError),
-    /// The error may last, and an automatic commit must not hold up a rebalance for it.
+    /// Only the application's commits retry it: the error may last, and an automatic commit must not hold up a
+    /// rebalance.
     RetriedByCalls(GroupError),
     Failed(GroupError),
 }
@@ -29,9 +30,9 @@ enum Fate {
 impl Commits {
     /// Handles the response to the request in flight, while the member is `identity`. Returns the most severe error code, unless it
     /// concerns an earlier identity.
-    pub(in crate::machine) fn answered(
+    pub(in crate::machine) fn handle_response(
         &mut self,
-        answer: Result<Answer, WireError>,
+        response: Result<Response, WireError>,
         identity: Option<&Identity>,
         ended: &mut Vec<Ended>,
         context: &mut Context<'_>,
@@ -40,8 +41,8 @@ impl Commits {
             return ErrorCode::NONE;
         };
         let is_member = sent.identity.is_some();
-        let code_of = |name: &TopicPartition| match &answer {
-            Ok(Answer::OffsetCommit(codes)) => codes
+        let code_of = |name: &TopicPartition| match &response {
+            Ok(Response::OffsetCommit(codes)) => codes
                 .get(name)
                 .copied()
                 .unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR),
@@ -139,7 +140,7 @@ impl Commits {
                 self.queued.waiters.push(waiter);
             }
         }
-        self.forget_the_unwanted();
+        self.drop_unawaited_offsets();
         if epoch_moved && is_about_the_member(worst) {
             ErrorCode::NONE
         } else {
@@ -154,8 +155,8 @@ impl Waiter {
         self.partitions.retain(|name| match fates.get(name) {
             None => false,
             Some(Fate::Deferred) => true,
-            Some(Fate::Retried(_)) if self.who != Who::Interval => true,
-            Some(Fate::RetriedByCalls(_)) if self.who.is_call() => true,
+            Some(Fate::Retried(_)) if self.requester != Requester::Interval => true,
+            Some(Fate::RetriedByCalls(_)) if self.requester.is_call() => true,
             Some(Fate::Retried(error) | Fate::RetriedByCalls(error) | Fate::Failed(error)) => {
                 self.outcome.failed.insert(name.clone(), error.clone());
                 false

@@ -58,7 +58,7 @@ impl SizeLimit {
         }
     }
 
-    /// The coordinator has rejected a request of this size.
+    /// Halves the limit after the coordinator has rejected a request of this size.
     pub(super) fn lower(&mut self, bytes: usize, now: Instant) {
         self.lowered = Some(((bytes / 2).max(MIN_BYTES), now));
     }

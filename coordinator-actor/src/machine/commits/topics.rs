@@ -18,7 +18,8 @@ const RETENTION: Duration = Duration::from_secs(300);
 
 const DELETED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
-/// Since when the coordinator has not known these partitions. The grace spans commits, so only the first one waits.
+/// The time at which the coordinator first rejected each partition as unknown. The grace period spans commits, so only
+/// the first one waits.
 #[derive(Debug, Default)]
 pub(super) struct MissingPartitions(BTreeMap<TopicPartition, Instant>);
 

@@ -1,4 +1,4 @@
-//! Topics by id, as the coordinator names them, and by name, as everybody else does.
+//! Translates between the topic ids that the coordinator uses and the topic names that the rest of the consumer uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,16 +6,18 @@ use std::sync::Arc;
 use kafka_types::{ClusterSnapshot, TopicPartition};
 use uuid::Uuid;
 
-/// Topics of the assignment. They may be gone from the cluster and are still to be given up by their id.
+/// The names and ids of the assigned topics. They are cached because a deleted topic's partitions must still be revoked
+/// by id.
 #[derive(Debug, Default)]
 pub(super) struct TopicNames {
     names: BTreeMap<Uuid, Arc<str>>,
-    /// Of a topic that was created again, the id of the one assigned last.
+    /// The id of each topic. For a recreated topic it is the one that was assigned last.
     ids: BTreeMap<Arc<str>, Uuid>,
 }
 
 impl TopicNames {
-    /// The assignment as far as its topics are known by name. The rest is reconciled when metadata knows them.
+    /// The partitions of the assignment whose topic names are known. The rest are reconciled when their metadata
+    /// arrives.
     pub(super) fn resolve(
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],
@@ -44,7 +46,7 @@ impl TopicNames {
         partitions
     }
 
-    /// Partitions as the coordinator names them, by topic id.
+    /// Groups partitions by topic id, as a heartbeat lists them.
     pub(super) fn ids_of(&self, partitions: &BTreeSet<TopicPartition>) -> Vec<(Uuid, Vec<i32>)> {
         let mut by_topic: BTreeMap<Uuid, Vec<i32>> = BTreeMap::new();
         for partition in partitions {
@@ -55,7 +57,7 @@ impl TopicNames {
         by_topic.into_iter().collect()
     }
 
-    /// Forgets topics of which nothing is assigned or held.
+    /// Forgets the topics that have no assigned or held partitions.
     pub(super) fn retain(
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],

@@ -1,4 +1,5 @@
-//! What the coordinator was told already: a heartbeat names only what changed since.
+//! Remembers the fields of the last ConsumerGroupHeartbeat request, so that the next one carries only those that
+//! changed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +10,11 @@ use super::JOIN;
 use crate::config::GroupConfig;
 use crate::model::{ConsumerHeartbeat, Subscription};
 
-/// Topics and partitions of them.
+/// Owned partitions, grouped by topic id.
 type Owned = Vec<(Uuid, Vec<i32>)>;
 
 #[derive(Debug, Default)]
-pub(super) struct Said {
+pub(super) struct SentFields {
     fields: Option<Fields>,
     repeats_owned: bool,
 }
@@ -27,13 +28,13 @@ struct Fields {
     owned: Owned,
 }
 
-impl Said {
-    /// The next heartbeat says everything: the last one may not have arrived, or was refused.
+impl SentFields {
+    /// Makes the next heartbeat carry all fields, because the last one was rejected or may have been lost.
     pub(super) fn forget(&mut self) {
         self.fields = None;
     }
 
-    /// The next heartbeat says what is owned, also if that was said.
+    /// Makes the next heartbeat carry the owned partitions, even if they are unchanged.
     pub(super) const fn repeat_owned(&mut self) {
         self.repeats_owned = true;
     }
@@ -56,25 +57,25 @@ impl Said {
             topics,
             regex,
             assignor: assignor.cloned(),
-            // who joins owns nothing
+            // A joining member must report no owned partitions.
             owned: if epoch == JOIN { Vec::new() } else { owned },
         };
         let repeats_owned = std::mem::take(&mut self.repeats_owned);
         let before = self.fields.as_ref().filter(|_| epoch != JOIN);
         let is_full = before.is_none();
-        // an empty pattern takes a former one back, and there is none to be taken back at first
-        let regex_changed = before.map_or(!now.regex.is_empty(), |said| said.regex != now.regex);
+        // An empty pattern serves only to clear a previous one, so a full heartbeat omits it.
+        let regex_changed = before.map_or(!now.regex.is_empty(), |sent| sent.regex != now.regex);
         let heartbeat = ConsumerHeartbeat {
             member_id: Arc::clone(member_id),
             epoch,
-            rebalance_timeout: changed(before, &now, |said| &said.rebalance_timeout),
-            topics: changed(before, &now, |said| &said.topics),
+            rebalance_timeout: changed(before, &now, |sent| &sent.rebalance_timeout),
+            topics: changed(before, &now, |sent| &sent.topics),
             regex: regex_changed.then(|| Arc::clone(&now.regex)),
-            assignor: changed(before, &now, |said| &said.assignor).flatten(),
+            assignor: changed(before, &now, |sent| &sent.assignor).flatten(),
             owned: if repeats_owned {
                 Some(now.owned.clone())
             } else {
-                changed(before, &now, |said| &said.owned)
+                changed(before, &now, |sent| &sent.owned)
             },
             is_full,
         };
@@ -82,8 +83,8 @@ impl Said {
         heartbeat
     }
 
-    /// A heartbeat that changes nothing but, perhaps, the epoch: that is how a member leaves.
-    pub(super) fn nothing(member_id: &Arc<str>, epoch: i32) -> ConsumerHeartbeat {
+    /// A heartbeat without optional fields. With a negative epoch it leaves the group.
+    pub(super) fn empty_heartbeat(member_id: &Arc<str>, epoch: i32) -> ConsumerHeartbeat {
         ConsumerHeartbeat {
             member_id: Arc::clone(member_id),
             epoch,
@@ -98,6 +99,6 @@ fn changed<T: PartialEq + Clone>(
     field: fn(&Fields) -> &T,
 ) -> Option<T> {
     let now = field(now);
-    let same = before.is_some_and(|said| field(said) == now);
+    let same = before.is_some_and(|sent| field(sent) == now);
     (!same).then(|| now.clone())
 }

@@ -1,33 +1,33 @@
 use super::*;
-use crate::assign::Subscription as Told;
+use crate::assign::Subscription as JoinMetadata;
 
-fn synced_with_negatives() -> Answer {
+fn synced_with_negatives() -> Response {
     let twice_and_negative = vec![part("t-0"), part("t-0"), TopicPartition::new("t", -1)];
     let assignment = Assignment::new(twice_and_negative).encode(Assignment::VERSION);
-    Answer::SyncGroup(Ok(assignment.unwrap()))
+    Response::SyncGroup(Ok(assignment.unwrap()))
 }
 
-fn told(world: &World) -> Told {
-    Told::decode(&world.join_request().protocols[0].1).unwrap()
+fn join_metadata(world: &World) -> JoinMetadata {
+    JoinMetadata::decode(&world.join_request().protocols[0].1).unwrap()
 }
 
 #[test]
-fn b140_an_id_that_is_required_is_used_without_a_backoff() {
+fn b140_member_id_required_rejoins_without_a_backoff() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
-    world.refuse("JoinGroup", ErrorCode::MEMBER_ID_REQUIRED);
+    world.respond_code("JoinGroup", ErrorCode::MEMBER_ID_REQUIRED);
     assert!(world.is_in_flight("JoinGroup"));
-    assert_eq!(&*world.join_request().member_id, "m-given");
-    // but who has one is not given another, as fast as it can ask
-    world.refuse("JoinGroup", ErrorCode::MEMBER_ID_REQUIRED);
+    assert_eq!(&*world.join_request().member_id, "m-new");
+    // A member that already has an id backs off when the error repeats.
+    world.respond_code("JoinGroup", ErrorCode::MEMBER_ID_REQUIRED);
     assert!(!world.is_in_flight("JoinGroup"));
     world.pass(Duration::from_millis(120));
     assert!(world.is_in_flight("JoinGroup"));
 }
 
 #[test]
-fn b141_a_join_waits_for_all_members() {
+fn b141_the_join_timeout_covers_max_poll_interval() {
     for (max_poll, request_timeout, limit) in
         [(300, 30, 305), (10, 30, 30), (2_147_483, 30, 2_147_488)]
     {
@@ -40,10 +40,12 @@ fn b141_a_join_waits_for_all_members() {
         world.subscribe(&["t"]);
         let (id, _) = world.take("FindCoordinator");
         let mut effects = Vec::new();
-        let found = Ok(Answer::Coordinator(Ok(coordinator())));
-        world.machine.answered(world.now, id, found, &mut effects);
+        let found = Ok(Response::Coordinator(Ok(coordinator())));
+        world
+            .machine
+            .handle_response(world.now, id, found, &mut effects);
         let limits = effects.iter().filter_map(|effect| match effect {
-            Effect::Ask { request, limit, .. } => Some((kind(request), *limit)),
+            Effect::SendRequest { request, limit, .. } => Some((kind(request), *limit)),
             _ => None,
         });
         let expected = ("JoinGroup", Duration::from_secs(limit));
@@ -52,7 +54,7 @@ fn b141_a_join_waits_for_all_members() {
 }
 
 #[test]
-fn b142_a_refused_assignment_is_joined_for_again() {
+fn b142_a_rejected_sync_group_causes_a_rejoin() {
     for (code, member_id) in [
         (ErrorCode::REBALANCE_IN_PROGRESS, MEMBER),
         (ErrorCode::ILLEGAL_GENERATION, MEMBER),
@@ -61,13 +63,13 @@ fn b142_a_refused_assignment_is_joined_for_again() {
         let mut world = World::new(eager());
         world.subscribe(&["t"]);
         world.find();
-        world.reply("JoinGroup", joined(1));
-        world.refuse("SyncGroup", code);
+        world.respond("JoinGroup", joined(1));
+        world.respond_code("SyncGroup", code);
         assert_eq!(&*world.join_request().member_id, member_id, "{code}");
         assert_eq!(world.count("JoinGroup"), 2, "{code}");
-        // again and again, but not as fast as can be
-        world.reply("JoinGroup", joined(2));
-        world.refuse("SyncGroup", code);
+        // A repeated rejection is retried after a backoff.
+        world.respond("JoinGroup", joined(2));
+        world.respond_code("SyncGroup", code);
         assert!(!world.is_in_flight("JoinGroup"), "{code}");
         world.pass(Duration::from_millis(240));
         assert!(world.is_in_flight("JoinGroup"), "{code}");
@@ -75,20 +77,20 @@ fn b142_a_refused_assignment_is_joined_for_again() {
 }
 
 #[test]
-fn b145_f024_who_does_not_poll_leaves_and_comes_back_with_the_next_poll() {
+fn b145_f024_a_member_that_stops_polling_leaves_and_rejoins_on_the_next_poll() {
     let mut world = World::member(eager(), &["t-0"]);
     world.last_poll = LastPoll::At(world.now);
     let mut beats = 0;
     while !world.is_in_flight("LeaveGroup") {
         world.pass(HEARTBEAT);
         if world.is_in_flight("Heartbeat") {
-            world.refuse("Heartbeat", ErrorCode::NONE);
+            world.respond_code("Heartbeat", ErrorCode::NONE);
             beats += 1;
         }
         assert!(beats <= 100, "{world:?}");
     }
     assert!(beats >= 99, "{beats} heartbeats in five minutes");
-    world.refuse("LeaveGroup", ErrorCode::NONE);
+    world.respond_code("LeaveGroup", ErrorCode::NONE);
     assert_eq!(world.events[1].1, RebalanceEvent::Lost(parts(&["t-0"])));
     world.pass(MAX_POLL);
     assert_eq!(world.count("LeaveGroup"), 1);
@@ -100,24 +102,24 @@ fn b145_f024_who_does_not_poll_leaves_and_comes_back_with_the_next_poll() {
 }
 
 #[test]
-fn f024_who_waits_in_a_poll_polls() {
+fn f024_a_long_poll_does_not_exceed_max_poll_interval() {
     let mut world = World::member(eager(), &["t-0"]);
     for _ in 0..300 {
         world.pass(HEARTBEAT);
-        world.refuse("Heartbeat", ErrorCode::NONE);
+        world.respond_code("Heartbeat", ErrorCode::NONE);
     }
     assert_eq!(world.count("LeaveGroup"), 0);
 }
 
 #[test]
-fn b146_after_a_silent_session_the_coordinator_is_looked_for() {
+fn b146_a_session_without_heartbeat_responses_rediscovers_the_coordinator() {
     let mut world = World::member(eager(), &["t-0"]);
     world.pass(SESSION);
     assert!(world.is_in_flight("FindCoordinator"));
     assert_eq!(world.disconnects, 1);
     world.find();
     assert!(world.is_in_flight("Heartbeat"));
-    world.refuse("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
+    world.respond_code("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
     let call = world.commit(&[("t-0", 5)]);
     assert!(matches!(
         world.committed[&call],
@@ -126,79 +128,85 @@ fn b146_after_a_silent_session_the_coordinator_is_looked_for() {
 }
 
 #[test]
-fn b147_a_cooperative_member_keeps_what_it_reads_on() {
+fn b147_a_cooperative_member_revokes_only_unsubscribed_topics() {
     let mut world = World::member(cooperative(), &["t-0", "u-0"]);
     world.subscribe(&["t"]);
     assert_eq!(
-        world.told_last(),
+        world.last_event(),
         Some(&RebalanceEvent::Revoked(parts(&["u-0"])))
     );
-    assert!(!world.is_in_flight("JoinGroup"), "u-0 is not let go yet");
+    assert!(!world.is_in_flight("JoinGroup"), "u-0 is not released yet");
     world.confirm();
-    assert_eq!(told(&world).owned_partitions, parts(&["t-0"]));
-    assert_eq!(told(&world).generation_id, Some(1));
+    assert_eq!(join_metadata(&world).owned_partitions, parts(&["t-0"]));
+    assert_eq!(join_metadata(&world).generation_id, Some(1));
     world.join(2, &["t-0"]);
     assert_eq!(
-        world.told_last(),
+        world.last_event(),
         Some(&RebalanceEvent::Assigned(Vec::new()))
     );
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
 #[test]
-fn b147_what_moves_is_let_go_before_the_next_join() {
+fn b147_moved_partitions_are_released_before_the_next_join() {
     let mut world = World::member(cooperative(), &["t-0", "t-1"]);
     world.rebalance();
-    assert_eq!(told(&world).owned_partitions, parts(&["t-0", "t-1"]));
+    assert_eq!(
+        join_metadata(&world).owned_partitions,
+        parts(&["t-0", "t-1"])
+    );
     world.join(2, &["t-1", "t-2"]);
     assert_eq!(world.assigned, parts(&["t-1"]).into_iter().collect());
     assert_eq!(
-        world.told_last(),
+        world.last_event(),
         Some(&RebalanceEvent::Revoked(parts(&["t-0"])))
     );
-    // the listener takes its time, the member lives
+    // Heartbeats continue while the listener is running.
     world.pass(HEARTBEAT);
-    world.refuse("Heartbeat", ErrorCode::NONE);
+    world.respond_code("Heartbeat", ErrorCode::NONE);
     assert_eq!(world.count("JoinGroup"), 2);
     world.confirm();
-    assert_eq!(told(&world).owned_partitions, parts(&["t-1", "t-2"]));
+    assert_eq!(
+        join_metadata(&world).owned_partitions,
+        parts(&["t-1", "t-2"])
+    );
 }
 
 #[test]
-fn what_was_to_be_given_is_not_when_the_generation_is_lost_meanwhile() {
+fn a_queued_assignment_is_dropped_when_the_generation_is_lost() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     world.join(2, &["t-1"]);
-    // t-0 is being let go, and t-1 comes after it
+    // The member is removed while t-0 is being revoked and the assignment of t-1 is queued.
     world.pass(HEARTBEAT);
-    world.refuse("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
+    world.respond_code("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
     world.confirm();
     assert!(
-        world.assigned.is_empty() && world.told.is_empty(),
+        world.assigned.is_empty() && world.listener_owned.is_empty(),
         "{world:?}"
     );
 }
 
 #[test]
-fn an_eager_member_joins_with_nothing_even_if_it_was_given_late() {
+fn an_eager_member_joins_without_partitions_even_after_an_unconfirmed_assignment() {
     let mut world = World::member(eager(), &["t-0"]);
     world.rebalance();
     assert_eq!(
-        world.told_last(),
+        world.last_event(),
         Some(&RebalanceEvent::Revoked(parts(&["t-0"])))
     );
     assert!(!world.is_in_flight("JoinGroup"));
     world.confirm();
-    assert!(told(&world).owned_partitions.is_empty());
+    assert!(join_metadata(&world).owned_partitions.is_empty());
     world.join(2, &["t-0"]);
     world.rebalance();
     world.confirm();
-    assert!(told(&world).owned_partitions.is_empty());
+    assert!(join_metadata(&world).owned_partitions.is_empty());
     assert_eq!(world.count("JoinGroup"), 3);
 }
 
 #[test]
-fn b149_the_last_subscription_counts() {
+fn b149_the_latest_subscription_change_during_a_join_wins() {
     let mut world = World::new(cooperative());
     world.cluster(&["t", "u", "v"]);
     world.subscribe(&["t"]);
@@ -206,30 +214,30 @@ fn b149_the_last_subscription_counts() {
     world.subscribe(&["u"]);
     world.subscribe(&["v"]);
     world.join(1, &["t-0"]);
-    assert!(world.assigned.is_empty(), "not read any more");
-    assert_eq!(told(&world).topics, [Arc::from("v")]);
+    assert!(world.assigned.is_empty(), "t is no longer subscribed");
+    assert_eq!(join_metadata(&world).topics, [Arc::from("v")]);
     world.join(2, &["v-0"]);
     assert_eq!(world.assigned, parts(&["v-0"]).into_iter().collect());
 }
 
 #[test]
-fn b152_f023_a_static_member_that_was_replaced_is_out() {
+fn b152_f023_a_fenced_static_member_fails_until_it_subscribes_again() {
     for request in ["Heartbeat", "JoinGroup", "SyncGroup", "OffsetCommit"] {
-        let mut world = World::member(fixed(cooperative()), &["t-0"]);
+        let mut world = World::member(static_member(cooperative()), &["t-0"]);
         match request {
             "Heartbeat" => world.pass(HEARTBEAT),
             "OffsetCommit" => drop(world.commit(&[("t-0", 1)])),
             _ => world.rebalance(),
         }
         if request == "SyncGroup" {
-            let Answer::JoinGroup(Ok(mut answer)) = joined(2) else {
-                unreachable!("it is one");
+            let Response::JoinGroup(Ok(mut response)) = joined(2) else {
+                unreachable!("`joined` returns a successful JoinGroup response");
             };
-            answer.protocol = "cooperative-sticky".into();
-            world.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
+            response.protocol = "cooperative-sticky".into();
+            world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
         }
-        let asked = world.count("JoinGroup");
-        world.refuse(request, ErrorCode::FENCED_INSTANCE_ID);
+        let sent = world.count("JoinGroup");
+        world.respond_code(request, ErrorCode::FENCED_INSTANCE_ID);
         assert!(
             matches!(world.failures[..], [GroupError::Fenced { .. }]),
             "{request}"
@@ -237,16 +245,16 @@ fn b152_f023_a_static_member_that_was_replaced_is_out() {
         assert!(world.assigned.is_empty(), "{request}");
         world.confirm();
         world.pass(MAX_POLL);
-        assert_eq!(world.count("JoinGroup"), asked, "{request}");
+        assert_eq!(world.count("JoinGroup"), sent, "{request}");
         assert_eq!(world.count("LeaveGroup"), 0, "{request}");
-        // it is the application's turn
+        // The member rejoins only when the application subscribes again.
         world.subscribe(&["t", "u"]);
         assert!(world.is_in_flight("JoinGroup") || world.is_in_flight("FindCoordinator"));
     }
 }
 
 #[test]
-fn b153_a_pattern_finds_topics_that_come_later_and_no_internal_ones() {
+fn b153_a_pattern_matches_whole_names_and_topics_created_later() {
     let mut world = World::new(cooperative());
     world.cluster(&["t"]);
     let pattern = Subscription::Pattern("t.*".into());
@@ -255,15 +263,18 @@ fn b153_a_pattern_finds_topics_that_come_later_and_no_internal_ones() {
         .unwrap();
     assert!(world.watched.all);
     world.find();
-    assert_eq!(told(&world).topics, [Arc::from("t")]);
+    assert_eq!(join_metadata(&world).topics, [Arc::from("t")]);
     world.join(1, &["t-0"]);
     world.confirm();
     world.cluster(&["t", "t2", "other-t"]);
-    assert_eq!(told(&world).topics, [Arc::from("t"), Arc::from("t2")]);
+    assert_eq!(
+        join_metadata(&world).topics,
+        [Arc::from("t"), Arc::from("t2")]
+    );
 }
 
 #[test]
-fn a_pattern_that_is_none_is_refused() {
+fn an_invalid_pattern_is_rejected() {
     let mut world = World::new(eager());
     let pattern = Subscription::Pattern("t(".into());
     let result = world.run(|machine, now, effects| machine.subscribe(now, pattern, effects));
@@ -271,7 +282,7 @@ fn a_pattern_that_is_none_is_refused() {
 }
 
 #[test]
-fn b154_a_coordinator_that_is_none_is_not_asked_as_fast_as_can_be() {
+fn b154_repeated_not_coordinator_errors_back_off() {
     for code in [
         ErrorCode::NOT_COORDINATOR,
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
@@ -282,7 +293,7 @@ fn b154_a_coordinator_that_is_none_is_not_asked_as_fast_as_can_be() {
             if world.is_in_flight("FindCoordinator") {
                 world.find();
             } else if world.is_in_flight("JoinGroup") {
-                world.refuse("JoinGroup", code);
+                world.respond_code("JoinGroup", code);
             }
         }
         assert!(world.count("FindCoordinator") <= 3, "{code}: {world:?}");
@@ -290,7 +301,7 @@ fn b154_a_coordinator_that_is_none_is_not_asked_as_fast_as_can_be() {
 }
 
 #[test]
-fn f021_whoever_is_unknown_joins_anew_within_one_backoff() {
+fn f021_a_removed_member_rejoins_within_one_backoff() {
     for (code, member_id) in [
         (ErrorCode::UNKNOWN_MEMBER_ID, ""),
         (ErrorCode::ILLEGAL_GENERATION, MEMBER),
@@ -302,10 +313,10 @@ fn f021_whoever_is_unknown_joins_anew_within_one_backoff() {
             } else {
                 world.commit(&[("t-0", 1)]);
             }
-            world.refuse(request, code);
+            world.respond_code(request, code);
             assert!(world.assigned.is_empty());
             assert_eq!(
-                world.told_last(),
+                world.last_event(),
                 Some(&RebalanceEvent::Lost(parts(&["t-0"])))
             );
             world.confirm();
@@ -321,17 +332,17 @@ fn f021_whoever_is_unknown_joins_anew_within_one_backoff() {
 }
 
 #[test]
-fn f022_the_leader_survives_what_other_members_write() {
+fn f022_the_leader_tolerates_malformed_subscriptions() {
     let mut world = World::new(eager());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
     world.find();
     let own = world.join_request().protocols[0].1.clone();
-    let Answer::JoinGroup(Ok(mut answer)) = joined(1) else {
-        unreachable!("it is one");
+    let Response::JoinGroup(Ok(mut response)) = joined(1) else {
+        unreachable!("`joined` returns a successful JoinGroup response");
     };
-    answer.is_leader = true;
-    answer.members = vec![
+    response.is_leader = true;
+    response.members = vec![
         (MEMBER.into(), None, own),
         (
             "garbage".into(),
@@ -340,34 +351,36 @@ fn f022_the_leader_survives_what_other_members_write() {
         ),
         ("empty".into(), None, Bytes::new()),
     ];
-    world.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
+    world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
     let Request::SyncGroup(sync) = world.last("SyncGroup") else {
         panic!("{world:?}");
     };
-    let given: Vec<usize> = sync
+    let counts: Vec<usize> = sync
         .assignments
         .iter()
         .map(|(_, bytes)| Assignment::decode(bytes).unwrap().partitions.len())
         .collect();
-    assert_eq!(given, [4, 0, 0]);
+    assert_eq!(counts, [4, 0, 0]);
 }
 
-/// Reads `t`, leads the group, and hears that another member reads `w`, of which it knows nothing yet.
+/// A leader that subscribes to `t`. Another member subscribes to `w`, for which the leader has no metadata yet.
 fn leader(config: GroupConfig, skip_assignment: bool) -> World {
     let mut world = World::new(config);
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
     world.find();
     let own = world.join_request().protocols[0].1.clone();
-    let other = Told::new(["w"]).encode(Told::VERSION).unwrap();
-    let Answer::JoinGroup(Ok(mut answer)) = joined(1) else {
-        unreachable!("it is one");
+    let other = JoinMetadata::new(["w"])
+        .encode(JoinMetadata::VERSION)
+        .unwrap();
+    let Response::JoinGroup(Ok(mut response)) = joined(1) else {
+        unreachable!("`joined` returns a successful JoinGroup response");
     };
-    answer.protocol = "cooperative-sticky".into();
-    answer.is_leader = true;
-    answer.skip_assignment = skip_assignment;
-    answer.members = vec![(MEMBER.into(), None, own), ("m-2".into(), None, other)];
-    world.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
+    response.protocol = "cooperative-sticky".into();
+    response.is_leader = true;
+    response.skip_assignment = skip_assignment;
+    response.members = vec![(MEMBER.into(), None, own), ("m-2".into(), None, other)];
+    world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
     world
 }
 
@@ -377,7 +390,7 @@ fn f025_the_leader_waits_for_metadata_and_rejoins_only_when_partitions_change() 
     assert!(world.watched.names.contains("w"));
     assert!(!world.is_in_flight("SyncGroup"), "w is not known yet");
     world.cluster(&["t", "w"]);
-    world.reply("SyncGroup", synced(&["t-0", "t-1", "t-2", "t-3"]));
+    world.respond("SyncGroup", synced(&["t-0", "t-1", "t-2", "t-3"]));
     world.confirm();
     for _ in 0..6 {
         world.cluster(&["t", "w", "unread"]);
@@ -387,20 +400,21 @@ fn f025_the_leader_waits_for_metadata_and_rejoins_only_when_partitions_change() 
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
-/// KIP-814: a static member that leads and comes back assigns nothing, and watches all the same.
+/// A static leader that returns skips the assignment, but still watches the group's topics (KIP-814).
 #[test]
-fn b152_a_leader_that_comes_back_takes_no_metadata_for_a_change() {
-    let mut world = leader(fixed(cooperative()), true);
+fn b152_a_returning_static_leader_does_not_rebalance_on_its_first_metadata() {
+    let mut world = leader(static_member(cooperative()), true);
     world.cluster(&["t", "w"]);
-    world.reply("SyncGroup", synced(&["t-0"]));
+    world.respond("SyncGroup", synced(&["t-0"]));
     world.confirm();
     world.cluster(&["t", "w"]);
     assert_eq!(world.count("JoinGroup"), 1);
 }
 
-/// Brokers have racks, members have none: a broker that is gone, and its rack with it, is no news to them.
+/// The brokers have racks and the members have none, so the loss of a broker and its rack does not affect the
+/// assignment.
 #[test]
-fn racks_are_no_reason_to_rebalance_members_without_one() {
+fn broker_rack_changes_do_not_rebalance_members_without_racks() {
     let racked = |nodes: &[i32]| {
         let mut racked = ClusterSnapshot::clone(&cluster(&["t"]));
         let racks = nodes.iter();
@@ -414,14 +428,14 @@ fn racks_are_no_reason_to_rebalance_members_without_one() {
     world.subscribe(&["t"]);
     world.find();
     let own = world.join_request().protocols[0].1.clone();
-    let Answer::JoinGroup(Ok(mut answer)) = joined(1) else {
-        unreachable!("it is one");
+    let Response::JoinGroup(Ok(mut response)) = joined(1) else {
+        unreachable!("`joined` returns a successful JoinGroup response");
     };
-    answer.protocol = "cooperative-sticky".into();
-    answer.is_leader = true;
-    answer.members = vec![(MEMBER.into(), None, own)];
-    world.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
-    world.reply("SyncGroup", synced(&["t-0", "t-1", "t-2", "t-3"]));
+    response.protocol = "cooperative-sticky".into();
+    response.is_leader = true;
+    response.members = vec![(MEMBER.into(), None, own)];
+    world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
+    world.respond("SyncGroup", synced(&["t-0", "t-1", "t-2", "t-3"]));
     world.confirm();
     for nodes in [&[1][..], &[1, 2], &[]] {
         world.see(racked(nodes));
@@ -430,20 +444,20 @@ fn racks_are_no_reason_to_rebalance_members_without_one() {
 }
 
 #[test]
-fn the_leader_does_not_wait_for_ever_for_metadata() {
+fn the_leader_waits_a_limited_time_for_metadata() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
     let own = world.join_request().protocols[0].1.clone();
-    let Answer::JoinGroup(Ok(mut answer)) = joined(1) else {
-        unreachable!("it is one");
+    let Response::JoinGroup(Ok(mut response)) = joined(1) else {
+        unreachable!("`joined` returns a successful JoinGroup response");
     };
-    answer.is_leader = true;
-    answer.members = vec![(MEMBER.into(), None, own)];
-    world.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
+    response.is_leader = true;
+    response.members = vec![(MEMBER.into(), None, own)];
+    world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
     for _ in 0..7 {
         world.pass(HEARTBEAT);
-        world.refuse("Heartbeat", ErrorCode::NONE);
+        world.respond_code("Heartbeat", ErrorCode::NONE);
     }
     assert!(!world.is_in_flight("SyncGroup"));
     world.pass(HEARTBEAT);
@@ -451,49 +465,49 @@ fn the_leader_does_not_wait_for_ever_for_metadata() {
 }
 
 #[test]
-fn an_answer_of_a_generation_that_is_over_means_nothing() {
+fn a_commit_error_from_an_old_generation_does_not_affect_the_membership() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.commit(&[("t-0", 1)]);
     let (commit, request) = world.take("OffsetCommit");
     world.rebalance();
     world.join(2, &["t-0"]);
-    world.answer(commit, Ok(error(&request, ErrorCode::ILLEGAL_GENERATION)));
+    world.complete(commit, Ok(error(&request, ErrorCode::ILLEGAL_GENERATION)));
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
 #[test]
-fn hostile_generations_and_partitions_are_not_taken() {
+fn negative_generations_and_partitions_are_ignored() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
-    world.reply("JoinGroup", joined(-5));
+    world.respond("JoinGroup", joined(-5));
     assert_eq!(world.count("SyncGroup"), 0);
     world.pass(Duration::from_millis(120));
-    world.reply("JoinGroup", joined(i32::MAX));
-    world.reply("SyncGroup", synced_with_negatives());
+    world.respond("JoinGroup", joined(i32::MAX));
+    world.respond("SyncGroup", synced_with_negatives());
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
 }
 
 #[test]
-fn an_assignment_that_cannot_be_read_is_told() {
+fn an_undecodable_assignment_is_reported() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
-    world.reply("JoinGroup", joined(1));
+    world.respond("JoinGroup", joined(1));
     let garbage = Bytes::from_static(b"\0\0\x7f\xff\xff\xff");
-    world.reply("SyncGroup", Answer::SyncGroup(Ok(garbage)));
+    world.respond("SyncGroup", Response::SyncGroup(Ok(garbage)));
     assert!(matches!(
-        world.complaints[..],
+        world.reported_errors[..],
         [GroupError::ConsumerProtocol { .. }]
     ));
     world.pass(Duration::from_secs(1));
     assert!(world.is_in_flight("JoinGroup"));
 }
 
-/// It is asked what it wants to send with its subscription.
+/// The assignor panics in `user_data`, before the first JoinGroup request.
 #[test]
-fn an_assignor_that_panics_when_it_is_asked_is_told_by_name() {
+fn a_panic_in_user_data_is_reported_with_the_assignors_name() {
     #[derive(Debug)]
     struct Panicking;
     impl Assignor for Panicking {
@@ -502,7 +516,7 @@ fn an_assignor_that_panics_when_it_is_asked_is_told_by_name() {
         }
 
         fn user_data(&self, _: &[TopicPartition], _: i32, _: &[Arc<str>]) -> Option<Bytes> {
-            panic!("it was not written for this")
+            panic!("a bug in the assignor")
         }
 
         fn assign(&self, _: &TopicsMetadata, _: &[Member]) -> Vec<Vec<TopicPartition>> {
@@ -518,16 +532,20 @@ fn an_assignor_that_panics_when_it_is_asked_is_told_by_name() {
 }
 
 #[test]
-fn a_commit_behind_a_farewell_is_nobodys() {
-    for (config, farewell) in [(eager(), "LeaveGroup"), (consumer(), "ConsumerHeartbeat")] {
+fn a_commit_after_leaving_has_no_member_id() {
+    for (config, leave) in [(eager(), "LeaveGroup"), (consumer(), "ConsumerHeartbeat")] {
         let mut world = World::member(config, &["t-0"]);
         world.unsubscribe();
         world.confirm();
-        assert!(world.is_in_flight(farewell));
+        assert!(world.is_in_flight(leave));
         world.commit(&[("t-0", 1)]);
-        assert_eq!(world.count("OffsetCommit"), 0, "not of who has left");
-        world.refuse(farewell, ErrorCode::NONE);
-        let commit = world.refuse("OffsetCommit", ErrorCode::NONE);
+        assert_eq!(
+            world.count("OffsetCommit"),
+            0,
+            "the commit waits for the leave response"
+        );
+        world.respond_code(leave, ErrorCode::NONE);
+        let commit = world.respond_code("OffsetCommit", ErrorCode::NONE);
         assert!(
             matches!(commit, Request::OffsetCommit { identity: None, .. }),
             "{commit:?}"
@@ -536,29 +554,29 @@ fn a_commit_behind_a_farewell_is_nobodys() {
 }
 
 #[test]
-fn who_subscribes_while_it_leaves_is_a_new_member() {
+fn subscribing_while_leaving_joins_as_a_new_member() {
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     world.confirm();
     assert!(world.is_in_flight("LeaveGroup"));
     world.subscribe(&["t"]);
     assert_eq!(&*world.join_request().member_id, "");
-    world.refuse("LeaveGroup", ErrorCode::NONE);
+    world.respond_code("LeaveGroup", ErrorCode::NONE);
     world.join(2, &["t-0"]);
     assert_eq!(world.generation(), 2);
 }
 
 #[test]
-fn who_leaves_lives_until_it_has_let_go() {
+fn a_leaving_member_heartbeats_until_its_partitions_are_released() {
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     for _ in 0..5 {
         world.pass(HEARTBEAT);
-        world.refuse("Heartbeat", ErrorCode::NONE);
+        world.respond_code("Heartbeat", ErrorCode::NONE);
     }
     assert_eq!(world.count("LeaveGroup"), 0);
     world.confirm();
-    world.refuse("LeaveGroup", ErrorCode::NONE);
+    world.respond_code("LeaveGroup", ErrorCode::NONE);
     world.pass(SESSION);
     assert!(world.in_flight.is_empty(), "{world:?}");
 }

@@ -5,8 +5,12 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[test]
 fn b136_b198_a_dynamic_member_commits_and_leaves_a_static_one_stays() {
     for is_static in [false, true] {
-        let config = rarely(silent(eager()));
-        let config = if is_static { fixed(config) } else { config };
+        let config = rare_auto_commit(without_listener(eager()));
+        let config = if is_static {
+            static_member(config)
+        } else {
+            config
+        };
         let mut world = World::new(config);
         world.cluster(&["t"]);
         world.subscribe(&["t"]);
@@ -18,7 +22,7 @@ fn b136_b198_a_dynamic_member_commits_and_leaves_a_static_one_stays() {
         assert_eq!(world.closed, 0);
         assert_eq!(world.commit_ok(), offsets(&[("t-0", 5)]));
         if !is_static {
-            world.refuse("LeaveGroup", ErrorCode::NONE);
+            world.respond_code("LeaveGroup", ErrorCode::NONE);
         }
         assert_eq!(world.closed, 1);
         assert_eq!(world.count("LeaveGroup"), usize::from(!is_static));
@@ -26,8 +30,8 @@ fn b136_b198_a_dynamic_member_commits_and_leaves_a_static_one_stays() {
 }
 
 #[test]
-fn b198_a_manual_assignment_is_committed_and_nothing_is_left() {
-    let mut world = World::new(rarely(eager()));
+fn b198_close_commits_a_manual_assignment_and_sends_no_leave_group() {
+    let mut world = World::new(rare_auto_commit(eager()));
     world.processed = offsets(&[("t-0", 5)]);
     world.close(LeaveOption::Default, TIMEOUT);
     assert_eq!(world.closed, 0, "it is not committed yet");
@@ -38,12 +42,12 @@ fn b198_a_manual_assignment_is_committed_and_nothing_is_left() {
 }
 
 #[test]
-fn b198_b200_nothing_lasts_longer_than_the_timeout() {
+fn b198_b200_close_ends_within_its_timeout_in_every_state() {
     for config in [
         eager(),
-        rarely(cooperative()),
+        rare_auto_commit(cooperative()),
         consumer(),
-        rarely(consumer()),
+        rare_auto_commit(consumer()),
     ] {
         for step in ["unfound", "joining", "member", "lost", "handing over"] {
             let mut world = if matches!(step, "unfound" | "joining") {
@@ -73,7 +77,7 @@ fn b198_b200_nothing_lasts_longer_than_the_timeout() {
 }
 
 #[test]
-fn b199_a_close_without_time_does_not_wait() {
+fn b199_close_with_a_zero_timeout_does_not_wait() {
     let mut world = World::member(eager(), &["t-0"]);
     let until = world.now;
     world.machine.polled(in_a_poll(until));
@@ -87,8 +91,8 @@ fn b199_a_close_without_time_does_not_wait() {
 }
 
 #[test]
-fn b199_a_close_waits_for_commits_on_their_way() {
-    let mut world = World::member(silent(eager()), &["t-0"]);
+fn b199_close_waits_for_pending_commits() {
+    let mut world = World::member(without_listener(eager()), &["t-0"]);
     let first = world.commit(&[("t-0", 1)]);
     let second = world.commit(&[("t-0", 2)]);
     world.close(LeaveOption::Default, TIMEOUT);
@@ -96,15 +100,15 @@ fn b199_a_close_waits_for_commits_on_their_way() {
     world.commit_ok();
     world.commit_ok();
     assert!(world.committed[&first].is_ok() && world.committed[&second].is_ok());
-    world.refuse("LeaveGroup", ErrorCode::NONE);
+    world.respond_code("LeaveGroup", ErrorCode::NONE);
     assert_eq!(world.closed, 1);
-    // whoever closes again hears that it is done
+    // A second close completes at once.
     world.close(LeaveOption::Default, TIMEOUT);
     assert_eq!(world.closed, 2);
 }
 
 #[test]
-fn b200_whoever_joins_leaves_on_another_connection() {
+fn b200_close_during_join_uses_a_new_connection() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     assert!(world.is_in_flight("JoinGroup"));
@@ -112,11 +116,11 @@ fn b200_whoever_joins_leaves_on_another_connection() {
     world.confirm();
     assert!(!world.is_in_flight("JoinGroup"));
     world.find();
-    world.refuse("LeaveGroup", ErrorCode::NONE);
+    world.respond_code("LeaveGroup", ErrorCode::NONE);
     assert_eq!(world.closed, 1);
 }
 
-/// Who commits, by generation.
+/// The generation in the last OffsetCommit request.
 fn committer(world: &World) -> i32 {
     match world.last("OffsetCommit") {
         Request::OffsetCommit {
@@ -128,62 +132,62 @@ fn committer(world: &World) -> i32 {
 }
 
 #[test]
-fn b136_b198_a_close_in_a_join_commits_in_the_generation_that_comes_of_it() {
+fn b136_b198_close_during_join_commits_in_the_new_generation() {
     for state in ["joining", "syncing"] {
-        let mut world = World::member(rarely(silent(cooperative())), &["t-0"]);
+        let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
         world.rebalance();
         if state == "syncing" {
-            let Answer::JoinGroup(Ok(mut answer)) = joined(2) else {
-                unreachable!("it is one");
+            let Response::JoinGroup(Ok(mut response)) = joined(2) else {
+                unreachable!("`joined` returns a successful JoinGroup response");
             };
-            answer.protocol = "cooperative-sticky".into();
-            world.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
+            response.protocol = "cooperative-sticky".into();
+            world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
         }
         world.processed = offsets(&[("t-0", 5)]);
         world.close(LeaveOption::Default, TIMEOUT);
-        // the broker would refuse what it gets between the generations
+        // The broker would reject a commit between two generations.
         assert_eq!(world.count("OffsetCommit"), 0, "{state}");
         assert_eq!(world.disconnects, 0, "{state}");
         if state == "syncing" {
-            world.reply("SyncGroup", synced(&["t-0"]));
+            world.respond("SyncGroup", synced(&["t-0"]));
         } else {
             world.join(2, &["t-0"]);
         }
         assert_eq!(committer(&world), 2, "{state}");
         assert_eq!(world.commit_ok(), offsets(&[("t-0", 5)]), "{state}");
         assert_eq!(world.assigned, BTreeSet::new(), "{state}");
-        world.refuse("LeaveGroup", ErrorCode::NONE);
+        world.respond_code("LeaveGroup", ErrorCode::NONE);
         assert_eq!(world.closed, 1, "{state}");
     }
 }
 
 #[test]
-fn b136_b200_a_join_that_does_not_end_is_not_waited_for() {
-    let mut world = World::member(rarely(silent(cooperative())), &["t-0"]);
+fn b136_b200_close_abandons_a_stalled_join() {
+    let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.processed = offsets(&[("t-0", 5)]);
     world.close(LeaveOption::Default, TIMEOUT);
     world.pass(2 * HEARTBEAT);
     assert_eq!(world.disconnects, 1);
     world.find();
-    // it is good until all members have joined
+    // The old generation is valid until all members have joined.
     assert_eq!(committer(&world), 1);
     world.commit_ok();
-    world.refuse("LeaveGroup", ErrorCode::NONE);
+    world.respond_code("LeaveGroup", ErrorCode::NONE);
     assert_eq!(world.closed, 1);
 }
 
 #[test]
-fn b200_a_join_is_not_waited_for_when_there_is_nothing_to_commit() {
-    let mut world = World::member(rarely(silent(cooperative())), &["t-0"]);
+fn b200_close_abandons_a_join_at_once_if_there_is_nothing_to_commit() {
+    let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.close(LeaveOption::Default, TIMEOUT);
     assert_eq!(world.disconnects, 1);
 }
 
 #[test]
-fn whoever_subscribes_again_while_a_join_is_waited_for_joins_anew() {
-    let mut world = World::member(rarely(silent(cooperative())), &["t-0"]);
+fn unsubscribing_and_subscribing_during_a_join_restarts_the_join() {
+    let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.processed = offsets(&[("t-0", 5)]);
     world.unsubscribe();
@@ -197,9 +201,9 @@ fn whoever_subscribes_again_while_a_join_is_waited_for_joins_anew() {
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
 }
 
-/// With no member's id a commit would be accepted of a group that is empty, whatever was committed meanwhile.
+/// An empty group would accept a commit without a member id, which could overwrite newer offsets.
 #[test]
-fn f018_who_is_not_a_member_any_more_commits_nothing_of_what_it_had() {
+fn f018_a_removed_member_does_not_commit_its_former_partitions() {
     for config in [eager(), cooperative(), consumer()] {
         let heartbeat = match config.protocol {
             GroupProtocol::Classic { .. } => "Heartbeat",
@@ -208,7 +212,7 @@ fn f018_who_is_not_a_member_any_more_commits_nothing_of_what_it_had() {
         let mut world = World::member(config, &["t-0"]);
         world.unsubscribe();
         world.pass(Duration::from_secs(5));
-        world.refuse(heartbeat, ErrorCode::UNKNOWN_MEMBER_ID);
+        world.respond_code(heartbeat, ErrorCode::UNKNOWN_MEMBER_ID);
         let call = world.commit(&[("t-0", 3)]);
         assert_eq!(world.count("OffsetCommit"), 0, "{heartbeat}");
         let result = &world.committed[&call];

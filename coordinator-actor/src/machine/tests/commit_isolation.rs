@@ -27,7 +27,7 @@ fn large(offset: i64) -> BoundOffsets {
 fn a_recreated_topic_fails_only_its_own_queued_offsets() {
     let mut world = World::member(eager(), &["t-0", "u-0"]);
     let call = world.commit_bound(of_both_topics());
-    world.refuse("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    world.respond_code("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
     let mut recreated = ClusterSnapshot::clone(&cluster(&["t", "u"]));
     recreated.topics.get_mut("t").unwrap().topic = Arc::new(Topic {
         name: "t".into(),
@@ -47,14 +47,14 @@ fn an_unknown_topic_id_refreshes_metadata_and_is_retried_only_briefly() {
     let mut world = World::member(eager(), &["t-0", "u-0"]);
     let first = world.commit_bound(of_both_topics());
     for _ in 0..2 {
-        world.refuse("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_ID);
+        world.respond_code("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_ID);
         assert!(!world.committed.contains_key(&first));
         world.pass(Duration::from_secs(1));
     }
-    world.refuse("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_ID);
+    world.respond_code("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_ID);
     assert!(world.committed[&first].is_err());
     let second = world.commit_bound(of_both_topics());
-    world.refuse("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_ID);
+    world.respond_code("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_ID);
     assert!(world.committed[&second].is_err());
     assert_eq!((world.count("OffsetCommit"), world.refreshes), (4, 4));
 }
@@ -68,7 +68,7 @@ fn an_oversized_request_is_split_and_the_limit_recovers() {
         let mut world = World::new(eager());
         let first = world.commit_bound(large(1));
         world.find();
-        world.refuse("OffsetCommit", code);
+        world.respond_code("OffsetCommit", code);
         // Newer offsets of the first half do not starve the second.
         let second = world.commit_bound(large(2));
         let mut stored = world.commit_ok();

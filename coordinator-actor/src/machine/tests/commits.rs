@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn b123_a_commit_waits_for_the_coordinator_and_not_for_ever() {
+fn b123_a_commit_waits_for_the_coordinator_until_its_timeout() {
     let mut world = World::new(eager());
     let first = world.commit(&[("t-0", 1)]);
     assert_eq!(world.count("OffsetCommit"), 0);
@@ -18,7 +18,7 @@ fn b123_a_commit_waits_for_the_coordinator_and_not_for_ever() {
 }
 
 #[test]
-fn b124_an_interval_that_passed_meanwhile_commits_as_soon_as_it_can() {
+fn b124_an_overdue_automatic_commit_follows_the_pending_one_at_once() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -31,11 +31,11 @@ fn b124_an_interval_that_passed_meanwhile_commits_as_soon_as_it_can() {
 }
 
 #[test]
-fn b125_an_automatic_commit_that_failed_for_now_is_made_anew() {
+fn b125_an_automatic_commit_is_retried_with_the_newest_offsets() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.processed = offsets(&[("t-0", 100)]);
     world.pass(Duration::from_secs(5));
-    world.refuse("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    world.respond_code("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
     world.processed = offsets(&[("t-0", 200)]);
     world.pass(Duration::from_millis(79));
     assert_eq!(world.count("OffsetCommit"), 1);
@@ -44,7 +44,7 @@ fn b125_an_automatic_commit_that_failed_for_now_is_made_anew() {
 }
 
 #[test]
-fn b126_nothing_processed_is_nothing_to_commit() {
+fn b126_no_automatic_commit_is_sent_without_processed_records() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.pass(Duration::from_secs(60));
     assert!(world.collects > 5);
@@ -52,7 +52,7 @@ fn b126_nothing_processed_is_nothing_to_commit() {
 }
 
 #[test]
-fn b127_b128_what_each_error_does_to_a_commit() {
+fn b127_b128_retriable_commit_errors_are_retried_and_others_fail() {
     use ErrorCode as E;
     let retried = [
         E::COORDINATOR_LOAD_IN_PROGRESS,
@@ -65,7 +65,7 @@ fn b127_b128_what_each_error_does_to_a_commit() {
     for code in retried {
         let mut world = World::member(eager(), &["t-0"]);
         let call = world.commit(&[("t-0", 1)]);
-        world.refuse("OffsetCommit", code);
+        world.respond_code("OffsetCommit", code);
         if world.is_in_flight("FindCoordinator") {
             world.find();
         }
@@ -105,17 +105,21 @@ fn b127_b128_what_each_error_does_to_a_commit() {
     for (code, check) in fatal {
         let mut world = World::member(eager(), &["t-0"]);
         let call = world.commit(&[("t-0", 1)]);
-        world.refuse("OffsetCommit", code);
+        world.respond_code("OffsetCommit", code);
         let error = world.committed[&call].as_ref().unwrap_err();
         assert!(check(error), "{code}: {error:?}");
     }
 }
 
 #[test]
-fn b129_b130_when_the_coordinator_is_lost_every_commit_is_made_again() {
+fn b129_b130_all_commits_are_retried_after_the_coordinator_is_lost() {
     let mut world = World::member(eager(), &["t-0"]);
     let calls: Vec<CallId> = (0..1000).map(|at| world.commit(&[("t-0", at)])).collect();
-    assert_eq!(world.count("OffsetCommit"), 1, "the rest waits together");
+    assert_eq!(
+        world.count("OffsetCommit"),
+        1,
+        "the other commits are merged and wait"
+    );
     world.lose("OffsetCommit");
     world.find();
     world.pass(Duration::from_millis(120));
@@ -126,12 +130,12 @@ fn b129_b130_when_the_coordinator_is_lost_every_commit_is_made_again() {
 }
 
 #[test]
-fn b131_b167_a_stale_epoch_is_replaced_by_the_fresh_one() {
+fn b131_b167_a_commit_with_a_stale_epoch_is_retried_with_the_new_one() {
     let mut world = World::member(consumer(), &["t-0"]);
     let call = world.commit(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
-    world.reply("ConsumerHeartbeat", beaten(8, None));
-    world.refuse("OffsetCommit", ErrorCode::STALE_MEMBER_EPOCH);
+    world.respond("ConsumerHeartbeat", heartbeat_response(8, None));
+    world.respond_code("OffsetCommit", ErrorCode::STALE_MEMBER_EPOCH);
     world.pass(Duration::from_millis(120));
     let Request::OffsetCommit { identity, .. } = world.last("OffsetCommit") else {
         panic!("{world:?}");
@@ -146,8 +150,8 @@ fn b131_an_automatic_commit_with_a_stale_epoch_is_dropped() {
     let mut world = World::member(auto_commit(consumer()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
-    world.reply("ConsumerHeartbeat", beaten(8, None));
-    world.refuse("OffsetCommit", ErrorCode::STALE_MEMBER_EPOCH);
+    world.respond("ConsumerHeartbeat", heartbeat_response(8, None));
+    world.respond_code("OffsetCommit", ErrorCode::STALE_MEMBER_EPOCH);
     world.pass(Duration::from_secs(4));
     assert_eq!(world.count("OffsetCommit"), 1);
     world.pass(Duration::from_secs(1));
@@ -155,16 +159,16 @@ fn b131_an_automatic_commit_with_a_stale_epoch_is_dropped() {
 }
 
 #[test]
-fn f018_what_was_let_go_is_not_committed_again() {
+fn f018_a_commit_of_lost_partitions_is_not_retried() {
     let mut world = World::member(cooperative(), &["t-0", "t-1"]);
     let call = world.commit(&[("t-0", 100)]);
     let (commit, _) = world.take("OffsetCommit");
     world.pass(HEARTBEAT);
-    world.refuse("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
+    world.respond_code("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
     world.confirm();
     world.join(3, &["t-0", "t-1"]);
-    // meanwhile another owner committed 200
-    world.answer(commit, Err(lost()));
+    // Another owner may have committed a later offset meanwhile.
+    world.complete(commit, Err(lost()));
     world.find();
     world.pass(Duration::from_secs(1));
     assert_eq!(world.count("OffsetCommit"), 1);
@@ -185,11 +189,11 @@ fn during_a_rebalance_a_commit_waits_for_the_new_generation_unless_it_is_empty()
 }
 
 #[test]
-fn a_partition_that_the_answer_leaves_out_was_not_committed() {
+fn a_partition_missing_from_the_response_fails_the_commit() {
     let mut world = World::new(eager());
     let call = world.commit(&[("t-0", 1)]);
     world.find();
-    world.reply("OffsetCommit", Answer::OffsetCommit(BTreeMap::new()));
+    world.respond("OffsetCommit", Response::OffsetCommit(BTreeMap::new()));
     assert!(matches!(
         world.committed[&call],
         Err(GroupError::OffsetRefused { .. })
@@ -197,12 +201,12 @@ fn a_partition_that_the_answer_leaves_out_was_not_committed() {
 }
 
 #[test]
-fn an_older_commit_is_not_made_again_after_a_newer_one() {
+fn a_retry_does_not_overwrite_a_newer_offset() {
     let mut world = World::new(eager());
     world.commit(&[("t-0", 1), ("t-1", 1)]);
     world.find();
     world.commit(&[("t-0", 2)]);
-    world.refuse("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
+    world.respond_code("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
     world.pass(Duration::from_millis(120));
     assert_eq!(world.commit_ok(), offsets(&[("t-0", 2), ("t-1", 1)]));
     assert!(world.committed.values().all(Result::is_ok));
@@ -212,7 +216,7 @@ fn an_older_commit_is_not_made_again_after_a_newer_one() {
 fn a_commit_is_not_retried_on_a_recreated_topic() {
     let mut world = World::member(eager(), &["t-0"]);
     let call = world.commit(&[("t-0", 10)]);
-    world.refuse("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+    world.respond_code("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let mut recreated = ClusterSnapshot::clone(&cluster(&["t", "u"]));
     recreated.topics.get_mut("t").unwrap().topic = Arc::new(Topic {
         name: "t".into(),

@@ -1,19 +1,19 @@
 use super::*;
 
-fn found(pairs: &[(&str, i64)]) -> Answer {
+fn found(pairs: &[(&str, i64)]) -> Response {
     let found = offsets(pairs).into_iter();
-    Answer::OffsetFetch(Ok(found.map(|(name, at)| (name, Ok(Some(at)))).collect()))
+    Response::OffsetFetch(Ok(found.map(|(name, at)| (name, Ok(Some(at)))).collect()))
 }
 
 #[test]
-fn b107_b133_what_is_asked_for_at_once_is_one_request() {
+fn b107_b133_concurrent_offset_lookups_share_one_request() {
     let mut world = World::new(eager());
     let first = world.fetch(&["t-0"]);
     let second = world.fetch(&["t-0", "t-1"]);
     world.look_up("t-1", 5);
     world.find();
     assert_eq!(world.count("OffsetFetch"), 1);
-    world.reply("OffsetFetch", found(&[("t-0", 3), ("t-1", 4)]));
+    world.respond("OffsetFetch", found(&[("t-0", 3), ("t-1", 4)]));
     assert_eq!(
         world.fetched[&first].as_ref().unwrap(),
         &offsets(&[("t-0", 3)])
@@ -24,16 +24,16 @@ fn b107_b133_what_is_asked_for_at_once_is_one_request() {
 }
 
 #[test]
-fn b107_an_answer_is_no_answer_to_who_asked_after_the_request() {
+fn b107_a_response_does_not_serve_lookups_made_after_its_request() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();
-    // it went to another owner and came back
+    // The partition moved to another member and back.
     world.look_up("t-0", 2);
     let call = world.fetch(&["t-0"]);
-    world.reply("OffsetFetch", found(&[("t-0", 3)]));
+    world.respond("OffsetFetch", found(&[("t-0", 3)]));
     assert!(world.positions.is_empty() && world.fetched.is_empty());
-    world.reply("OffsetFetch", found(&[("t-0", 9)]));
+    world.respond("OffsetFetch", found(&[("t-0", 9)]));
     assert_eq!(world.positions[0].2.unwrap().offset, 9);
     assert_eq!(
         world.fetched[&call].as_ref().unwrap(),
@@ -42,33 +42,33 @@ fn b107_an_answer_is_no_answer_to_who_asked_after_the_request() {
 }
 
 #[test]
-fn what_an_answer_leaves_out_is_asked_for_after_a_backoff() {
+fn partitions_missing_from_the_response_are_retried_after_a_backoff() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     let call = world.fetch(&["t-1"]);
     world.find();
-    world.reply("OffsetFetch", found(&[]));
+    world.respond("OffsetFetch", found(&[]));
     assert!(!world.is_in_flight("OffsetFetch"));
     world.pass(Duration::from_millis(120));
-    world.reply("OffsetFetch", found(&[("t-0", 1), ("t-1", 2)]));
+    world.respond("OffsetFetch", found(&[("t-0", 1), ("t-1", 2)]));
     assert!(world.fetched[&call].is_ok());
     assert_eq!(world.positions.len(), 1);
 }
 
 #[test]
-fn an_offset_that_a_transaction_may_take_back_is_waited_for() {
+fn unstable_offset_commit_is_retried() {
     let mut world = World::new(eager());
     let call = world.fetch(&["t-0"]);
     world.find();
     let unstable = (part("t-0"), Err(ErrorCode::UNSTABLE_OFFSET_COMMIT));
-    world.reply("OffsetFetch", Answer::OffsetFetch(Ok([unstable].into())));
+    world.respond("OffsetFetch", Response::OffsetFetch(Ok([unstable].into())));
     world.pass(Duration::from_millis(120));
-    world.reply("OffsetFetch", found(&[("t-0", 1)]));
+    world.respond("OffsetFetch", found(&[("t-0", 1)]));
     assert!(world.fetched[&call].is_ok());
 }
 
 #[test]
-fn every_error_of_an_offset_fetch_ends_or_is_tried_again() {
+fn every_offset_fetch_error_fails_the_call_or_is_retried() {
     for code in -1..=120 {
         let code = ErrorCode(code);
         if code.is_ok() {
@@ -78,7 +78,7 @@ fn every_error_of_an_offset_fetch_ends_or_is_tried_again() {
             let mut world = World::member(config, &["t-0"]);
             let call = world.fetch(&["t-0"]);
             world.look_up("t-0", 1);
-            world.refuse("OffsetFetch", code);
+            world.respond_code("OffsetFetch", code);
             world.assert_alive(&code.to_string());
             world.confirm();
             world.pass(Duration::from_secs(61));
@@ -88,46 +88,46 @@ fn every_error_of_an_offset_fetch_ends_or_is_tried_again() {
 }
 
 #[test]
-fn a_lookup_of_what_is_not_assigned_any_more_is_dropped() {
+fn a_lookup_of_a_revoked_partition_is_dropped() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.look_up("t-0", 1);
     world.lose("OffsetFetch");
     world.unsubscribe();
     world.confirm();
     world.find();
-    world.refuse("LeaveGroup", ErrorCode::NONE);
+    world.respond_code("LeaveGroup", ErrorCode::NONE);
     world.pass(Duration::from_secs(5));
     assert_eq!(world.count("OffsetFetch"), 1);
 }
 
 #[test]
-fn a_position_that_is_refused_for_long_holds_up_nobody_who_wants_all() {
+fn a_failing_position_lookup_does_not_block_a_fetch_of_all_offsets() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();
     let call = world.fetch_of(None);
     for _ in 0..3 {
-        let asks_for_all = matches!(
+        let is_for_all = matches!(
             world.last("OffsetFetch"),
             Request::OffsetFetch {
                 partitions: None,
                 ..
             }
         );
-        if asks_for_all {
-            world.reply("OffsetFetch", found(&[("u-0", 7)]));
+        if is_for_all {
+            world.respond("OffsetFetch", found(&[("u-0", 7)]));
             break;
         }
-        let refused = (part("t-0"), Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
-        world.reply("OffsetFetch", Answer::OffsetFetch(Ok([refused].into())));
+        let rejected = (part("t-0"), Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+        world.respond("OffsetFetch", Response::OffsetFetch(Ok([rejected].into())));
         world.pass(Duration::from_secs(2));
     }
     assert_eq!(
         world.fetched[&call].as_ref().unwrap(),
         &offsets(&[("u-0", 7)])
     );
-    // and the position is still looked up
+    // The position lookup is still retried.
     world.pass(Duration::from_secs(2));
-    world.reply("OffsetFetch", found(&[("t-0", 3)]));
+    world.respond("OffsetFetch", found(&[("t-0", 3)]));
     assert_eq!(world.positions.len(), 1);
 }

@@ -8,13 +8,13 @@ fn beat(world: &World) -> &ConsumerHeartbeat {
     }
 }
 
-fn next(world: &mut World, answer: Answer) {
+fn next(world: &mut World, response: Response) {
     world.pass(Duration::from_secs(5));
-    world.reply("ConsumerHeartbeat", answer);
+    world.respond("ConsumerHeartbeat", response);
 }
 
 #[test]
-fn b156_the_first_heartbeat_says_all_and_the_next_comes_after_the_interval() {
+fn b156_the_first_heartbeat_is_full_and_the_next_follows_after_the_interval() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -30,7 +30,7 @@ fn b156_the_first_heartbeat_says_all_and_the_next_comes_after_the_interval() {
         is_full: true,
     };
     assert_eq!(*beat(&world), expected);
-    world.reply("ConsumerHeartbeat", beaten(1, None));
+    world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
     world.pass(Duration::from_millis(4999));
     assert_eq!(world.count("ConsumerHeartbeat"), 1);
     world.pass(Duration::from_millis(1));
@@ -40,7 +40,7 @@ fn b156_the_first_heartbeat_says_all_and_the_next_comes_after_the_interval() {
         ..ConsumerHeartbeat::default()
     };
     assert_eq!(*beat(&world), expected);
-    // nobody answers: all is said again, after a backoff
+    // After a lost response, the member backs off and sends all fields again.
     world.lose("ConsumerHeartbeat");
     world.find();
     assert_eq!(world.count("ConsumerHeartbeat"), 2);
@@ -51,25 +51,25 @@ fn b156_the_first_heartbeat_says_all_and_the_next_comes_after_the_interval() {
 }
 
 #[test]
-fn b157_b176_an_empty_assignment_is_told_once() {
+fn b157_b176_an_empty_assignment_calls_the_listener_once() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
     world.find();
     world.join(1, &[]);
     assert_eq!(
-        world.told_last(),
+        world.last_event(),
         Some(&RebalanceEvent::Assigned(Vec::new()))
     );
     world.confirm();
-    world.reply("ConsumerHeartbeat", beaten(1, Some(&[])));
-    next(&mut world, beaten(1, Some(&[])));
+    world.respond("ConsumerHeartbeat", heartbeat_response(1, Some(&[])));
+    next(&mut world, heartbeat_response(1, Some(&[])));
     assert_eq!(world.events.len(), 1);
     assert_eq!(world.count("ConsumerHeartbeat"), 3);
 }
 
 #[test]
-fn b158_what_metadata_knows_is_taken_and_the_rest_when_it_is_known() {
+fn b158_each_topic_id_is_reconciled_when_its_metadata_arrives() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t", "u"]);
@@ -79,32 +79,32 @@ fn b158_what_metadata_knows_is_taken_and_the_rest_when_it_is_known() {
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
     assert!(world.watched.ids.contains(&id("u")));
     assert_eq!(beat(&world).owned, Some(target(&["t-0"])));
-    world.reply("ConsumerHeartbeat", beaten(1, None));
+    world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
     world.cluster(&["t", "u"]);
     world.confirm();
     assert_eq!(world.assigned, parts(&["t-0", "u-0"]).into_iter().collect());
     assert_eq!(beat(&world).owned, Some(target(&["t-0", "u-0"])));
-    // a topic that is gone from the cluster is given up by its id
-    world.reply("ConsumerHeartbeat", beaten(1, None));
+    // A deleted topic's partition is still revoked by its topic id.
+    world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
     world.cluster(&["t"]);
-    next(&mut world, beaten(2, Some(&["t-0"])));
+    next(&mut world, heartbeat_response(2, Some(&["t-0"])));
     world.confirm();
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
     assert_eq!(beat(&world).owned, Some(target(&["t-0"])));
 }
 
 #[test]
-fn b159_a_fenced_member_loses_all_and_joins_anew() {
+fn b159_a_fenced_member_loses_its_partitions_and_rejoins() {
     for code in [ErrorCode::FENCED_MEMBER_EPOCH, ErrorCode::UNKNOWN_MEMBER_ID] {
         let mut world = World::member(consumer(), &["t-0"]);
         world.pass(Duration::from_secs(5));
-        world.refuse("ConsumerHeartbeat", code);
+        world.respond_code("ConsumerHeartbeat", code);
         assert_eq!(
-            world.told_last(),
+            world.last_event(),
             Some(&RebalanceEvent::Lost(parts(&["t-0"])))
         );
         assert!(world.assigned.is_empty());
-        // what `lost` commits is not to be committed in the name of the new membership
+        // The rejoin waits for the listener, so that a commit in `lost` is not sent under the new membership.
         assert!(!world.is_in_flight("ConsumerHeartbeat"), "{code}");
         world.confirm();
         assert_eq!(
@@ -113,18 +113,18 @@ fn b159_a_fenced_member_loses_all_and_joins_anew() {
             "{code}"
         );
         assert!(world.is_in_flight("ConsumerHeartbeat"), "at once");
-        // but not again and again
-        world.refuse("ConsumerHeartbeat", code);
+        // A repeated error is retried after a backoff.
+        world.respond_code("ConsumerHeartbeat", code);
         assert!(!world.is_in_flight("ConsumerHeartbeat"));
     }
 }
 
 #[test]
-fn b159_who_is_fenced_while_it_leaves_has_left() {
+fn b159_a_member_fenced_while_leaving_does_not_rejoin() {
     let mut world = World::member(consumer(), &["t-0"]);
     world.unsubscribe();
     world.pass(Duration::from_secs(5));
-    world.refuse("ConsumerHeartbeat", ErrorCode::FENCED_MEMBER_EPOCH);
+    world.respond_code("ConsumerHeartbeat", ErrorCode::FENCED_MEMBER_EPOCH);
     world.confirm();
     world.pass(MAX_POLL);
     assert!(world.machine.member.has_left(), "{world:?}");
@@ -132,18 +132,18 @@ fn b159_who_is_fenced_while_it_leaves_has_left() {
 }
 
 #[test]
-fn b160_what_was_confirmed_for_a_former_life_is_dropped() {
+fn b160_fencing_discards_the_reconciliation_in_progress() {
     let mut world = World::member(consumer(), &["t-0"]);
-    next(&mut world, beaten(2, Some(&["t-1"])));
+    next(&mut world, heartbeat_response(2, Some(&["t-1"])));
     world.pass(Duration::from_secs(5));
-    world.refuse("ConsumerHeartbeat", ErrorCode::FENCED_MEMBER_EPOCH);
+    world.respond_code("ConsumerHeartbeat", ErrorCode::FENCED_MEMBER_EPOCH);
     world.confirm();
     assert!(world.assigned.is_empty(), "{world:?}");
     assert_eq!(beat(&world).epoch, 0);
 }
 
 #[test]
-fn b162_b170_the_last_heartbeat_says_how_a_member_leaves() {
+fn b162_b170_the_leave_epoch_follows_the_leave_option() {
     let cases = [
         (false, LeaveOption::Default, Some(-1)),
         (false, LeaveOption::LeaveGroup, Some(-1)),
@@ -153,24 +153,24 @@ fn b162_b170_the_last_heartbeat_says_how_a_member_leaves() {
         (true, LeaveOption::RemainInGroup, Some(-2)),
     ];
     for (is_static, option, epoch) in cases {
-        for is_answered in [true, false] {
+        for has_response in [true, false] {
             let config = if is_static {
-                fixed(consumer())
+                static_member(consumer())
             } else {
                 consumer()
             };
             let mut world = World::member(config, &["t-0"]);
-            // another heartbeat is in flight
+            // A regular heartbeat is in flight when the close begins.
             world.pass(Duration::from_secs(5));
             world.close(option, Duration::from_secs(30));
             world.close(option, Duration::from_secs(30));
             world.confirm();
-            let asked = world.count("ConsumerHeartbeat");
-            assert_eq!(asked, if epoch.is_some() { 4 } else { 3 });
+            let sent = world.count("ConsumerHeartbeat");
+            assert_eq!(sent, if epoch.is_some() { 4 } else { 3 });
             if let Some(epoch) = epoch {
                 assert_eq!(beat(&world).epoch, epoch, "{is_static} {option:?}");
-                if is_answered {
-                    world.reply("ConsumerHeartbeat", beaten(epoch, None));
+                if has_response {
+                    world.respond("ConsumerHeartbeat", heartbeat_response(epoch, None));
                 } else {
                     world.lose("ConsumerHeartbeat");
                 }
@@ -181,7 +181,7 @@ fn b162_b170_the_last_heartbeat_says_how_a_member_leaves() {
 }
 
 #[test]
-fn b162_who_has_asked_to_join_says_goodbye() {
+fn b162_close_during_the_first_heartbeat_sends_a_leave_heartbeat() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -190,37 +190,37 @@ fn b162_who_has_asked_to_join_says_goodbye() {
 }
 
 #[test]
-fn b163_f024_who_does_not_poll_leaves_once_and_comes_back_with_the_next_poll() {
+fn b163_f024_a_member_that_stops_polling_leaves_once_and_rejoins_on_the_next_poll() {
     let mut world = World::member(consumer(), &["t-0"]);
     world.last_poll = LastPoll::At(world.now);
     while beat(&world).epoch != -1 {
         world.pass(Duration::from_secs(5));
         if beat(&world).epoch > 0 && world.is_in_flight("ConsumerHeartbeat") {
-            world.reply("ConsumerHeartbeat", beaten(1, None));
+            world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
         }
     }
-    let asked = world.count("ConsumerHeartbeat");
-    assert_eq!(asked, 2 + 59 + 1);
-    world.reply("ConsumerHeartbeat", beaten(-1, None));
+    let sent = world.count("ConsumerHeartbeat");
+    assert_eq!(sent, 2 + 59 + 1);
+    world.respond("ConsumerHeartbeat", heartbeat_response(-1, None));
     assert!(world.assigned.is_empty());
     world.pass(MAX_POLL);
-    assert_eq!(world.count("ConsumerHeartbeat"), asked);
+    assert_eq!(world.count("ConsumerHeartbeat"), sent);
     world.last_poll = in_a_poll(world.now);
     world.confirm();
     assert_eq!(beat(&world).epoch, 0);
 }
 
-/// However it was lost, and however long the coordinator is unknown then.
+/// The acknowledgement is repeated after an error or a lost response, even if the coordinator has to be rediscovered.
 #[test]
 fn b164_an_acknowledgement_that_was_lost_is_repeated() {
-    let refusals = [
+    let rejections = [
         ErrorCode::NOT_COORDINATOR,
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
         ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
         ErrorCode::REBALANCE_IN_PROGRESS,
         ErrorCode::TOPIC_AUTHORIZATION_FAILED,
     ];
-    for refusal in refusals.map(Some).into_iter().chain([None]) {
+    for rejection in rejections.map(Some).into_iter().chain([None]) {
         let mut world = World::new(consumer());
         world.cluster(&["t"]);
         world.subscribe(&["t"]);
@@ -228,21 +228,21 @@ fn b164_an_acknowledgement_that_was_lost_is_repeated() {
         world.join(1, &["t-0"]);
         world.confirm();
         assert_eq!(beat(&world).owned, Some(target(&["t-0"])));
-        match refusal {
-            Some(code) => drop(world.refuse("ConsumerHeartbeat", code)),
+        match rejection {
+            Some(code) => drop(world.respond_code("ConsumerHeartbeat", code)),
             None => world.lose("ConsumerHeartbeat"),
         }
         if world.is_in_flight("FindCoordinator") {
             world.find();
         }
         world.pass(Duration::from_secs(5));
-        assert_eq!(world.count("ConsumerHeartbeat"), 3, "{refusal:?}");
-        assert_eq!(beat(&world).owned, Some(target(&["t-0"])), "{refusal:?}");
+        assert_eq!(world.count("ConsumerHeartbeat"), 3, "{rejection:?}");
+        assert_eq!(beat(&world).owned, Some(target(&["t-0"])), "{rejection:?}");
     }
 }
 
 #[test]
-fn b165_b166_every_error_in_five_positions() {
+fn b165_b166_heartbeat_errors_are_fatal_reported_or_retried_in_each_state() {
     let fatal = [ErrorCode::FENCED_INSTANCE_ID];
     let reported = [
         ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -277,10 +277,10 @@ fn b165_b166_every_error_in_five_positions() {
                 world.confirm();
             }
             if position != "first" && position != "acknowledging" {
-                world.reply("ConsumerHeartbeat", beaten(1, None));
+                world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
             }
             if position == "revoking" {
-                next(&mut world, beaten(2, Some(&["t-0"])));
+                next(&mut world, heartbeat_response(2, Some(&["t-0"])));
             }
             if position == "leaving" {
                 world.unsubscribe();
@@ -288,24 +288,28 @@ fn b165_b166_every_error_in_five_positions() {
             } else if !world.is_in_flight("ConsumerHeartbeat") {
                 world.pass(Duration::from_secs(5));
             }
-            world.refuse("ConsumerHeartbeat", code);
+            world.respond_code("ConsumerHeartbeat", code);
             let what = format!("{position}, {code}");
             world.assert_alive(&what);
             let is_fatal = fatal.contains(&code) && position != "leaving";
             assert_eq!(world.failures.len(), usize::from(is_fatal), "{what}");
             let is_reported = reported.contains(&code) && position != "leaving";
-            assert_eq!(world.complaints.len(), usize::from(is_reported), "{what}");
+            assert_eq!(
+                world.reported_errors.len(),
+                usize::from(is_reported),
+                "{what}"
+            );
             world.confirm();
-            let asked = world.count("ConsumerHeartbeat");
+            let sent = world.count("ConsumerHeartbeat");
             for _ in 0..5 {
                 world.pass(Duration::from_secs(2));
                 if world.is_in_flight("FindCoordinator") {
                     world.find();
                 }
             }
-            let goes_on =
-                world.count("ConsumerHeartbeat") > asked || world.is_in_flight("ConsumerHeartbeat");
-            assert_eq!(goes_on, !is_fatal && position != "leaving", "{what}");
+            let continues =
+                world.count("ConsumerHeartbeat") > sent || world.is_in_flight("ConsumerHeartbeat");
+            assert_eq!(continues, !is_fatal && position != "leaving", "{what}");
             if is_fatal {
                 assert!(world.assigned.is_empty(), "{what}");
             }
@@ -314,30 +318,30 @@ fn b165_b166_every_error_in_five_positions() {
 }
 
 #[test]
-fn b166_an_interval_that_is_none_is_not_obeyed() {
+fn b166_a_zero_heartbeat_interval_is_raised_to_the_minimum() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
-    let answer = ConsumerHeartbeatAnswer {
+    let response = ConsumerHeartbeatResponse {
         member_id: None,
         epoch: 1,
         interval: Duration::ZERO,
         assignment: None,
     };
     for _ in 0..10 {
-        let answer = Answer::ConsumerHeartbeat(Ok(answer.clone()));
-        world.reply("ConsumerHeartbeat", answer);
+        let response = Response::ConsumerHeartbeat(Ok(response.clone()));
+        world.respond("ConsumerHeartbeat", response);
         assert!(!world.is_in_flight("ConsumerHeartbeat"));
         world.pass(Duration::from_millis(100));
     }
-    // nor is an epoch of no member
-    world.reply("ConsumerHeartbeat", beaten(-7, Some(&["t-0"])));
+    // A response with a negative epoch is ignored too.
+    world.respond("ConsumerHeartbeat", heartbeat_response(-7, Some(&["t-0"])));
     assert!(!world.is_in_flight("ConsumerHeartbeat") && world.assigned.is_empty());
     world.assert_alive("an epoch below zero");
 }
 
 #[test]
-fn b168_a_broker_without_the_api_is_told() {
+fn b168_a_broker_without_consumer_group_heartbeat_is_reported() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -348,16 +352,16 @@ fn b168_a_broker_without_the_api_is_told() {
         ours: kafka_protocol::protocol::VersionRange { min: 0, max: 1 },
         theirs: None,
     };
-    world.answer(id, Err(error));
+    world.complete(id, Err(error));
     assert!(matches!(
         world.failures[..],
         [GroupError::Unsupported { .. }]
     ));
 }
 
-/// Brokers before 4.0 have the protocol without patterns.
+/// Brokers before 4.0 support KIP-848 without patterns.
 #[test]
-fn b168_a_pattern_that_a_broker_cannot_be_told_is_an_error() {
+fn b168_a_broker_without_pattern_support_is_reported() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -368,7 +372,7 @@ fn b168_a_pattern_that_a_broker_cannot_be_told_is_an_error() {
         version: 0,
         reason: "it has no patterns".into(),
     };
-    world.answer(id, Err(error));
+    world.complete(id, Err(error));
     assert!(matches!(
         world.failures[..],
         [GroupError::Unsupported { .. }]
@@ -376,20 +380,20 @@ fn b168_a_pattern_that_a_broker_cannot_be_told_is_an_error() {
 }
 
 #[test]
-fn b169_partitions_are_told_as_owned_until_they_are_let_go() {
-    let mut world = World::member(rarely(consumer()), &["t-0", "t-1"]);
+fn b169_revoked_partitions_are_reported_as_owned_until_released() {
+    let mut world = World::member(rare_auto_commit(consumer()), &["t-0", "t-1"]);
     world.processed = offsets(&[("t-0", 7), ("t-1", 9)]);
-    next(&mut world, beaten(2, Some(&["t-0"])));
-    assert_eq!(world.told_last(), Some(&RebalanceEvent::Checkpoint));
+    next(&mut world, heartbeat_response(2, Some(&["t-0"])));
+    assert_eq!(world.last_event(), Some(&RebalanceEvent::Checkpoint));
     for _ in 0..3 {
-        // nothing that changes what it owns
-        next(&mut world, beaten(2, None));
+        // Heartbeats report no change of the owned partitions during the revocation.
+        next(&mut world, heartbeat_response(2, None));
         assert_eq!(beat(&world).owned, None);
     }
     world.confirm();
     assert_eq!(world.commit_ok(), offsets(&[("t-1", 9)]));
     assert_eq!(
-        world.told_last(),
+        world.last_event(),
         Some(&RebalanceEvent::Revoked(parts(&["t-1"])))
     );
     world.confirm();
@@ -397,14 +401,14 @@ fn b169_partitions_are_told_as_owned_until_they_are_let_go() {
 }
 
 #[test]
-fn b170_who_subscribes_again_at_once_gets_its_partitions_back() {
+fn b170_subscribing_again_before_leaving_restores_the_partitions() {
     let mut world = World::member(consumer(), &["t-0"]);
     world.unsubscribe();
     world.subscribe(&["t", "u"]);
     world.confirm();
-    world.reply("ConsumerHeartbeat", beaten(1, None));
+    world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
-    // and once it has said goodbye it joins anew
+    // After the leave heartbeat, a new subscription joins with epoch 0.
     world.unsubscribe();
     world.confirm();
     assert_eq!(beat(&world).epoch, -1);
@@ -422,23 +426,23 @@ fn outside_of_the_group_there_is_no_generation() {
     assert_eq!(world.generation(), 3);
 }
 
-/// The coordinator gave `t-1` back and took it away again before this member got to it. It waits until it hears that it is not owned,
-/// and throws the member out when that takes too long.
+/// The coordinator assigns `t-1` again and revokes it before the member has reconciled. It then waits for a heartbeat
+/// that reports `t-1` as not owned, and would remove the member if none came.
 #[test]
-fn what_is_owned_is_said_whenever_something_else_is_wanted() {
+fn every_target_change_is_acknowledged_with_the_owned_partitions() {
     let mut world = World::member(consumer(), &["t-0", "t-1"]);
-    next(&mut world, beaten(1, Some(&["t-0"])));
+    next(&mut world, heartbeat_response(1, Some(&["t-0"])));
     let revoked = world.unconfirmed.pop().unwrap();
     world.run(|machine, now, effects| machine.confirmed(now, revoked, effects));
-    // the application has not heard yet that nothing is new
+    // The `Assigned` event, which has no new partitions, is still unconfirmed.
     assert!(!world.unconfirmed.is_empty());
-    next(&mut world, beaten(2, Some(&["t-0", "t-1"])));
+    next(&mut world, heartbeat_response(2, Some(&["t-0", "t-1"])));
     world.confirm();
-    world.reply("ConsumerHeartbeat", beaten(2, Some(&["t-0"])));
+    world.respond("ConsumerHeartbeat", heartbeat_response(2, Some(&["t-0"])));
     assert!(world.is_in_flight("ConsumerHeartbeat"));
     assert_eq!(beat(&world).owned, Some(vec![(id("t"), vec![0])]));
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
-    // and no more than that
-    world.reply("ConsumerHeartbeat", beaten(3, None));
+    // The acknowledgement is sent only once.
+    world.respond("ConsumerHeartbeat", heartbeat_response(3, None));
     assert!(!world.is_in_flight("ConsumerHeartbeat"));
 }

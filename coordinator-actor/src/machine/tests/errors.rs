@@ -1,4 +1,4 @@
-//! Every code at every request of a classic member, in every state: it goes on, or the application was told.
+//! Responds to each request of a classic member with every error code. The member must recover or report the error.
 
 use super::*;
 
@@ -12,23 +12,23 @@ fn no_error_code_makes_a_member_hang() {
             "Heartbeat",
             "OffsetCommit",
         ] {
-            for config in [eager(), cooperative(), fixed(eager())] {
+            for config in [eager(), cooperative(), static_member(eager())] {
                 let mut world = World::new(config);
                 world.cluster(&["t"]);
                 world.subscribe(&["t"]);
                 if request == "FindCoordinator" {
-                    world.refuse(request, code);
+                    world.respond_code(request, code);
                     after(&mut world, request, code);
                     continue;
                 }
                 world.find();
                 if request == "SyncGroup" {
                     let protocol = world.protocol();
-                    let Answer::JoinGroup(Ok(mut answer)) = joined(1) else {
-                        unreachable!("it is one");
+                    let Response::JoinGroup(Ok(mut response)) = joined(1) else {
+                        unreachable!("`joined` returns a successful JoinGroup response");
                     };
-                    answer.protocol = protocol.into();
-                    world.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
+                    response.protocol = protocol.into();
+                    world.respond("JoinGroup", Response::JoinGroup(Ok(response)));
                 } else if request != "JoinGroup" {
                     world.join(1, &["t-0"]);
                     world.confirm();
@@ -38,14 +38,14 @@ fn no_error_code_makes_a_member_hang() {
                 if code.is_ok() && matches!(request, "JoinGroup" | "SyncGroup") {
                     continue;
                 }
-                world.refuse(request, code);
+                world.respond_code(request, code);
                 after(&mut world, request, code);
             }
         }
     }
 }
 
-/// What was refused once, goes well the next time.
+/// Lets all further requests succeed, and checks that the member has rejoined unless it reported a fatal error.
 fn after(world: &mut World, request: &str, code: ErrorCode) {
     let what = format!("{request}, {code}");
     world.assert_alive(&what);
@@ -62,7 +62,7 @@ fn after(world: &mut World, request: &str, code: ErrorCode) {
                 world.join(generation, &["t-0"]);
             }
             if world.is_in_flight("Heartbeat") {
-                world.refuse("Heartbeat", ErrorCode::NONE);
+                world.respond_code("Heartbeat", ErrorCode::NONE);
             }
         }
     }
@@ -73,18 +73,18 @@ fn after(world: &mut World, request: &str, code: ErrorCode) {
     }
 }
 
-/// Nothing of it will ever be assigned: who named it is told, once, and again when it asks again.
+/// The topic will never be assigned, so the error is reported once per call of `subscribe`.
 #[test]
-fn a_topic_of_the_subscription_that_may_not_be_read_is_named() {
-    let refused = [
+fn an_unreadable_subscribed_topic_is_reported_by_name() {
+    let rejected = [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, 1),
         (ErrorCode::INVALID_TOPIC_EXCEPTION, 1),
-        // may come
+        // These errors are not reported, because the topic may still appear.
         (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, 0),
         (ErrorCode::LEADER_NOT_AVAILABLE, 0),
     ];
     for config in [eager(), cooperative(), consumer()] {
-        for (code, told) in refused {
+        for (code, reports) in rejected {
             let mut world = World::new(config.clone());
             world.subscribe(&["t", "hidden"]);
             for others in [0, 1] {
@@ -95,21 +95,21 @@ fn a_topic_of_the_subscription_that_may_not_be_read_is_named() {
                 }
                 let cluster = Arc::new(cluster);
                 world.run(|machine, now, effects| machine.cluster_changed(now, cluster, effects));
-                assert_eq!(world.complaints.len(), told, "{code}: {world:?}");
+                assert_eq!(world.reported_errors.len(), reports, "{code}: {world:?}");
             }
             world.subscribe(&["t", "hidden"]);
-            assert_eq!(world.complaints.len(), 2 * told, "{code}");
-            let complaint = world.complaints.pop().map(|error| error.to_string());
-            assert!(complaint.is_none_or(|text| text.contains("hidden")));
+            assert_eq!(world.reported_errors.len(), 2 * reports, "{code}");
+            let reported_error = world.reported_errors.pop().map(|error| error.to_string());
+            assert!(reported_error.is_none_or(|text| text.contains("hidden")));
             world.subscribe(&["t"]);
-            assert_eq!(world.complaints.len(), (2 * told).saturating_sub(1));
+            assert_eq!(world.reported_errors.len(), (2 * reports).saturating_sub(1));
         }
     }
 }
 
-/// The broker's own words may be missing, and metadata may not have said yet which topic it is.
+/// The broker's error message may be empty, and metadata may not identify the topic yet.
 #[test]
-fn what_a_broker_refuses_without_a_word_is_named() {
+fn a_rejection_without_a_message_names_the_subscription() {
     let topics = Subscription::Topics(["t", "hidden"].map(Arc::from).into());
     let pattern = Subscription::Pattern("t(".into());
     let cases = [
@@ -122,15 +122,15 @@ fn what_a_broker_refuses_without_a_word_is_named() {
             .run(|machine, now, effects| machine.subscribe(now, subscription, effects))
             .unwrap();
         world.find();
-        let refusal = Answer::ConsumerHeartbeat(Err((code, String::new())));
-        world.reply("ConsumerHeartbeat", refusal);
-        let told = world.complaints.iter().chain(&world.failures);
-        let told: Vec<_> = told.map(ToString::to_string).collect();
-        assert_eq!(told.len(), 1, "{code}");
-        assert!(told[0].contains(name), "{told:?}");
+        let rejection = Response::ConsumerHeartbeat(Err((code, String::new())));
+        world.respond("ConsumerHeartbeat", rejection);
+        let messages = world.reported_errors.iter().chain(&world.failures);
+        let messages: Vec<_> = messages.map(ToString::to_string).collect();
+        assert_eq!(messages.len(), 1, "{code}");
+        assert!(messages[0].contains(name), "{messages:?}");
         assert!(
-            !told[0].contains(": ;") && !told[0].ends_with(": "),
-            "{told:?}"
+            !messages[0].contains(": ;") && !messages[0].ends_with(": "),
+            "{messages:?}"
         );
     }
 }

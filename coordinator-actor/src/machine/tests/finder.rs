@@ -1,15 +1,15 @@
 use super::*;
 
 #[test]
-fn nobody_looks_for_a_coordinator_that_nobody_needs() {
+fn find_coordinator_is_not_sent_until_it_is_needed() {
     let mut world = World::new(auto_commit(eager()));
     world.cluster(&["t"]);
     world.pass(Duration::from_secs(60));
-    assert!(world.asked.is_empty());
+    assert!(world.sent.is_empty());
 }
 
 #[test]
-fn a_broker_that_does_not_answer_is_asked_again_with_growing_pauses() {
+fn find_coordinator_is_retried_until_a_broker_responds() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     for _ in 0..60 {
@@ -21,9 +21,9 @@ fn a_broker_that_does_not_answer_is_asked_again_with_growing_pauses() {
     assert!(world.is_in_flight("JoinGroup"));
 }
 
-/// A member that waits for partitions may know brokers that were all replaced since.
+/// All the brokers that an idle member knows may have been replaced.
 #[test]
-fn the_servers_that_were_given_are_asked_when_no_known_broker_answers() {
+fn bootstrap_servers_are_tried_when_no_known_broker_responds() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.peers.clear();
@@ -40,22 +40,22 @@ fn a_rejection_fails_all_calls_and_is_retried_after_a_backoff() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     let fetch = world.fetch(&["t-0"]);
-    world.refuse("FindCoordinator", ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    world.respond_code("FindCoordinator", ErrorCode::GROUP_AUTHORIZATION_FAILED);
     assert!(matches!(
         world.fetched[&fetch],
         Err(GroupError::Refused { .. })
     ));
-    assert_eq!(world.complaints.len(), 1);
+    assert_eq!(world.reported_errors.len(), 1);
     assert_eq!(world.count("FindCoordinator"), 1);
     world.pass(Duration::from_secs(1));
     assert!(world.is_in_flight("FindCoordinator"));
 }
 
 #[test]
-fn without_a_subscription_a_refusal_is_no_end() {
+fn without_a_subscription_a_rejection_fails_only_the_pending_call() {
     let mut world = World::new(eager());
     let call = world.commit(&[("t-0", 1)]);
-    world.refuse("FindCoordinator", ErrorCode::GROUP_AUTHORIZATION_FAILED);
+    world.respond_code("FindCoordinator", ErrorCode::GROUP_AUTHORIZATION_FAILED);
     assert!(matches!(
         world.committed[&call],
         Err(GroupError::Refused { .. })
@@ -69,11 +69,11 @@ fn without_a_subscription_a_refusal_is_no_end() {
 }
 
 #[test]
-fn who_cannot_say_goodbye_stops_trying_when_its_session_is_over() {
+fn a_leaving_member_stops_looking_for_the_coordinator_after_its_session() {
     let mut world = World::member(eager(), &["t-0"]);
     world.commit(&[("t-0", 1)]);
     world.lose("OffsetCommit");
-    // silent for a while, which ends the session before the patience
+    // Time passes without a heartbeat, so the session ends before the deadline for leaving.
     world.pass(Duration::from_secs(5));
     world.unsubscribe();
     world.confirm();
@@ -84,7 +84,7 @@ fn who_cannot_say_goodbye_stops_trying_when_its_session_is_over() {
         world.pass(Duration::from_secs(2));
     }
     assert!(world.machine.member.has_left(), "{world:?}");
-    let asked = world.count("FindCoordinator");
+    let sent = world.count("FindCoordinator");
     world.pass(Duration::from_secs(60));
-    assert_eq!(world.count("FindCoordinator"), asked);
+    assert_eq!(world.count("FindCoordinator"), sent);
 }

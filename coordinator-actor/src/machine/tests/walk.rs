@@ -1,5 +1,5 @@
-//! Walks at random through all that application, coordinator, network and time may do, and then lets all go well: whatever
-//! happened before, the member is in the group then and every call has been answered.
+//! Runs random sequences of application calls, responses, network failures and delays, and then lets every request
+//! succeed. In the end the member must be in the group, and every call must have a result.
 
 use super::*;
 
@@ -8,9 +8,9 @@ struct Walk {
     world: World,
     random: u64,
     generation: i32,
-    /// Rises with everything that is committed.
+    /// The last offset used. It rises with every commit.
     offset: i64,
-    /// What commits were answered for.
+    /// The offsets that the scripted coordinator has stored.
     stored: BTreeMap<TopicPartition, i64>,
     seen: usize,
     calls: Vec<CallId>,
@@ -80,7 +80,7 @@ impl Walk {
 
     fn step(&mut self) {
         match self.below(24) {
-            0..=8 => self.answer(false),
+            0..=8 => self.respond(false),
             9 => self.lose(),
             10 => {
                 let millis = [1, 20, 300, 5000][self.below(4)];
@@ -144,9 +144,9 @@ impl Walk {
         self.offset
     }
 
-    fn some_request(&mut self) -> Option<(AskId, Request)> {
-        let ids: Vec<AskId> = self.world.in_flight.keys().copied().collect();
-        // on one connection, answers come in order
+    fn some_request(&mut self) -> Option<(RequestId, Request)> {
+        let ids: Vec<RequestId> = self.world.in_flight.keys().copied().collect();
+        // Responses on one connection arrive in order.
         let id = *ids.first()?;
         let request = self.world.in_flight.remove(&id)?;
         Some((id, request))
@@ -154,47 +154,47 @@ impl Walk {
 
     fn lose(&mut self) {
         if let Some((id, _)) = self.some_request() {
-            self.world.answer(id, Err(lost()));
+            self.world.complete(id, Err(lost()));
         }
     }
 
-    /// An answer to a request of which nobody waits any more.
+    /// Delivers an error response to a request that is no longer in flight.
     fn stale(&mut self) {
-        if self.world.asked.is_empty() {
+        if self.world.sent.is_empty() {
             return;
         }
-        let at = self.below(self.world.asked.len());
-        let (id, request) = self.world.asked[at].clone();
+        let at = self.below(self.world.sent.len());
+        let (id, request) = self.world.sent[at].clone();
         if !self.world.in_flight.contains_key(&id) {
             let code = CODES[self.below(CODES.len())];
-            self.world.answer(id, Ok(error(&request, code)));
+            self.world.complete(id, Ok(error(&request, code)));
         }
     }
 
-    fn answer(&mut self, well: bool) {
+    fn respond(&mut self, succeeds: bool) {
         let Some((id, request)) = self.some_request() else {
             return;
         };
         let is_awaited = self.world.machine.member.awaits(id);
-        if !well && self.below(4) == 0 {
+        if !succeeds && self.below(4) == 0 {
             let code = CODES[self.below(CODES.len())];
-            self.world.answer(id, Ok(error(&request, code)));
+            self.world.complete(id, Ok(error(&request, code)));
             return;
         }
-        let answer = match &request {
-            Request::FindCoordinator => Answer::Coordinator(Ok(coordinator())),
+        let response = match &request {
+            Request::FindCoordinator => Response::Coordinator(Ok(coordinator())),
             Request::JoinGroup(_) => {
                 self.generation += i32::from(is_awaited);
-                let Answer::JoinGroup(Ok(mut answer)) = joined(self.generation) else {
-                    unreachable!("it is one");
+                let Response::JoinGroup(Ok(mut response)) = joined(self.generation) else {
+                    unreachable!("`joined` returns a successful JoinGroup response");
                 };
-                answer.protocol = self.world.protocol().into();
-                Answer::JoinGroup(Ok(answer))
+                response.protocol = self.world.protocol().into();
+                Response::JoinGroup(Ok(response))
             }
             Request::SyncGroup(_) => {
                 let names = self.some_parts();
                 let names: Vec<&str> = names.iter().map(String::as_str).collect();
-                let names: Vec<&str> = if well {
+                let names: Vec<&str> = if succeeds {
                     let topics = self.world.watched.names.clone();
                     let is_read = |name: &&&str| topics.contains(part(name).topic());
                     names.iter().filter(is_read).copied().collect()
@@ -207,12 +207,14 @@ impl Walk {
                 let names = self.some_parts();
                 let names: Vec<&str> = names.iter().map(String::as_str).collect();
                 let is_first = heartbeat.epoch == 0;
-                if is_awaited && heartbeat.epoch >= 0 && (is_first || (!well && self.below(4) == 0))
+                if is_awaited
+                    && heartbeat.epoch >= 0
+                    && (is_first || (!succeeds && self.below(4) == 0))
                 {
                     self.generation += 1;
-                    beaten(self.generation, Some(&names))
+                    heartbeat_response(self.generation, Some(&names))
                 } else {
-                    beaten(heartbeat.epoch, None)
+                    heartbeat_response(heartbeat.epoch, None)
                 }
             }
             Request::OffsetCommit { offsets, .. } => {
@@ -223,16 +225,16 @@ impl Walk {
             }
             Request::OffsetFetch { partitions, .. } => {
                 let found = partitions.iter().flatten();
-                Answer::OffsetFetch(Ok(found.map(|name| (name.clone(), Ok(None))).collect()))
+                Response::OffsetFetch(Ok(found.map(|name| (name.clone(), Ok(None))).collect()))
             }
             Request::Heartbeat(_) | Request::LeaveGroup { .. } => error(&request, ErrorCode::NONE),
         };
-        self.world.answer(id, Ok(answer));
+        self.world.complete(id, Ok(response));
     }
 
     fn check(&mut self) {
-        for at in self.seen..self.world.asked.len() {
-            let (_, request) = &self.world.asked[at];
+        for at in self.seen..self.world.sent.len() {
+            let (_, request) = &self.world.sent[at];
             let Request::OffsetCommit { identity, offsets } = request else {
                 continue;
             };
@@ -240,7 +242,7 @@ impl Walk {
                 let stored = self.stored.get(name).copied().unwrap_or(-1);
                 assert!(
                     offset.next.offset >= stored,
-                    "{name} goes back: {:?}",
+                    "the offset of {name} decreases: {:?}",
                     self.world
                 );
             }
@@ -248,16 +250,20 @@ impl Walk {
                 assert_eq!(identity.epoch, self.generation, "{:?}", self.world);
             }
         }
-        self.seen = self.world.asked.len();
+        self.seen = self.world.sent.len();
         let members = self.world.in_flight.iter().filter(|(id, request)| {
             let is_beat = matches!(request, Request::Heartbeat(_));
             !is_beat && self.world.machine.member.awaits(**id)
         });
-        assert!(members.count() <= 1, "two at once: {:#?}", self.world);
+        assert!(
+            members.count() <= 1,
+            "two membership requests in flight: {:#?}",
+            self.world
+        );
         self.world.assert_alive("a step");
     }
 
-    /// From now on all goes well.
+    /// Lets every request succeed from now on, and checks the final state.
     fn end(&mut self) {
         self.world.last_poll = in_a_poll(self.world.now);
         self.world.cluster(&["t", "u", "v"]);
@@ -266,7 +272,7 @@ impl Walk {
         }
         for _ in 0..60 {
             while !self.world.in_flight.is_empty() {
-                self.answer(true);
+                self.respond(true);
                 self.check();
             }
             self.world.confirm();
@@ -274,7 +280,7 @@ impl Walk {
             self.check();
         }
         while !self.world.in_flight.is_empty() {
-            self.answer(true);
+            self.respond(true);
         }
         self.world.confirm();
         let world = &self.world;
@@ -287,7 +293,7 @@ impl Walk {
             assert!(world.fetched.contains_key(call), "{call:?} {world:#?}");
         }
         if world.config.has_listener {
-            assert_eq!(world.told, world.assigned, "{world:#?}");
+            assert_eq!(world.listener_owned, world.assigned, "{world:#?}");
         }
         assert!(!world.machine.is_handing_over(), "{world:#?}");
     }
@@ -310,29 +316,29 @@ fn walk(config: &GroupConfig) {
 }
 
 #[test]
-fn eager_members_survive_whatever_happens() {
+fn eager_members_recover_from_random_faults() {
     walk(&eager());
-    walk(&silent(eager()));
-    walk(&silent(auto_commit(eager())));
+    walk(&without_listener(eager()));
+    walk(&without_listener(auto_commit(eager())));
 }
 
 #[test]
-fn cooperative_members_survive_whatever_happens() {
+fn cooperative_members_recover_from_random_faults() {
     walk(&cooperative());
     walk(&auto_commit(cooperative()));
-    walk(&silent(cooperative()));
+    walk(&without_listener(cooperative()));
 }
 
 #[test]
-fn members_of_kip_848_survive_whatever_happens() {
+fn kip_848_members_recover_from_random_faults() {
     walk(&consumer());
-    walk(&silent(consumer()));
+    walk(&without_listener(consumer()));
     walk(&auto_commit(consumer()));
-    walk(&silent(auto_commit(consumer())));
+    walk(&without_listener(auto_commit(consumer())));
 }
 
 #[test]
-fn static_members_survive_whatever_happens() {
-    walk(&fixed(auto_commit(cooperative())));
-    walk(&fixed(consumer()));
+fn static_members_recover_from_random_faults() {
+    walk(&static_member(auto_commit(cooperative())));
+    walk(&static_member(consumer()));
 }

@@ -1,4 +1,4 @@
-//! One machine, its clock, and all that it did.
+//! The test harness: one state machine, a simulated clock and a record of all effects.
 
 use super::*;
 
@@ -7,17 +7,17 @@ pub(super) struct World {
     pub(super) now: Instant,
     pub(super) config: GroupConfig,
     pub(super) last_poll: LastPoll,
-    pub(super) in_flight: BTreeMap<AskId, Request>,
-    /// All requests ever, in order.
-    pub(super) asked: Vec<(AskId, Request)>,
-    /// Who was asked.
+    pub(super) in_flight: BTreeMap<RequestId, Request>,
+    /// All requests that were sent, in order.
+    pub(super) sent: Vec<(RequestId, Request)>,
+    /// The addresses to which requests were sent.
     pub(super) peers: BTreeSet<Address>,
     pub(super) assigned: BTreeSet<TopicPartition>,
-    /// What events told the application to own.
-    pub(super) told: BTreeSet<TopicPartition>,
+    /// The partitions that the application owns according to the rebalance events.
+    pub(super) listener_owned: BTreeSet<TopicPartition>,
     pub(super) events: Vec<(EventId, RebalanceEvent)>,
     pub(super) unconfirmed: Vec<EventId>,
-    /// What the application has processed.
+    /// The offsets that the application has processed.
     pub(super) processed: Offsets,
     /// Partitions with delivered, uncommitted records.
     pub(super) uncommitted: BTreeSet<TopicPartition>,
@@ -25,7 +25,7 @@ pub(super) struct World {
     pub(super) fetched: BTreeMap<CallId, Result<Offsets, GroupError>>,
     pub(super) positions: Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>,
     pub(super) no_positions: Vec<(TopicPartition, ErrorCode)>,
-    pub(super) complaints: Vec<GroupError>,
+    pub(super) reported_errors: Vec<GroupError>,
     pub(super) failures: Vec<GroupError>,
     pub(super) watched: WatchTopics,
     pub(super) collects: usize,
@@ -35,15 +35,15 @@ pub(super) struct World {
     pub(super) calls: u64,
 }
 
-/// What matters of it when a test fails.
+/// Shows the state that helps to diagnose a failed test.
 impl fmt::Debug for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let newest = |count: usize| self.asked.len().saturating_sub(count);
+        let newest = |count: usize| self.sent.len().saturating_sub(count);
         writeln!(f, "now {:?}, last poll {:?}", self.now, self.last_poll)?;
         writeln!(f, "{:?}", self.machine.member)?;
         writeln!(f, "{:?}\n{:?}", self.machine.finder, self.machine.commits)?;
         writeln!(f, "{:?}", self.machine.committed)?;
-        for (id, request) in &self.asked[newest(8)..] {
+        for (id, request) in &self.sent[newest(8)..] {
             let is_in_flight = self.in_flight.contains_key(id);
             writeln!(f, "{is_in_flight} {id:?} {request:?}")?;
         }
@@ -52,7 +52,11 @@ impl fmt::Debug for World {
             "{:?}",
             &self.events[self.events.len().saturating_sub(6)..]
         )?;
-        writeln!(f, "told {:?} assigned {:?}", self.told, self.assigned)?;
+        writeln!(
+            f,
+            "listener owns {:?} assigned {:?}",
+            self.listener_owned, self.assigned
+        )?;
         writeln!(
             f,
             "unconfirmed {:?} failures {:?}",
@@ -70,10 +74,10 @@ impl World {
             config,
             last_poll: in_a_poll(now),
             in_flight: BTreeMap::new(),
-            asked: Vec::new(),
+            sent: Vec::new(),
             peers: BTreeSet::new(),
             assigned: BTreeSet::new(),
-            told: BTreeSet::new(),
+            listener_owned: BTreeSet::new(),
             events: Vec::new(),
             unconfirmed: Vec::new(),
             processed: Offsets::new(),
@@ -82,7 +86,7 @@ impl World {
             fetched: BTreeMap::new(),
             positions: Vec::new(),
             no_positions: Vec::new(),
-            complaints: Vec::new(),
+            reported_errors: Vec::new(),
             failures: Vec::new(),
             watched: WatchTopics::default(),
             collects: 0,
@@ -102,7 +106,7 @@ impl World {
         world.join(1, names);
         world.confirm();
         if world.is_in_flight("ConsumerHeartbeat") {
-            world.reply("ConsumerHeartbeat", beaten(1, None));
+            world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
         }
         assert_eq!(world.assigned, parts(names).into_iter().collect());
         world
@@ -120,23 +124,23 @@ impl World {
                 self.perform(effect, &mut effects);
             }
         }
-        // an alarm that is over already would ring at once, and again
+        // A timeout in the past would make the actor spin.
         let due = self.machine.poll_timeout(self.now);
         assert!(
             due.is_none_or(|due| due > self.now),
-            "an alarm in the past: {self:#?}"
+            "a timeout in the past: {self:#?}"
         );
         result
     }
 
     pub(super) fn perform(&mut self, effect: Effect, more: &mut Vec<Effect>) {
         match effect {
-            Effect::Ask {
+            Effect::SendRequest {
                 id, request, peer, ..
             } => {
                 self.check(&request);
                 self.peers.insert(peer.address);
-                self.asked.push((id, request.clone()));
+                self.sent.push((id, request.clone()));
                 self.in_flight.insert(id, request);
             }
             Effect::Disconnect => {
@@ -144,12 +148,12 @@ impl World {
                 let gone = self.in_flight.extract_if(.., |_, request| {
                     !matches!(request, Request::FindCoordinator)
                 });
-                let gone: Vec<AskId> = gone.map(|(id, _)| id).collect();
+                let gone: Vec<RequestId> = gone.map(|(id, _)| id).collect();
                 for id in gone {
                     let error = WireError::ShutDown {
                         peer: coordinator(),
                     };
-                    self.machine.answered(self.now, id, Err(error), more);
+                    self.machine.handle_response(self.now, id, Err(error), more);
                 }
             }
             Effect::Assign(names) => {
@@ -184,7 +188,7 @@ impl World {
             Effect::RefreshMetadata(_) => self.refreshes += 1,
             Effect::Committed(call, outcome) => {
                 let before = self.committed.insert(call, outcome.result());
-                assert!(before.is_none(), "{call:?} was answered twice");
+                assert!(before.is_none(), "{call:?} got two results");
             }
             Effect::Fetched(call, result) => {
                 let result = result.map(|found| {
@@ -192,11 +196,11 @@ impl World {
                     found.filter_map(|(name, at)| Some((name, at?))).collect()
                 });
                 let before = self.fetched.insert(call, result);
-                assert!(before.is_none(), "{call:?} was answered twice");
+                assert!(before.is_none(), "{call:?} got two results");
             }
             Effect::Positions(found) => self.positions.extend(found),
             Effect::NoPosition(name, error) => self.no_positions.push((name, error)),
-            Effect::Complain(error) | Effect::Report(error) => self.complaints.push(error),
+            Effect::ReportOnce(error) | Effect::Report(error) => self.reported_errors.push(error),
             Effect::Fail(error) => self.failures.push(error),
             Effect::Recovered => {
                 assert!(!self.failures.is_empty(), "nothing had failed");
@@ -207,35 +211,38 @@ impl World {
         }
     }
 
-    /// What no request may ever say.
+    /// Checks the owned partitions that a JoinGroup or ConsumerGroupHeartbeat request reports.
     pub(super) fn check(&self, request: &Request) {
         match request {
             Request::JoinGroup(join) => {
-                let told = Told::decode(&join.protocols[0].1).unwrap();
-                let owned: BTreeSet<_> = told.owned_partitions.into_iter().collect();
+                let metadata = JoinMetadata::decode(&join.protocols[0].1).unwrap();
+                let owned: BTreeSet<_> = metadata.owned_partitions.into_iter().collect();
                 let is_eager = self.protocol() == "range";
                 assert!(
                     owned.is_empty() || !is_eager,
-                    "owned by one who joins: {self:?}"
+                    "an eager member joins with partitions: {self:?}"
                 );
                 assert!(
                     owned.is_subset(&self.assigned),
-                    "not owned any more: {self:?}"
+                    "JoinGroup lists a revoked partition: {self:?}"
                 );
-                assert!(!self.machine.is_handing_over(), "not let go yet: {self:?}");
+                assert!(
+                    !self.machine.is_handing_over(),
+                    "JoinGroup during a handover: {self:?}"
+                );
             }
             Request::ConsumerHeartbeat(heartbeat) if heartbeat.epoch > 0 => {
                 let owned = heartbeat.owned.iter().flatten();
                 let owned: BTreeSet<_> = owned
                     .flat_map(|(id, indexes)| indexes.iter().map(move |index| (*id, *index)))
                     .collect();
-                let says = heartbeat.owned.is_some();
-                let held = self.machine.member.seat().held();
-                let is_told =
+                let reports_owned = heartbeat.owned.is_some();
+                let held = self.machine.member.ownership().held();
+                let is_reported =
                     |name: &TopicPartition| owned.contains(&(id(name.topic()), name.partition()));
                 assert!(
-                    !says || held.iter().all(is_told),
-                    "held and not told: {self:?}"
+                    !reports_owned || held.iter().all(is_reported),
+                    "the heartbeat omits a held partition: {self:?}"
                 );
             }
             _ => {}
@@ -247,14 +254,23 @@ impl World {
             RebalanceEvent::Checkpoint => {}
             RebalanceEvent::Assigned(names) => {
                 for name in names {
-                    assert!(self.told.insert(name.clone()), "{name} is given twice");
+                    assert!(
+                        self.listener_owned.insert(name.clone()),
+                        "{name} is assigned twice"
+                    );
                 }
             }
             RebalanceEvent::Revoked(names) | RebalanceEvent::Lost(names) => {
                 assert!(!names.is_empty(), "only assigned may be empty");
                 for name in names {
-                    assert!(self.told.remove(name), "{name} is taken and was not given");
-                    assert!(!self.assigned.contains(name), "{name} is taken and is read");
+                    assert!(
+                        self.listener_owned.remove(name),
+                        "{name} is revoked but was not assigned"
+                    );
+                    assert!(
+                        !self.assigned.contains(name),
+                        "{name} is revoked but still fetched"
+                    );
                 }
             }
         }
@@ -301,7 +317,7 @@ impl World {
         self.fetch_of(Some(parts(names)))
     }
 
-    /// The same, or of whatever was committed.
+    /// Fetches the committed offsets of these partitions, or of all if `None`.
     pub(super) fn fetch_of(&mut self, names: Option<Vec<TopicPartition>>) -> CallId {
         self.calls += 1;
         let call = CallId(self.calls);
@@ -315,7 +331,7 @@ impl World {
         self.run(|machine, now, effects| machine.look_up(now, vec![wanted], effects));
     }
 
-    /// The application confirms all that it was told, and what follows from that.
+    /// Confirms all pending events, and those that follow from them.
     pub(super) fn confirm(&mut self) {
         while let Some(last) = self.unconfirmed.last().copied() {
             self.unconfirmed.clear();
@@ -323,7 +339,7 @@ impl World {
         }
     }
 
-    /// Time passes, with all that becomes due meanwhile.
+    /// Advances the clock, and fires each timeout that becomes due.
     pub(super) fn pass(&mut self, time: Duration) {
         let end = self.now + time;
         while let Some(due) = self.machine.poll_timeout(self.now)
@@ -335,30 +351,30 @@ impl World {
         self.now = end;
     }
 
-    /// What the member shows; -1: it is none.
+    /// The member's current generation, or -1 outside the group.
     pub(super) fn generation(&self) -> i32 {
-        self.machine.shown.generation_id
+        self.machine.current_identity.generation_id
     }
 
     pub(super) fn is_in_flight(&self, name: &str) -> bool {
         self.in_flight.values().any(|request| kind(request) == name)
     }
 
-    /// How often it was asked for this.
+    /// The number of requests of this kind that were sent.
     pub(super) fn count(&self, name: &str) -> usize {
-        let asked = self.asked.iter();
-        asked.filter(|(_, request)| kind(request) == name).count()
+        let sent = self.sent.iter();
+        sent.filter(|(_, request)| kind(request) == name).count()
     }
 
     pub(super) fn last(&self, name: &str) -> &Request {
-        let mut asked = self.asked.iter().rev();
-        let found = asked.find(|(_, request)| kind(request) == name);
+        let mut sent = self.sent.iter().rev();
+        let found = sent.find(|(_, request)| kind(request) == name);
         &found.unwrap_or_else(|| panic!("no {name}: {self:#?}")).1
     }
 
-    pub(super) fn take(&mut self, name: &str) -> (AskId, Request) {
-        let mut asked = self.in_flight.iter().rev();
-        let found = asked.find(|(_, request)| kind(request) == name);
+    pub(super) fn take(&mut self, name: &str) -> (RequestId, Request) {
+        let mut sent = self.in_flight.iter().rev();
+        let found = sent.find(|(_, request)| kind(request) == name);
         let Some((id, request)) = found.map(|(id, request)| (*id, request.clone())) else {
             panic!("no {name} is in flight: {self:#?}");
         };
@@ -366,33 +382,33 @@ impl World {
         (id, request)
     }
 
-    pub(super) fn answer(&mut self, id: AskId, answer: Result<Answer, WireError>) {
-        self.run(|machine, now, effects| machine.answered(now, id, answer, effects));
+    pub(super) fn complete(&mut self, id: RequestId, response: Result<Response, WireError>) {
+        self.run(|machine, now, effects| machine.handle_response(now, id, response, effects));
     }
 
-    /// Answers the latest request of a kind.
-    pub(super) fn reply(&mut self, name: &str, answer: Answer) -> Request {
+    /// Responds to the latest request of a kind.
+    pub(super) fn respond(&mut self, name: &str, response: Response) -> Request {
         let (id, request) = self.take(name);
-        self.answer(id, Ok(answer));
+        self.complete(id, Ok(response));
         request
     }
 
-    /// The same with an error.
-    pub(super) fn refuse(&mut self, name: &str, code: ErrorCode) -> Request {
+    /// Responds to the latest request of a kind with this error code, which may be `NONE`.
+    pub(super) fn respond_code(&mut self, name: &str, code: ErrorCode) -> Request {
         let (id, request) = self.take(name);
-        let answer = error(&request, code);
-        self.answer(id, Ok(answer));
+        let response = error(&request, code);
+        self.complete(id, Ok(response));
         request
     }
 
-    /// No answer comes to the latest request of a kind.
+    /// Fails the latest request of a kind with a closed connection.
     pub(super) fn lose(&mut self, name: &str) {
         let (id, _) = self.take(name);
-        self.answer(id, Err(lost()));
+        self.complete(id, Err(lost()));
     }
 
     pub(super) fn find(&mut self) {
-        self.reply("FindCoordinator", Answer::Coordinator(Ok(coordinator())));
+        self.respond("FindCoordinator", Response::Coordinator(Ok(coordinator())));
     }
 
     pub(super) fn protocol(&self) -> &'static str {
@@ -403,39 +419,42 @@ impl World {
         }
     }
 
-    /// The coordinator lets the member in, and gives it these.
+    /// Completes a join, and assigns these partitions to the member.
     pub(super) fn join(&mut self, generation: i32, names: &[&str]) {
         if self.protocol() == "consumer" {
-            self.reply("ConsumerHeartbeat", beaten(generation, Some(names)));
+            self.respond(
+                "ConsumerHeartbeat",
+                heartbeat_response(generation, Some(names)),
+            );
             return;
         }
         let protocol = self.protocol();
-        let Answer::JoinGroup(Ok(mut answer)) = joined(generation) else {
-            unreachable!("it is one");
+        let Response::JoinGroup(Ok(mut response)) = joined(generation) else {
+            unreachable!("`joined` returns a successful JoinGroup response");
         };
-        answer.protocol = protocol.into();
-        self.reply("JoinGroup", Answer::JoinGroup(Ok(answer)));
-        self.reply("SyncGroup", synced(names));
+        response.protocol = protocol.into();
+        self.respond("JoinGroup", Response::JoinGroup(Ok(response)));
+        self.respond("SyncGroup", synced(names));
     }
 
-    /// Classic: the group is rebalanced and the member hears of it.
+    /// Starts a classic rebalance by responding to the next heartbeat with REBALANCE_IN_PROGRESS.
     pub(super) fn rebalance(&mut self) {
         self.pass(HEARTBEAT);
-        self.refuse("Heartbeat", ErrorCode::REBALANCE_IN_PROGRESS);
+        self.respond_code("Heartbeat", ErrorCode::REBALANCE_IN_PROGRESS);
     }
 
     pub(super) fn commit_ok(&mut self) -> Offsets {
         let (id, request) = self.take("OffsetCommit");
-        let answer = error(&request, ErrorCode::NONE);
-        self.answer(id, Ok(answer));
+        let response = error(&request, ErrorCode::NONE);
+        self.complete(id, Ok(response));
         let Request::OffsetCommit { offsets, .. } = request else {
-            unreachable!("it was taken as one");
+            unreachable!("the request was selected by its kind");
         };
         let offsets = offsets.into_iter();
         offsets.map(|(name, bound)| (name, bound.next)).collect()
     }
 
-    pub(super) fn told_last(&self) -> Option<&RebalanceEvent> {
+    pub(super) fn last_event(&self) -> Option<&RebalanceEvent> {
         self.events.last().map(|(_, event)| event)
     }
 
@@ -446,7 +465,8 @@ impl World {
         }
     }
 
-    /// Nothing is in flight, nothing is due, and the application knows of nothing that it could do: that is a hang.
+    /// Checks that the member does not hang: while it is subscribed, a request, a timeout, an event or a failure must
+    /// be pending.
     pub(super) fn assert_alive(&mut self, what: &str) {
         let is_alive = !self.in_flight.is_empty()
             || self.machine.poll_timeout(self.now).is_some()
@@ -454,6 +474,6 @@ impl World {
             || !self.failures.is_empty()
             || self.closed > 0
             || !self.machine.member.is_subscribed();
-        assert!(is_alive, "{what}: it hangs: {self:#?}");
+        assert!(is_alive, "{what}: the member hangs: {self:#?}");
     }
 }
