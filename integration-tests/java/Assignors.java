@@ -19,16 +19,16 @@ import org.apache.kafka.common.Cluster;
 import org.apache.kafka.common.Node;
 import org.apache.kafka.common.PartitionInfo;
 
-/** The client's assignors, given what a leader is given: the bytes that members joined with, and the topics. */
+/** Runs the client's assignors on a group leader's input: the members' serialized subscriptions and the topic metadata. */
 final class Assignors {
     private Assignors() {}
 
-    /** Per case and member: the bytes of its assignment, and its subscription as this client writes it; or what the assignor throws. */
+    /** Returns for each case either every member's serialized assignment and re-encoded subscription, or the assignor's exception. */
     static Object assign(JsonNode arguments, Deadline deadline) {
         String name = arguments.get("assignor").asText();
         List<Object> outcomes = new ArrayList<>();
         for (JsonNode one : arguments.get("cases")) {
-            // some keep what they were given last
+            // Each case gets a new assignor, because some keep state between calls.
             try {
                 outcomes.add(Map.of("Ok", assign(assignor(name), one)));
             } catch (RuntimeException thrown) {
@@ -47,7 +47,7 @@ final class Assignors {
             JsonNode instance = member.getValue().get("instance_id");
             subscription.setGroupInstanceId(instance.isNull() ? Optional.empty() : Optional.of(instance.asText()));
             group.put(member.getKey(), subscription);
-            // before an assignor reads the user data, which uses it up
+            // This must precede the assignment, which consumes the user data's buffer.
             written.put(member.getKey(), bytes(ConsumerProtocol.serializeSubscription(subscription)));
         });
         Map<String, Object> outcome = new TreeMap<>();
@@ -58,7 +58,7 @@ final class Assignors {
         return outcome;
     }
 
-    /** A broker per replica: only its rack counts. */
+    /** Builds cluster metadata with one broker per replica, since assignors look only at the racks. */
     private static Cluster cluster(JsonNode topics) {
         List<PartitionInfo> partitions = new ArrayList<>();
         topics.properties().forEach(topic -> {

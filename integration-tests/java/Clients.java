@@ -8,7 +8,7 @@ import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** The Java clients of one cluster, all over raw bytes. */
+/** Creates the Java clients of one cluster. Keys and values are raw bytes. */
 final class Clients {
     private final String bootstrapServers;
     private Admin admin;
@@ -17,7 +17,7 @@ final class Clients {
         this.bootstrapServers = bootstrapServers;
     }
 
-    /** One for all commands: it is thread-safe, and made at first use because the helper is there before the brokers are. */
+    /** The admin client that all commands share. It is created on first use, because the helper starts before the brokers. */
     synchronized Admin admin() {
         if (admin == null) {
             admin = Admin.create(properties());
@@ -51,7 +51,7 @@ final class Clients {
     private Properties properties() {
         Properties properties = new Properties();
         properties.put("bootstrap.servers", bootstrapServers);
-        // brokers of these tests go down and come back; the default waits up to a second before it looks again
+        // The tests restart brokers, and the default backoff would delay a reconnect by up to a second.
         properties.put("reconnect.backoff.max.ms", "100");
         return properties;
     }

@@ -11,7 +11,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 
-/** Reads a topic with the Java consumer, from the first offset to the ends as they are when the command begins. */
+/** Reads a topic with the Java consumer, from the log start to the end offsets at the time of the command. */
 final class Consuming {
     private static final int MOST_RECORDS = 100_000;
 
@@ -21,7 +21,7 @@ final class Consuming {
         this.clients = clients;
     }
 
-    /** Counts. */
+    /** Tallies the records, in total and per partition. */
     Object consume(JsonNode arguments, Deadline deadline) throws Exception {
         Map<Integer, Tally> partitions = new TreeMap<>();
         readAll(arguments, deadline, partition -> partitions.put(partition, new Tally()),
@@ -38,7 +38,7 @@ final class Consuming {
         return offsets;
     }
 
-    /** The records themselves, with all that the Java client says of them. */
+    /** The records with all their fields. */
     Object records(JsonNode arguments, Deadline deadline) throws Exception {
         List<Object> records = new ArrayList<>();
         readAll(arguments, deadline, partition -> { }, record -> {
@@ -72,7 +72,7 @@ final class Consuming {
         Properties properties = new Properties();
         properties.put("isolation.level", arguments.get("isolation").asText());
         properties.put("enable.auto.commit", "false");
-        properties.put("auto.offset.reset", "none"); // offsets are given below: a reset would mean that records were missed
+        properties.put("auto.offset.reset", "none"); // The positions are set below, so a reset would mean missed records.
         properties.put("max.poll.records", "10000");
         Clients.putAll(properties, arguments.get("properties"));
         try (KafkaConsumer<byte[], byte[]> consumer = clients.consumer(properties)) {

@@ -1,9 +1,9 @@
 import java.util.concurrent.TimeoutException;
 
-/** How long a command may take. It guards against a cluster that hangs and never decides what a command answers. */
+/** A command's time limit. It only guards against a hung cluster, and never affects a successful result. */
 final class Deadline {
     interface Condition {
-        /** Null when it holds, else what is still missing. */
+        /** Returns null if the condition holds, and otherwise a description of what is missing. */
         String missing() throws Exception;
     }
 

@@ -12,11 +12,11 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 
 /**
- * What the Rust harness asks of the Java client, in one long-lived JVM per cluster: a JVM start per command would cost more than the commands.
+ * Executes the Rust harness's commands with the Java client. Each cluster has one long-lived JVM, because starting one costs more than a command.
  *
  * <p>Usage: {@code Helper BOOTSTRAP_SERVERS}. One JSON object per line on stdin, {@code {"id": 1, "command": "...", "limit_ms": 60000,
  * "arguments": {...}}}; one per line on stdout, {@code {"id": 1, "ok": ...}} or {@code {"id": 1, "error": {"kind": "TopicExistsException",
- * "message": "..."}}}. Commands run side by side, answers come in any order. Ends when stdin does.
+ * "message": "..."}}}. Commands run concurrently, so responses come in any order. The helper exits when stdin closes.
  */
 public final class Helper {
     interface Command {
@@ -26,9 +26,9 @@ public final class Helper {
     private static final ObjectMapper JSON = new ObjectMapper();
 
     public static void main(String[] arguments) throws Exception {
-        // libraries and tools print where they like; stdout is for answers only
-        // in UTF-8 as the questions are, whatever the locale
-        PrintStream answers = new PrintStream(System.out, false, StandardCharsets.UTF_8);
+        // Stdout is reserved for responses, so the output of libraries and tools is redirected.
+        // Like the requests, responses are UTF-8 in every locale.
+        PrintStream responses = new PrintStream(System.out, false, StandardCharsets.UTF_8);
         System.setOut(System.err);
 
         Clients clients = new Clients(arguments[0]);
@@ -65,14 +65,14 @@ public final class Helper {
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line; (line = in.readLine()) != null; ) {
             JsonNode request = JSON.readTree(line);
-            threads.execute(() -> answer(answers, request, commands));
+            threads.execute(() -> respond(responses, request, commands));
         }
-        // nobody is left to ask: do not wait for clients that close slowly, or for a command that hangs
+        // The harness is gone, so the JVM does not wait for slow clients or hung commands.
         Runtime.getRuntime().halt(0);
     }
 
-    private static void answer(PrintStream answers, JsonNode request, Map<String, Command> commands) {
-        ObjectNode answer = JSON.createObjectNode().put("id", request.get("id").asLong());
+    private static void respond(PrintStream responses, JsonNode request, Map<String, Command> commands) {
+        ObjectNode response = JSON.createObjectNode().put("id", request.get("id").asLong());
         try {
             String name = request.get("command").asText();
             Command command = commands.get(name);
@@ -80,18 +80,18 @@ public final class Helper {
                 throw new IllegalArgumentException("unknown command " + name);
             }
             Deadline deadline = new Deadline(request.get("limit_ms").asLong());
-            answer.set("ok", JSON.valueToTree(command.run(request.get("arguments"), deadline)));
+            response.set("ok", JSON.valueToTree(command.run(request.get("arguments"), deadline)));
         } catch (Throwable thrown) {
             Throwable cause = thrown;
             while ((cause instanceof ExecutionException || cause instanceof CompletionException) && cause.getCause() != null) {
                 cause = cause.getCause();
             }
             cause.printStackTrace();
-            answer.putObject("error").put("kind", cause.getClass().getSimpleName()).put("message", chain(cause));
+            response.putObject("error").put("kind", cause.getClass().getSimpleName()).put("message", chain(cause));
         }
-        synchronized (answers) {
-            answers.println(answer);
-            answers.flush();
+        synchronized (responses) {
+            responses.println(response);
+            responses.flush();
         }
     }
 

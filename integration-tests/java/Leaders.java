@@ -13,7 +13,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.TopicPartitionInfo;
 import org.apache.kafka.common.errors.ElectionNotNeededException;
 
-/** Who is there and who leads. */
+/** Lists the brokers and moves partition leaders. */
 final class Leaders {
     private final Clients clients;
 
@@ -26,7 +26,7 @@ final class Leaders {
         return clients.admin().describeCluster().nodes().get().stream().map(Node::id).sorted().collect(Collectors.toList());
     }
 
-    /** Makes a broker the leader of a partition: as preferred replica, in place of the present leader if it holds no replica yet. */
+    /** Makes a broker the preferred replica and leader of a partition. If it is not a replica yet, it replaces the current leader. */
     Object move(JsonNode arguments, Deadline deadline) throws Exception {
         TopicPartition partition = new TopicPartition(arguments.get("topic").asText(), arguments.get("partition").asInt());
         int to = arguments.get("to").asInt();

@@ -19,14 +19,14 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The Java side of the liveness lab. Times are nanoseconds since 1970.
+ * The Java side of the liveness lab. Times are nanoseconds since the Unix epoch.
  *
  * <ul>
- *   <li>{@code LivenessLab write TOPIC PARTITION,... RECORDS PERIOD_MS BOOTSTRAP_SERVERS}: one record in each period, to the partitions in turn; the
- *       next is sent when the last is acknowledged. A line for each: {@code record PARTITION OFFSET SENT ACKNOWLEDGED}.
- *   <li>{@code LivenessLab read TOPIC PARTITIONS waits|storms|pauses [KEY=VALUE]...}: polls for ever. A line for each record,
- *       {@code record PARTITION OFFSET GIVEN RESUMED}, where the last is when its partition was last resumed, or 0; and one each second,
- *       {@code requests NUMBER}, fetch requests so far.
+ *   <li>{@code LivenessLab write TOPIC PARTITION,... RECORDS PERIOD_MS BOOTSTRAP_SERVERS}: produces one record per period, round-robin, each
+ *       after the previous one is acknowledged. It prints for each record: {@code record PARTITION OFFSET SENT ACKNOWLEDGED}.
+ *   <li>{@code LivenessLab read TOPIC PARTITIONS waits|storms|pauses [KEY=VALUE]...}: polls until it is killed. For each record it prints
+ *       {@code record PARTITION OFFSET DELIVERED RESUMED}, where RESUMED is when its partition was last resumed, or 0. Each second it prints
+ *       {@code requests NUMBER}, the fetch requests so far.
  * </ul>
  */
 public final class LivenessLab {
@@ -57,7 +57,7 @@ public final class LivenessLab {
         StringBuilder lines = new StringBuilder();
         try (KafkaProducer<byte[], byte[]> producer =
                 new KafkaProducer<>(properties, new ByteArraySerializer(), new ByteArraySerializer())) {
-            // metadata is found before anything is measured
+            // This loads the metadata before the measurement starts.
             producer.partitionsFor(topic);
             long next = System.nanoTime();
             for (int turn = 0; turn < records; turn++, next += period) {
@@ -91,7 +91,7 @@ public final class LivenessLab {
         List<TopicPartition> all = IntStream.range(0, count).mapToObj(index -> new TopicPartition(topic, index)).toList();
         Map<Integer, Long> resumed = new HashMap<>();
         TopicPartition paused = null;
-        long told = 0;
+        long lastReport = 0;
         try (KafkaConsumer<byte[], byte[]> consumer =
                 new KafkaConsumer<>(properties, new ByteArrayDeserializer(), new ByteArrayDeserializer())) {
             consumer.assign(all);
@@ -113,8 +113,8 @@ public final class LivenessLab {
                         consumer.pause(List.of(paused));
                     }
                 }
-                if (System.nanoTime() - told > 1_000_000_000) {
-                    told = System.nanoTime();
+                if (System.nanoTime() - lastReport > 1_000_000_000) {
+                    lastReport = System.nanoTime();
                     lines.append("requests ").append(requests(consumer)).append('\n');
                 }
                 System.out.print(lines);

@@ -10,7 +10,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
  * The Java side of the memory lab: {@code MemoryLab BOOTSTRAP_SERVERS TOPIC PARTITIONS RECORDS STOP_MS}. Reads a small topic for two seconds, polls
- * once, stops, reads all, and prints the memory of its process as our consumer does.
+ * once, sleeps for STOP_MS, reads all records, and prints the memory of its process as our consumer does.
  */
 public final class MemoryLab {
     private static final Duration POLL = Duration.ofMillis(500);

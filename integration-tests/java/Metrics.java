@@ -9,15 +9,15 @@ import javax.management.remote.JMXConnector;
 import javax.management.remote.JMXConnectorFactory;
 import javax.management.remote.JMXServiceURL;
 
-/** Numbers that a broker keeps of itself, over JMX. */
+/** Reads a broker's metrics over JMX. */
 final class Metrics {
-    /** Per MBean that fits the pattern and has the attribute: its value. One that is not finite is left out. */
+    /** Returns the attribute's value for each MBean that matches the pattern and has it. Non-finite values are omitted. */
     Object read(JsonNode arguments, Deadline deadline) throws Exception {
         ObjectName pattern = new ObjectName(arguments.get("pattern").asText());
         String attribute = arguments.get("attribute").asText();
         JMXServiceURL url = new JMXServiceURL("service:jmx:rmi:///jndi/rmi://127.0.0.1:" + arguments.get("port").asInt() + "/jmxrmi");
         Map<String, Double> values = new TreeMap<>();
-        // a connection per reading: brokers of these tests die and come back on the same port
+        // Each read opens a new connection, because the tests restart brokers on the same port.
         try (JMXConnector connector = JMXConnectorFactory.connect(url)) {
             MBeanServerConnection beans = connector.getMBeanServerConnection();
             for (ObjectName name : beans.queryNames(pattern, null)) {
@@ -27,11 +27,11 @@ final class Metrics {
                         throw new IllegalArgumentException(attribute + " of " + name + " is no number but " + value);
                     }
                     double number = ((Number) value).doubleValue();
-                    if (Double.isFinite(number)) { // a mean of nothing is NaN, which JSON cannot say
+                    if (Double.isFinite(number)) { // The mean of no samples is NaN, which JSON cannot represent.
                         values.put(name.getCanonicalName(), number);
                     }
                 } catch (InstanceNotFoundException | AttributeNotFoundException gone) {
-                    // between the query and the reading, or a bean with other attributes under the same pattern
+                    // The bean was removed after the query, or it matches the pattern but lacks this attribute.
                 }
             }
         }

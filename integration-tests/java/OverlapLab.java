@@ -9,7 +9,7 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
  * {@code OverlapLab TOPIC PARTITIONS SKIP RECORDS WORK_NS [KEY=VALUE]...}: reads a topic from its beginning with one consumer and works on each
- * record for so long. The first {@code SKIP} records are not measured. Prints how many records were measured, in how many nanoseconds, and how many
+ * record for WORK_NS. The first {@code SKIP} records are not measured. Prints how many records were measured, in how many nanoseconds, and how many
  * polls and fetches they took.
  */
 public final class OverlapLab {
@@ -50,7 +50,7 @@ public final class OverlapLab {
             .sum();
     }
 
-    /** Work that needs no processor. A rest that was too long is taken off the next one. */
+    /** Simulates work by sleeping, so that it uses no CPU. Oversleeping is deducted from the next sleep. */
     private static final class Work {
         private long owed;
 

@@ -3,7 +3,7 @@ import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.List;
 
-/** Keys or values of a produce command: record {@code i} takes the pattern {@code i % patterns}. The same command makes the same bytes. */
+/** Keys or values of a produce command: record {@code i} takes the pattern {@code i % patterns}. The bytes are deterministic. */
 final class Payload {
     private static final String[] ACTIONS = {"click", "view", "purchase", "login", "logout", "search", "scroll", "share"};
 
@@ -34,7 +34,7 @@ final class Payload {
         };
     }
 
-    /** The most bytes that a key or value of these patterns has. */
+    /** The maximum length of a key or value of these patterns. */
     int largest() {
         int largest = 0;
         for (JsonNode pattern : patterns) {
@@ -62,7 +62,7 @@ final class Payload {
         return padded;
     }
 
-    /** Looks like the JSON of real events, since that is how well records compress; cut at the size, so it need not parse. */
+    /** Generates JSON-like text that compresses like real events. It is truncated to the size, so it may not parse. */
     private byte[] text(long i, int size) {
         StringBuilder text = new StringBuilder(size + 128);
         while (text.length() < size) {

@@ -16,12 +16,12 @@ import org.apache.kafka.clients.producer.internals.BuiltInPartitioner;
 import org.apache.kafka.common.header.Headers;
 import org.apache.kafka.common.header.internals.RecordHeaders;
 
-/** Records of an exact shape. What comes back is counted from the broker's acknowledgements, not from what was meant to be sent. */
+/** Produces records of an exact shape. The returned tallies count the broker's acknowledgements, not the attempted sends. */
 final class Producing {
-    /** A broker that is frozen must not hold the answer back. */
+    /** Closing a producer has a timeout, so that a frozen broker cannot delay the command's response. */
     private static final Duration CLOSE_LIMIT = Duration.ofSeconds(5);
 
-    /** For batches of an exact size, which all wait until they are flushed: full memory would make the producer send early. */
+    /** The buffer memory for exact-size batches, which all wait for a flush. A full buffer would make the producer send early. */
     private static final int BATCH_MEMORY = 200 << 20;
 
     private final Clients clients;
@@ -62,7 +62,7 @@ final class Producing {
         return null;
     }
 
-    /** Records given one by one; those of a partition make one batch. Answers where each of them is. */
+    /** Produces fully specified records in one batch per partition, and returns each one's partition, offset and timestamp. */
     Object produceRecords(JsonNode arguments, Deadline deadline) throws Exception {
         String topic = arguments.get("topic").asText();
         Properties properties = new Properties();
@@ -106,7 +106,7 @@ final class Producing {
         properties.put("delivery.timeout.ms", "660000");
     }
 
-    /** A produce command, read once. */
+    /** The parsed arguments of a produce command. */
     private static final class Shape {
         final String topic;
         final long records;
@@ -150,7 +150,7 @@ final class Producing {
             properties.put("linger.ms", arguments.get("linger_ms").asText());
             properties.put("max.request.size", Integer.toString(Math.max(1 << 20, 2 * largest)));
             if (recordsPerBatch > 0) {
-                // twice the room that is needed: the producer estimates what compression saves, and a full batch is sent early
+                // The size is doubled, because the producer only estimates the compression ratio and sends a batch early if it seems full.
                 batchBytes = Math.multiplyExact(2 * recordsPerBatch, largest);
                 properties.put("batch.size", Integer.toString(batchBytes));
                 properties.put("max.request.size", Integer.toString(BATCH_MEMORY));
@@ -175,7 +175,7 @@ final class Producing {
         }
     }
 
-    /** One produce command at work. Callbacks come on the producer's thread, hence the lock. */
+    /** A running produce command. It needs the lock because callbacks run on the producer's thread. */
     private static final class Run {
         private final KafkaProducer<byte[], byte[]> producer;
         private final Shape shape;
@@ -218,7 +218,7 @@ final class Producing {
                 send(i);
                 boolean last = i + 1 == shape.records;
                 if (transactional && (last || (i + 1) % shape.recordsPerTransaction == 0)) {
-                    // an abort drops what was not sent yet; these tests want aborted records in the log
+                    // An abort drops unsent records, but the tests need aborted records in the log.
                     flush();
                     if (!(last && shape.leaveOpen)) {
                         String outcome = shape.outcomes.get((int) (transaction % shape.outcomes.size()));
@@ -317,7 +317,7 @@ final class Producing {
         }
     }
 
-    /** What the broker acknowledged for one partition. */
+    /** The records that the broker acknowledged for one partition. */
     private static final class Written {
         final Tally all = new Tally();
         final Tally committed = new Tally();

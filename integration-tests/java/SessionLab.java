@@ -14,15 +14,15 @@ import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The Java side of the session lab. Only what clients of 3.9 and 4.x have in common: which of them runs is a matter of the class path.
+ * The Java side of the session lab. It uses only the API common to clients 3.9 and 4.x; the class path selects the version.
  *
  * <ul>
- *   <li>{@code SessionLab write TOPIC PARTITIONS RECORDS RECORD_BYTES EVERY_MS BOOTSTRAP_SERVERS...}: to each cluster, so many records in each
- *       period, to the partitions in turn.
- *   <li>{@code SessionLab read TOPIC PARTITIONS READERS LIFE_MS REST_MS HABIT WORK_MIN_MS WORK_MAX_MS [KEY=VALUE]...}: so many consumers that work
- *       after each poll that gave records; with a life of more than 0, each is closed after it, and another takes its place after a rest. The
- *       habit is {@code assigned}, {@code in-group} (each subscribes, in a group of its number), or the milliseconds after which it pauses another
- *       half of its partitions. Prints the number of records read so far, a line a second.
+ *   <li>{@code SessionLab write TOPIC PARTITIONS RECORDS RECORD_BYTES EVERY_MS BOOTSTRAP_SERVERS...}: produces RECORDS records to each cluster in each
+ *       period, round-robin over the partitions.
+ *   <li>{@code SessionLab read TOPIC PARTITIONS READERS LIFE_MS REST_MS HABIT WORK_MIN_MS WORK_MAX_MS [KEY=VALUE]...}: runs READERS consumers that work
+ *       after each poll that returned records. If LIFE_MS is not 0, each is closed after that time and replaced after REST_MS. The
+ *       habit is {@code assigned}, {@code in-group} (each subscribes in its own group), or the milliseconds after which it pauses another
+ *       half of its partitions. It prints the number of records read so far once per second.
  * </ul>
  */
 public final class SessionLab {
@@ -131,7 +131,7 @@ public final class SessionLab {
         consumer.resume(shuffled.subList(half.size(), all.size()));
     }
 
-    /** A lab that has lost a client measures something else: the process ends, which is noticed. */
+    /** Exits if a client has failed, which fails the lab: without that client the measurement would be invalid. */
     private static void endIfFailed(Object unused, Exception failure) {
         if (failure != null) {
             failure.printStackTrace();

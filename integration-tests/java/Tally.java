@@ -1,6 +1,6 @@
 import com.fasterxml.jackson.annotation.JsonProperty;
 
-/** How many records, how many bytes, and a checksum that two readers of the same log agree on. */
+/** Counts records and bytes, with a checksum on which two readers of the same log agree. */
 final class Tally {
     @JsonProperty
     long records;
@@ -13,7 +13,7 @@ final class Tally {
 
     private long offsets;
 
-    /** A length is that of a key or value, 0 for null. */
+    /** Counts one record. The length of a null key or value is 0. */
     void add(long offset, int keyLength, int valueLength) {
         records++;
         keyBytes += keyLength;

@@ -25,7 +25,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.config.ConfigResource;
 import org.apache.kafka.common.errors.UnknownTopicOrPartitionException;
 
-/** Topics, their configuration and their offsets. Each change is answered when it can be seen. */
+/** Topics, their configuration and their offsets. Each command returns once its change is visible. */
 final class Topics {
     private final Clients clients;
 
@@ -90,7 +90,7 @@ final class Topics {
         return Map.of("id", topic.topicId().toString(), "partitions", partitions, "configs", configs);
     }
 
-    /** A value of null takes the setting back to its default. */
+    /** Changes settings. A null value restores the default. */
     Object alterConfigs(JsonNode arguments, Deadline deadline) throws Exception {
         ConfigResource.Type type = ConfigResource.Type.valueOf(arguments.get("type").asText());
         ConfigResource resource = new ConfigResource(type, arguments.get("name").asText());
@@ -118,14 +118,14 @@ final class Topics {
         return null;
     }
 
-    /** Answers the new start of the log. */
+    /** Deletes records and returns the new log start offset. */
     Object deleteRecords(JsonNode arguments, Deadline deadline) throws Exception {
         TopicPartition partition = new TopicPartition(arguments.get("topic").asText(), arguments.get("partition").asInt());
         RecordsToDelete before = RecordsToDelete.beforeOffset(arguments.get("before").asLong());
         return clients.admin().deleteRecords(Map.of(partition, before)).lowWatermarks().get(partition).get().lowWatermark();
     }
 
-    /** Per partition the offset, or null where no record matches. */
+    /** Returns each partition's offset, or null if no record matches. */
     Object listOffsets(JsonNode arguments, Deadline deadline) throws Exception {
         String name = arguments.get("topic").asText();
         JsonNode at = arguments.get("at");
@@ -147,7 +147,7 @@ final class Topics {
         return offsets;
     }
 
-    /** What a group has committed. */
+    /** Returns a group's committed offsets. */
     Object committed(JsonNode arguments, Deadline deadline) throws Exception {
         List<Object> all = new ArrayList<>();
         String group = arguments.get("group").asText();
@@ -180,8 +180,8 @@ final class Topics {
     }
 
     /**
-     * Waits until the leaders know that they lead, by asking each for an offset: they may learn it later than clients do. An idempotent
-     * producer that is refused its first batch for that reason, and has its second one taken, never gets over it.
+     * Waits until each leader serves ListOffsets, because a broker may learn of its leadership later than clients do. An idempotent
+     * producer never recovers if its first batch is rejected for that reason and its second is accepted.
      */
     static void awaitServed(Clients clients, Collection<TopicPartition> partitions, Deadline deadline) throws Exception {
         Map<TopicPartition, OffsetSpec> latest = partitions.stream().collect(Collectors.toMap(Function.identity(), p -> OffsetSpec.latest()));

@@ -17,14 +17,14 @@
 //! # Ok::<(), integration_tests::kafka::Error>(())
 //! ```
 //!
-//! Everything here blocks. In a test of tokio, start the cluster and give its commands in `tokio::task::spawn_blocking`; a [`Cluster`] is
-//! `Send` and `Sync` and takes `&self` everywhere, so an `Arc` of it serves many tasks.
+//! All calls block. In a Tokio test, start and drive the cluster inside `tokio::task::spawn_blocking`. A [`Cluster`] is
+//! `Send` and `Sync` and its methods take `&self`, so tasks can share it through an `Arc`.
 //!
-//! Every process that a cluster starts ends with it: when it is dropped, when the test panics, and when the test process is killed.
+//! A cluster's processes are killed when it is dropped, when the test panics, and when the test process is killed.
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "blocking and the real clock are the point here: this drives processes, and no actor calls it"
+    reason = "the harness drives real processes, and no actor calls it"
 )]
 
 mod assignors;

@@ -13,7 +13,7 @@ pub struct Call {
     pub partition: i32,
     /// The record's offset.
     pub offset: i64,
-    /// Records of a partition with the same number are ordered.
+    /// Identifies the record's key. Records of a partition with the same key must be handled in order.
     pub key: i64,
 }
 

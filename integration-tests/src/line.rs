@@ -1,4 +1,5 @@
-//! A TCP line between clients and a broker that fails on demand: silently, as a cable that is pulled, or aloud, as a machine that is gone.
+//! A TCP relay between clients and a broker that fails on demand: silently, like a pulled cable, or with resets, like a
+//! crashed broker.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -9,8 +10,9 @@ use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// Listens from [`open`](Self::open) on, until it is dropped. [`Proxy`](crate::Proxy) is the one that delays.
+/// A relay that listens from [`open`](Self::open) until it is dropped. To add latency, use [`Proxy`](crate::Proxy).
 #[derive(Debug)]
+#[doc(alias = "relay")]
 pub struct Line {
     address: SocketAddr,
     state: watch::Sender<State>,
@@ -20,29 +22,29 @@ pub struct Line {
 struct State {
     target: Option<SocketAddr>,
     condition: Condition,
-    /// Connections that were there before the last of these are none any more.
+    /// The number of resets. A connection is closed when this changes.
     resets: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Condition {
-    Whole,
+    Forwarding,
     Silent,
     Refusing,
 }
 
 impl Line {
-    /// Opens a port of this address. What connects before [`connect_to`](Self::connect_to) is reset.
+    /// Listens on a free port of this address. Connections made before [`connect_to`](Self::connect_to) are reset.
     ///
     /// # Errors
-    /// There is no free port, or no such address.
+    /// Fails if no port is free or the address is not local.
     pub fn open(address: IpAddr) -> io::Result<Self> {
         let listener = std::net::TcpListener::bind((address, 0))?;
         listener.set_nonblocking(true)?;
         let address = listener.local_addr()?;
         let (state, watched) = watch::channel(State {
             target: None,
-            condition: Condition::Whole,
+            condition: Condition::Forwarding,
             resets: 0,
         });
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -54,35 +56,37 @@ impl Line {
         Ok(Self { address, state })
     }
 
-    /// Where it listens.
+    /// The listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Says where connections lead that are made from now on.
+    /// Sets the target of new connections.
     pub fn connect_to(&self, target: SocketAddr) {
         self.state.send_modify(|state| state.target = Some(target));
     }
 
-    /// Nothing passes any more, in neither direction, and nobody is told: connections stay, new ones are accepted and lead nowhere.
+    /// Silently stops forwarding in both directions. Connections stay open, and new ones are accepted but not
+    /// forwarded.
     pub fn silence(&self) {
         self.set(Condition::Silent);
     }
 
-    /// Ends all connections, and those that are tried from now on, with a reset.
+    /// Resets all current connections and every new one.
     pub fn refuse(&self) {
         self.set(Condition::Refusing);
         self.reset();
     }
 
-    /// Ends all connections with a reset.
+    /// Resets all current connections.
     pub fn reset(&self) {
         self.state.send_modify(|state| state.resets += 1);
     }
 
-    /// All is well again. What was sent into a silent line arrives, unless its connection was [`reset`](Self::reset) before.
+    /// Resumes forwarding. Data sent during the silence arrives, unless its connection was [`reset`](Self::reset).
+    #[doc(alias = "restore")]
     pub fn mend(&self) {
-        self.set(Condition::Whole);
+        self.set(Condition::Forwarding);
     }
 
     fn set(&self, condition: Condition) {
@@ -111,7 +115,7 @@ async fn listen(listener: std::net::TcpListener, watched: Watched) {
     }
 }
 
-/// Ends when the connection does, however that is: both sides see it for themselves.
+/// Relays one connection until it closes. Errors are not returned, because both peers observe the close.
 async fn serve(mut client: TcpStream, mut watched: Watched) {
     let begin = *watched.borrow();
     let mut reset = watched.clone();
@@ -120,7 +124,7 @@ async fn serve(mut client: TcpStream, mut watched: Watched) {
         passed = connect_and_pass(&mut client, begin, &mut watched) => passed.ok(),
     };
     if passed.is_none() {
-        // without it, the client would see an end in order; there is nobody to tell that it failed
+        // Zero linger makes the close a reset instead of a graceful shutdown.
         let _ = client.set_zero_linger();
     }
 }
@@ -135,7 +139,7 @@ async fn connect_and_pass(
         return Err(refused());
     }
     let target = begin.target.ok_or_else(refused)?;
-    whole(watched).await?;
+    forwarding(watched).await?;
     let mut server = TcpStream::connect(target).await?;
     for stream in [&*client, &server] {
         stream.set_nodelay(true)?;
@@ -157,7 +161,7 @@ async fn pass(
     let mut buffer = vec![0; 64 * 1024];
     loop {
         let read = from.read(&mut buffer).await?;
-        whole(&mut watched).await?;
+        forwarding(&mut watched).await?;
         match buffer.get(..read) {
             Some(piece @ [_, ..]) => to.write_all(piece).await?,
             _ => return to.shutdown().await,
@@ -165,9 +169,9 @@ async fn pass(
     }
 }
 
-async fn whole(watched: &mut Watched) -> io::Result<()> {
-    let whole = watched.wait_for(|now| now.condition == Condition::Whole);
-    match whole.await {
+async fn forwarding(watched: &mut Watched) -> io::Result<()> {
+    let forwarding = watched.wait_for(|now| now.condition == Condition::Forwarding);
+    match forwarding.await {
         Ok(_) => Ok(()),
         Err(_) => Err(io::ErrorKind::ConnectionAborted.into()),
     }
@@ -180,10 +184,10 @@ mod tests {
 
     use super::*;
 
-    /// Long enough for what passes; waited for only where nothing may.
-    const NOTHING: Duration = Duration::from_millis(200);
+    /// How long a test waits to confirm that no data arrives.
+    const QUIET_PERIOD: Duration = Duration::from_millis(200);
 
-    /// What answers each byte with itself, and a line that leads there.
+    /// Starts an echo server and returns a line to it.
     async fn line_to_an_echo() -> Line {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let line = Line::open(Ipv4Addr::LOCALHOST.into()).unwrap();
@@ -205,7 +209,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_sent_into_a_silent_line_arrives_when_it_is_mended() {
+    async fn data_sent_during_silence_arrives_after_mend() {
         let line = line_to_an_echo().await;
         let mut old = TcpStream::connect(line.address()).await.unwrap();
         assert_eq!(echo(&mut old).await.unwrap(), 7);
@@ -213,8 +217,8 @@ mod tests {
         let mut new = TcpStream::connect(line.address()).await.unwrap();
         for stream in [&mut old, &mut new] {
             stream.write_all(&[8]).await.unwrap();
-            let answer = tokio::time::timeout(NOTHING, stream.read_u8()).await;
-            assert!(answer.is_err(), "{answer:?}");
+            let read = tokio::time::timeout(QUIET_PERIOD, stream.read_u8()).await;
+            assert!(read.is_err(), "{read:?}");
         }
         line.mend();
         assert_eq!(old.read_u8().await.unwrap(), 8);
@@ -222,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_reset_ends_what_is_there_and_a_refusal_what_comes() {
+    async fn reset_closes_open_connections_and_refuse_also_new_ones() {
         let line = line_to_an_echo().await;
         let connect = || TcpStream::connect(line.address());
         let mut stream = connect().await.unwrap();

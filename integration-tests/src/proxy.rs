@@ -1,8 +1,8 @@
-//! A TCP proxy between clients and a broker: passes everything on, as late as it is told, and counts connections.
+//! A TCP proxy between clients and a broker that adds latency and counts connections.
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "blocking and the real clock are the point here: threads of its own, and no actor calls it"
+    reason = "the proxy runs on its own threads in real time, and no actor calls it"
 )]
 
 use std::io::{self, Read, Write};
@@ -12,7 +12,7 @@ use std::sync::{Arc, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Listens from [`open`](Self::open) on, until the process ends.
+/// A proxy that listens from [`open`](Self::open) until the process exits.
 #[derive(Debug)]
 pub struct Proxy {
     address: SocketAddr,
@@ -27,11 +27,11 @@ struct State {
 }
 
 impl Proxy {
-    /// Opens a port. What goes through takes `delay` each way, however much it is: a longer line, not a narrower one. What
-    /// connects before [`connect_to`](Self::connect_to) is turned away.
+    /// Listens on a free port. Data is delayed by `delay` in each direction, without a bandwidth limit. Connections
+    /// made before [`connect_to`](Self::connect_to) are closed.
     ///
     /// # Errors
-    /// There is no free port.
+    /// Fails if no port is free.
     pub fn open(delay: Duration) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?;
@@ -43,24 +43,24 @@ impl Proxy {
         let shared = Arc::clone(&state);
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
-                // a client that is turned away sees it by itself
+                // On failure the connection is closed, which the client observes.
                 let _ = serve(client, &shared);
             }
         });
         Ok(Self { address, state })
     }
 
-    /// Says where connections lead; the first word counts.
+    /// Sets the target of connections. Only the first call has an effect.
     pub fn connect_to(&self, target: SocketAddr) {
         self.state.target.get_or_init(|| target);
     }
 
-    /// Where it listens.
+    /// The listening address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// How many connections were passed on.
+    /// The number of connections forwarded so far.
     pub fn connections(&self) -> usize {
         self.state.connections.load(Ordering::Relaxed)
     }
@@ -80,7 +80,8 @@ fn serve(client: TcpStream, state: &State) -> io::Result<()> {
     Ok(())
 }
 
-/// Two threads, so that what waits does not keep more from being read.
+/// Forwards one direction. Reading and writing have separate threads, so that delayed data does not block further
+/// reads.
 fn pass(mut from: TcpStream, mut to: TcpStream, delay: Duration) {
     let (sender, receiver) = mpsc::channel::<(Instant, Vec<u8>)>();
     thread::spawn(move || {
@@ -99,7 +100,7 @@ fn pass(mut from: TcpStream, mut to: TcpStream, delay: Duration) {
                 break;
             }
         }
-        // the other side has gone already
+        // The shutdown fails only if the peer has already disconnected.
         let _ = to.shutdown(Shutdown::Write);
     });
 }

@@ -1,4 +1,4 @@
-//! A topic read with our consumer, from its beginning to its end.
+//! Reads a whole topic with our consumer.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,27 +8,28 @@ use consumer_app::{Consumer, Metrics, Record, Records, TopicPartition};
 
 use crate::Tally;
 
-/// A consumer that moves no position for so long is stuck, on any machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// A consumer whose positions do not advance for this long is considered stuck, even on a slow machine.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_secs(1);
 
-/// What our consumer read, and what it did for it.
+/// The result of [`read_to`].
 #[derive(Clone, Debug)]
 pub struct Reading {
-    /// Over all partitions.
+    /// The tally of all partitions.
     pub total: Tally,
-    /// By partition, also those without records.
+    /// The tally of each partition, including empty ones.
     pub partitions: BTreeMap<i32, Tally>,
-    /// Records per poll, polls without records left out.
+    /// The number of records in each non-empty poll.
     pub polls: Vec<usize>,
     /// The consumer's counters at the end.
     pub metrics: Metrics,
 }
 
-/// Assigns the partitions of `ends` and polls until the position of each is at its end or beyond, handing each poll to `each`.
+/// Assigns the partitions in `ends` and polls until each position has reached its end offset. Calls `each` with the
+/// result of every poll.
 ///
 /// # Errors
-/// An error of the consumer; an offset that does not rise; a consumer that stands still.
+/// Fails if the consumer fails, if a partition's offsets do not increase, or if the consumer stalls.
 pub async fn read_to(
     consumer: &mut Consumer,
     topic: &str,
@@ -46,7 +47,7 @@ pub async fn read_to(
         .collect();
     let mut last: BTreeMap<i32, i64> = BTreeMap::new();
     let mut polls = Vec::new();
-    let mut still = Duration::ZERO;
+    let mut stalled_for = Duration::ZERO;
     loop {
         let positions: Vec<Option<i64>> = partitions
             .iter()
@@ -71,9 +72,13 @@ pub async fn read_to(
             .iter()
             .zip(&positions)
             .any(|(partition, before)| consumer.position(partition) != *before);
-        still = if moved { Duration::ZERO } else { still + POLL };
-        if still >= PATIENCE {
-            bail!("{topic} is not read on: positions {positions:?}, ends {ends:?}");
+        stalled_for = if moved {
+            Duration::ZERO
+        } else {
+            stalled_for + POLL
+        };
+        if stalled_for >= STALL_TIMEOUT {
+            bail!("{topic} is stalled: positions {positions:?}, ends {ends:?}");
         }
     }
     let mut total = Tally::default();

@@ -37,7 +37,7 @@ impl Tally {
         self.offsets = self.offsets.wrapping_add_signed(offset);
     }
 
-    /// Counts what another tally counted, too.
+    /// Adds another tally to this one.
     pub fn merge(&mut self, other: &Self) {
         self.records += other.records;
         self.key_bytes = self.key_bytes.wrapping_add(other.key_bytes);
@@ -85,7 +85,7 @@ mod tests {
     use super::Tally;
 
     #[test]
-    fn merging_is_counting_both() {
+    fn merge_equals_adding_the_records_of_both() {
         let (mut a, mut b, mut both) = (Tally::default(), Tally::default(), Tally::default());
         a.add(7, Some(1), Some(2));
         b.add(9, Some(3), None);
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_sum_wraps() {
+    fn the_checksum_wraps_on_overflow() {
         let mut tally = Tally::default();
         tally.add(i64::MAX, None, None);
         tally.add(i64::MAX, None, None);

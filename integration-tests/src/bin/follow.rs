@@ -1,9 +1,10 @@
-//! Reads a topic with our consumer until stdin ends, for suites that watch the process from outside: its CPU time, its log, what it prints.
+//! Consumes a topic until stdin closes, for suites that observe a consumer process from outside: its CPU time, log and
+//! output.
 //!
 //! `follow BOOTSTRAP_SERVERS TOPIC PARTITIONS PAUSE_MS [KEY=VALUE]...`
 //!
-//! Prints a line `records PARTITION FIRST LAST` for each run of offsets that follow one another, `error TEXT` for each error of a poll, and
-//! rests for the pause after each poll. Logs to stderr as RUST_LOG says.
+//! It prints `records PARTITION FIRST LAST` for each range of consecutive offsets and `error TEXT` for each failed
+//! poll, and sleeps for `PAUSE_MS` after each poll. `RUST_LOG` controls the log on stderr.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -20,7 +21,7 @@ async fn main() -> Result<()> {
         .with_ansi(false)
         .init();
     std::thread::spawn(|| {
-        // whoever started this process is gone, or has seen enough
+        // The parent process has exited or closed the pipe.
         let _ = io::copy(&mut io::stdin().lock(), &mut io::sink());
         std::process::exit(0);
     });

@@ -1,4 +1,4 @@
-//! Starts Apache Kafka on this machine and keeps it until stdin ends or Ctrl-C: `real-kafka [NODES] [PROPERTY=VALUE]...`
+//! Runs Apache Kafka on this machine until stdin closes or Ctrl-C is pressed: `real-kafka [NODES] [PROPERTY=VALUE]...`
 //!
 //! Prints one line, `bootstrap.servers=... pids=...`, when the cluster is ready.
 

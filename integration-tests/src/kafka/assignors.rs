@@ -10,23 +10,23 @@ use super::error::Result;
 use super::helper::{Helper, LONG};
 use super::jars::Jars;
 
-/// Nothing connects to it.
+/// A placeholder for the helper's bootstrap servers. The assignors open no connection.
 const NO_CLUSTER: &str = "127.0.0.1:1";
 
-/// A JVM with the assignors of the Java client. It ends when this is dropped.
+/// A JVM that runs the Java client's assignors. Dropping this kills it.
 #[derive(Debug)]
 pub struct JavaAssignors {
     helper: Helper,
-    // after the helper, which writes its log there
+    // This is dropped after the helper, which writes its log to this folder.
     _run: RunFolder,
 }
 
-/// What the leader of a group has before it when it assigns.
+/// The input of an assignor: the topic metadata and the members' subscriptions.
 #[derive(Debug, Clone, Serialize)]
 pub struct AssignCase {
-    /// By name: for each partition, the racks of its replicas.
+    /// The racks of each partition's replicas, by topic name.
     pub topics: BTreeMap<String, Vec<Vec<String>>>,
-    /// By member id.
+    /// The members, by member id.
     pub members: BTreeMap<String, CaseMember>,
 }
 
@@ -35,16 +35,16 @@ pub struct AssignCase {
 pub struct CaseMember {
     /// Its `group.instance.id`, if it is static.
     pub instance_id: Option<String>,
-    /// The bytes it joined with.
+    /// Its serialized subscription, as sent in JoinGroup.
     pub subscription: Vec<u8>,
 }
 
-/// What the Java client makes of a member.
+/// The Java assignor's result for one member.
 #[derive(Debug, Clone, Deserialize)]
 pub struct Assigned {
-    /// The bytes that the leader sends for it.
+    /// The serialized assignment, as the group leader sends it in SyncGroup.
     pub assignment: Vec<u8>,
-    /// Its subscription, read and written again.
+    /// The member's subscription, decoded and encoded again by the Java client.
     pub subscription: Vec<u8>,
 }
 
@@ -53,7 +53,7 @@ impl JavaAssignors {
     ///
     /// # Errors
     ///
-    /// Those of [`Jars::fetch`], and [`Error::Io`](super::Error::Io).
+    /// The errors of [`Jars::fetch`], and [`Error::Io`](super::Error::Io).
     pub fn start() -> Result<Self> {
         let jars = Jars::fetch()?;
         let run = RunFolder::create()?;
@@ -61,8 +61,8 @@ impl JavaAssignors {
         Ok(Self { helper, _run: run })
     }
 
-    /// What an assignor, named as in `partition.assignment.strategy`, gives each member of each case; or the exception
-    /// that it ends with: its sticky ones do where claims are odd.
+    /// Runs an assignor, named as in `partition.assignment.strategy`, on each case. Returns per case either the
+    /// members' assignments or the assignor's exception; the sticky assignors throw on inconsistent ownership claims.
     ///
     /// # Errors
     ///

@@ -1,6 +1,6 @@
-//! The folder under the build's target folder that holds what is made once, and what runs now.
+//! A cache in the target folder for downloaded jars, compiled classes and the data of running clusters.
 //!
-//! Test binaries run side by side, so everything is made under a lock, beside its final place, and renamed into it when complete.
+//! Test binaries run concurrently, so each entry is built under a lock in a temporary folder and renamed when complete.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -17,8 +17,8 @@ pub(crate) fn folder() -> Result<&'static Path> {
     Ok(folder)
 }
 
-/// Test binaries and examples lie in the target folder, wherever cargo was told to put it; it can be told by its tag. A documentation test
-/// runs elsewhere.
+/// Finds Cargo's target folder: the ancestor of the executable that contains `CACHEDIR.TAG`. Doctests run from
+/// elsewhere, so they fall back to `CARGO_TARGET_DIR` or the default.
 fn target_folder() -> PathBuf {
     let tagged = std::env::current_exe().ok().and_then(|exe| {
         exe.ancestors()
@@ -31,12 +31,13 @@ fn target_folder() -> PathBuf {
         .unwrap_or_else(|| workspace.join("target"))
 }
 
-/// Creates a folder and those above it.
+/// Creates a folder and its parents.
 pub(crate) fn create(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder).context(|| format!("create the folder {}", folder.display()))
 }
 
-/// Answers the folder `name` of the cache; if it is not there yet, `fill` is given an empty folder that becomes it.
+/// Returns the cache's folder `name`. If it does not exist, `fill` populates an empty folder, which is then renamed to
+/// it.
 pub(crate) fn once(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let done = folder()?.join(name);
     if done.exists() {
@@ -45,7 +46,7 @@ pub(crate) fn once(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result
     let _lock = lock(&folder()?.join(format!("{name}.lock")))?;
     if !done.exists() {
         let partial = folder()?.join(format!("{name}.partial"));
-        remove(&partial)?; // of a process that was killed while it held the lock
+        remove(&partial)?; // A process that was killed while it held the lock may have left one.
         create(&partial)?;
         fill(&partial)?;
         fs::rename(&partial, &done)
@@ -54,14 +55,14 @@ pub(crate) fn once(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result
     Ok(done)
 }
 
-/// Takes a lock between processes, waiting for it. It ends with the returned file, or with the process.
+/// Acquires an inter-process lock, blocking until it is free. Dropping the file or exiting releases it.
 pub(crate) fn lock(path: &Path) -> Result<File> {
     let file = File::create(path).context(|| format!("open the lock file {}", path.display()))?;
     file.lock().context(|| format!("lock {}", path.display()))?;
     Ok(file)
 }
 
-/// Takes a lock between processes if it is free.
+/// Acquires an inter-process lock if it is free.
 pub(crate) fn try_lock(path: &Path) -> Result<Option<File>> {
     let file = File::create(path).context(|| format!("open the lock file {}", path.display()))?;
     match file.try_lock() {
@@ -85,7 +86,7 @@ pub(crate) fn remove(folder: &Path) -> Result<()> {
 
 /// The data and logs of one cluster: a folder that is removed when this is dropped.
 ///
-/// What a killed process left behind is removed when the next cluster starts.
+/// Folders left behind by a killed process are removed when the next cluster starts.
 #[derive(Debug)]
 pub(crate) struct RunFolder {
     path: PathBuf,
@@ -96,7 +97,7 @@ impl RunFolder {
     pub(crate) fn create() -> Result<Self> {
         let runs = folder()?.join("run");
         create(&runs)?;
-        // so that nobody finds a folder that has no lock yet
+        // This lock keeps another process from removing the new folder before the folder has its own lock.
         let _making = lock(&runs.join("lock"))?;
         for entry in
             fs::read_dir(&runs).context(|| format!("read the folder {}", runs.display()))?
@@ -137,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_made_once_is_made_once() -> Result<()> {
+    fn concurrent_callers_fill_a_cache_entry_once() -> Result<()> {
         let name = format!("test-{}", std::process::id());
         let made = AtomicU32::new(0);
         std::thread::scope(|threads| {
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn an_attempt_that_failed_is_no_obstacle() -> Result<()> {
+    fn a_failed_fill_can_be_retried() -> Result<()> {
         let name = format!("test-failed-{}", std::process::id());
         let failed = once(&name, |_| {
             Err(std::io::Error::other("no network")).context(|| "fetch".into())
@@ -173,13 +174,13 @@ mod tests {
     }
 
     #[test]
-    fn a_run_folder_is_its_own_while_it_lives_and_gone_afterwards() -> Result<()> {
+    fn a_run_folder_is_unique_and_removed_on_drop() -> Result<()> {
         let one = RunFolder::create()?;
         let other = RunFolder::create()?;
         assert_ne!(one.path(), other.path());
         assert!(
             one.path().exists(),
-            "the second must not take the first for a dead one"
+            "the second folder's cleanup must keep the first"
         );
         let path = one.path().to_owned();
         drop(one);

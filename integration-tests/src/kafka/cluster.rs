@@ -1,4 +1,4 @@
-//! A cluster: how it is described, started and taken down.
+//! Configures, starts and stops a cluster.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -18,12 +18,12 @@ use super::ports::Port;
 use super::process::Process;
 use super::properties::{Listener, NodeProperties, PLAIN};
 
-/// Any cluster id does: clusters never meet.
+/// All clusters can share one id, because they never connect to each other.
 const CLUSTER_ID: &str = "AAAAAAAAQACAAAAAAAAAAQ";
 
-/// Describes a cluster before it starts. Made by [`Cluster::builder`].
+/// Configures a cluster before it starts. Created by [`Cluster::builder`].
 #[derive(Clone, Debug)]
-#[must_use = "a cluster is there after `start`"]
+#[must_use = "call `start` to run the cluster"]
 pub struct Builder {
     nodes: usize,
     older: Option<OlderRelease>,
@@ -34,8 +34,8 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Number of nodes, 1 if not said. Node 1 is broker and the only controller, the others are brokers: kill node 2 to see what a lost broker
-    /// does, node 1 to see what a cluster without a controller does. Topics of the cluster itself have min(nodes, 3) replicas.
+    /// Sets the number of nodes (default 1). Node 1 is a broker and the only controller, and the others are brokers:
+    /// kill node 2 to lose a broker, or node 1 to lose the controller too. Internal topics have min(nodes, 3) replicas.
     pub fn nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
         self
@@ -53,14 +53,15 @@ impl Builder {
         self
     }
 
-    /// Sets a broker property on one node, as `broker.rack`.
+    /// Sets a broker property, such as `broker.rack`, on one node.
     pub fn node_property(mut self, node: i32, key: &str, value: &str) -> Self {
         self.properties.push((Some(node), key.into(), value.into()));
         self
     }
 
-    /// Adds a listener to every node, on a free port; `protocol` is `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`. Its properties are given
-    /// with [`property`](Self::property) (`listener.name.secure.…`). Brokers and the harness itself keep using the plain one.
+    /// Adds a listener to every node, on a free port; `protocol` is `PLAINTEXT`, `SSL`, `SASL_PLAINTEXT` or `SASL_SSL`.
+    /// Configure it with [`property`](Self::property) (`listener.name.secure.…`). The brokers and the harness keep
+    /// using the `PLAINTEXT` listener.
     pub fn listener(mut self, name: &str, protocol: &str) -> Self {
         self.listeners.push(Listener {
             name: name.into(),
@@ -69,17 +70,18 @@ impl Builder {
         self
     }
 
-    /// Has a node tell clients another address (`host:port`) for a listener than its own: that of a proxy in front of it, which connects to
-    /// [`Cluster::listener_address`]. With `PLAINTEXT`, the listener that every node has, the harness and the other brokers go there, too.
-    /// A host without a port keeps the listener's own port.
+    /// Sets the address (`host:port`) that a node advertises for a listener, typically that of a proxy that forwards to
+    /// [`Cluster::listener_address`]. For the default listener, `PLAINTEXT`, this also redirects the harness and the
+    /// other brokers. A host without a port keeps the listener's port.
     pub fn advertised(mut self, node: i32, listener: &str, address: &str) -> Self {
         self.advertised
             .push((node, listener.into(), address.into()));
         self
     }
 
-    /// Adds an option of the brokers' JVMs. The defaults are small (`-Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1`); a later option wins, so
-    /// a measurement gives `-Xmx1g` and `-XX:TieredStopAtLevel=4`.
+    /// Adds an option to the brokers' JVMs. The defaults are small
+    /// (`-Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1`). A later option overrides an earlier one, so benchmarks
+    /// pass `-Xmx1g` and `-XX:TieredStopAtLevel=4`.
     pub fn jvm_option(mut self, option: &str) -> Self {
         self.jvm_options.push(option.into());
         self
@@ -90,11 +92,12 @@ impl Builder {
         self.jvm_option(&format!("-Dorg.slf4j.simpleLogger.log.{logger}={level}"))
     }
 
-    /// Formats and starts all nodes, and waits until each answers and all are registered.
+    /// Formats and starts all nodes, and waits until each responds to requests and is registered.
     ///
     /// # Errors
     ///
-    /// A missing `java` or `mvn` is [`Error::MissingTool`]; a node that ends or is not ready after 90 s shows the end of its log.
+    /// A missing `java` or `mvn` is [`Error::MissingTool`]. If a node exits or is not ready within 90 s, the error
+    /// includes the tail of its log.
     pub fn start(self) -> Result<Cluster> {
         self.check()?;
         let jars = Jars::fetch()?;
@@ -136,16 +139,16 @@ impl Builder {
         Ok(cluster)
     }
 
-    /// Nothing that was said may be without effect.
+    /// Rejects settings for nodes or listeners that do not exist, which would otherwise be ignored silently.
     fn check(&self) -> Result<()> {
         let named = self.properties.iter().filter_map(|(node, _, _)| *node);
-        let told = self.advertised.iter().map(|(node, _, _)| *node);
+        let advertised = self.advertised.iter().map(|(node, _, _)| *node);
         let exists =
             |node: i32| usize::try_from(node).is_ok_and(|node| (1..=self.nodes).contains(&node));
         if let Some(node) = [1]
             .into_iter()
             .chain(named)
-            .chain(told)
+            .chain(advertised)
             .find(|node| !exists(*node))
         {
             return Err(Error::UnknownNode {
@@ -208,7 +211,7 @@ impl Builder {
 /// [`metric`](Self::metric), [`compact`](Self::compact), [`tool`](Self::tool).
 #[derive(Debug)]
 pub struct Cluster {
-    // in the order in which they go: processes before their files
+    // Fields are dropped in this order, so the processes are killed before their files are removed.
     nodes: Vec<Node>,
     zookeeper: Option<Process>,
     pub(crate) broker_jars: Jars,
@@ -222,8 +225,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Describes a cluster: one node and Kafka's defaults, except that topics are not created by themselves, a group does not wait for more
-    /// members before its first rebalance, and sizes fit a small machine.
+    /// Returns a builder for one node with Kafka's defaults, except that topics are not auto-created, a group's first
+    /// rebalance is not delayed, and sizes suit a small machine.
     pub fn builder() -> Builder {
         Builder {
             nodes: 1,
@@ -235,7 +238,7 @@ impl Cluster {
         }
     }
 
-    /// The plain listeners of all nodes, as `bootstrap.servers` takes them.
+    /// The `PLAINTEXT` listeners of all nodes, as a value for `bootstrap.servers`.
     pub fn bootstrap_servers(&self) -> &str {
         &self.bootstrap_servers
     }
@@ -249,7 +252,7 @@ impl Cluster {
         Ok(self.node(node)?.plain_address())
     }
 
-    /// Where the controller listens, which speaks the protocol of Kafka and is no broker.
+    /// The address of the controller listener, which speaks the Kafka protocol but is not a broker.
     pub fn controller_address(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.controller_port.number()))
     }
@@ -286,7 +289,7 @@ impl Cluster {
         Ok(&self.node(node)?.data)
     }
 
-    /// The process ids of everything that runs for this cluster.
+    /// The ids of all processes that run for this cluster.
     pub fn pids(&self) -> Vec<u32> {
         self.nodes
             .iter()
@@ -325,7 +328,7 @@ impl Cluster {
         let arguments = json!({
             "cluster_id": CLUSTER_ID,
             "properties": node.properties,
-            // the controller's log begins with itself as the only voter (KIP-853)
+            // The metadata log starts with node 1 as its only voter (KIP-853).
             "standalone": node.id == 1,
         });
         self.helper
@@ -333,7 +336,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until a node answers and the cluster counts it among its brokers.
+    /// Waits until a node responds to requests and appears in the cluster's broker list.
     pub(crate) fn await_ready(&self, node: &Node) -> Result<()> {
         node.await_ready()?;
         let end = Instant::now() + START_STOP;
@@ -381,8 +384,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_of_a_node_or_listener_that_is_not_there_is_an_error() {
-        let refused = |builder: Builder| builder.check().unwrap_err().to_string();
+    fn settings_for_an_unknown_node_or_listener_are_rejected() {
+        let rejection = |builder: Builder| builder.check().unwrap_err().to_string();
         let builder = || Cluster::builder().nodes(2).listener("OUTSIDE", "SSL");
         assert!(
             builder()
@@ -393,13 +396,16 @@ mod tests {
         );
         let no_node = "there is no node 3: the cluster has the nodes 1 to 2";
         assert_eq!(
-            refused(builder().node_property(3, "broker.rack", "r")),
+            rejection(builder().node_property(3, "broker.rack", "r")),
             no_node
         );
-        assert_eq!(refused(builder().advertised(3, "OUTSIDE", "a:1")), no_node);
+        assert_eq!(
+            rejection(builder().advertised(3, "OUTSIDE", "a:1")),
+            no_node
+        );
         let no_listener = "there is no listener INSIDE: the cluster has PLAINTEXT, OUTSIDE";
         assert_eq!(
-            refused(builder().advertised(1, "INSIDE", "a:1")),
+            rejection(builder().advertised(1, "INSIDE", "a:1")),
             no_listener
         );
         assert!(matches!(

@@ -11,20 +11,20 @@ use super::error::{Context, Error, Result};
 use super::produce::{Codec, ExplicitRecord};
 use super::topics::TopicDescription;
 
-/// How long compaction may take; the recipe below needs a few seconds.
+/// The timeout for compaction. With the settings listed at [`Cluster::compact`] it takes a few seconds.
 const LIMIT: Duration = Duration::from_secs(120);
-/// A longer `segment.ms` is taken for one that was not set.
+/// A topic with a longer `segment.ms` is treated as not configured for fast compaction.
 const LONGEST_SEGMENT_MS: u64 = 60_000;
-/// The key of the records that begin new segments.
+/// The key of the records that force a segment roll.
 const FILLER: &[u8] = b"compaction-filler";
 
 /// # Compaction
 impl Cluster {
-    /// Has everything that a topic holds now compacted, and answers what is left.
+    /// Compacts everything that a topic currently holds, and returns a tally of the remaining records.
     ///
-    /// The newest segment of a partition is never compacted, so each partition with records gets one more with the key
-    /// `compaction-filler` (more if the test's own timestamps are ahead of the clock), which begins a new segment. Done is when the brokers'
-    /// `cleaner-offset-checkpoint` has reached, for each partition, the end offset as it was at the call.
+    /// The active segment is never compacted, so each non-empty partition gets a record with the key
+    /// `compaction-filler` to roll it (several if the test's timestamps are in the future). The call returns when each
+    /// partition's `cleaner-offset-checkpoint` has reached the end offset at the time of the call.
     ///
     /// For this to take seconds the topic needs `cleanup.policy=compact`, `segment.ms=1000`, `min.cleanable.dirty.ratio=0.01`,
     /// `max.compaction.lag.ms=1000`, and the cluster `log.cleaner.backoff.ms=500`.
@@ -62,7 +62,8 @@ impl Cluster {
             }
         }
 
-        // a segment is closed by a record that is `segment.ms` younger than the segment's first one
+        // A segment rolls when a record arrives whose timestamp is `segment.ms` later than that of the segment's first
+        // record.
         thread::sleep(segment_ms + Duration::from_millis(100));
         loop {
             let mut open = Vec::new();
@@ -110,14 +111,14 @@ impl Cluster {
 struct Log<'a> {
     topic: &'a str,
     partition: i32,
-    /// Its end offset when compaction was asked for.
+    /// The end offset when compaction was requested.
     end: i64,
     /// The replica's `log.dirs`.
     data: &'a Path,
 }
 
 impl Log<'_> {
-    /// The first offset of the newest segment: segments are named by theirs.
+    /// The base offset of the active segment, taken from the segment file names.
     fn newest_segment(&self) -> Result<i64> {
         let folder = self.data.join(format!("{}-{}", self.topic, self.partition));
         let reading = || format!("read the folder {}", folder.display());
@@ -133,7 +134,8 @@ impl Log<'_> {
         Ok(newest)
     }
 
-    /// How far the cleaner has come. Its file has a version, a count, and lines of topic, partition and offset.
+    /// The offset up to which the log is compacted. The checkpoint file has a version, a count, and lines of topic,
+    /// partition and offset.
     fn cleaned_to(&self) -> Result<i64> {
         let file = self.data.join("cleaner-offset-checkpoint");
         let text = fs::read_to_string(&file).context(|| format!("read {}", file.display()))?;
@@ -195,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_will_not_be_compacted_is_told() {
+    fn topic_settings_that_prevent_compaction_are_reported() {
         let topic = |configs: &[(&str, &str)]| TopicDescription {
             id: String::new(),
             partitions: BTreeMap::new(),
@@ -204,16 +206,16 @@ mod tests {
                 .map(|(key, value)| ((*key).into(), (*value).into()))
                 .collect(),
         };
-        let refused = segment_ms(&topic(&[
+        let rejected = segment_ms(&topic(&[
             ("cleanup.policy", "delete"),
             ("segment.ms", "1000"),
         ]));
-        assert_eq!(refused.unwrap_err(), "its cleanup.policy is delete");
-        let refused = segment_ms(&topic(&[
+        assert_eq!(rejected.unwrap_err(), "its cleanup.policy is delete");
+        let rejected = segment_ms(&topic(&[
             ("cleanup.policy", "compact"),
             ("segment.ms", "604800000"),
         ]));
-        assert_eq!(refused.unwrap_err(), "its segment.ms is 604800000");
+        assert_eq!(rejected.unwrap_err(), "its segment.ms is 604800000");
         let fits = segment_ms(&topic(&[
             ("cleanup.policy", "compact,delete"),
             ("segment.ms", "1000"),

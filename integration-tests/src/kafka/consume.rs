@@ -1,4 +1,4 @@
-//! A topic as the Java consumer reads it.
+//! Reads a topic with the Java consumer.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::error::Result;
 use super::helper::LONG;
 use crate::Tally;
 
-/// What to read: a topic's name, or more.
+/// The topic and the settings for a read with the Java consumer. A topic name converts into one.
 ///
 /// ```no_run
 /// # use integration_tests::kafka::{Cluster, ConsumeSpec, Isolation};
@@ -50,33 +50,33 @@ impl From<&str> for ConsumeSpec {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Isolation {
-    /// All.
+    /// All records, including those of aborted and open transactions.
     ReadUncommitted,
-    /// Those of committed transactions, up to the last stable offset.
+    /// Non-transactional records and those of committed transactions, up to the last stable offset.
     ReadCommitted,
 }
 
-/// What the Java consumer read.
+/// Tallies of the records that the Java consumer read.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Consumed {
-    /// Over all partitions.
+    /// The tally of all partitions.
     pub total: Tally,
-    /// By partition, also those without records.
+    /// The tally of each partition, including empty ones.
     pub partitions: BTreeMap<i32, Tally>,
 }
 
-/// A record as the Java consumer gives it.
+/// A record as the Java consumer returns it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct JavaRecord {
     /// The partition.
     pub partition: i32,
     /// The offset.
     pub offset: i64,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     pub timestamp: i64,
-    /// Whose timestamp it is.
+    /// Whether the producer or the broker set the timestamp.
     pub timestamp_type: TimestampType,
-    /// The epoch of the leader that wrote the batch, if the batch says so.
+    /// The batch's partition leader epoch, if it has one.
     pub leader_epoch: Option<i32>,
     /// The key.
     pub key: Option<Vec<u8>>,
@@ -86,24 +86,25 @@ pub struct JavaRecord {
     pub headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
-/// Who set a record's timestamp.
+/// The origin of a record's timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub enum TimestampType {
-    /// Nobody: the oldest message format has none.
+    /// The record has no timestamp, as in the oldest message format.
     NoTimestampType,
-    /// The producer.
+    /// The producer set the timestamp.
     CreateTime,
-    /// The broker.
+    /// The broker set the timestamp.
     LogAppendTime,
 }
 
 /// # Consuming
 impl Cluster {
-    /// Reads a whole topic with the Java consumer, up to the ends as they are now, and counts.
+    /// Reads a whole topic with the Java consumer, up to the current end offsets, and tallies the records.
     ///
     /// # Errors
     ///
-    /// [`Error::Command`](super::Error::Command) with the consumer's exception, or with the positions if it did not get there within 5 minutes.
+    /// [`Error::Command`](super::Error::Command) with the consumer's exception, or with its positions if it did not
+    /// reach the end within 5 minutes.
     pub fn java_consume(&self, what: impl Into<ConsumeSpec>) -> Result<Consumed> {
         let spec = what.into();
         self.helper.call("consume", &spec.topic, json!(spec), LONG)

@@ -1,4 +1,4 @@
-//! What can be done to a node: stop, kill, freeze and back again.
+//! Stops, kills, freezes and restarts nodes.
 
 use std::io;
 use std::net::TcpStream;
@@ -10,10 +10,12 @@ use super::probe;
 
 /// # Nodes
 ///
-/// Each command returns when it has taken effect. A node that does not exist is [`Error::UnknownNode`], one in the wrong state
-/// [`Error::NodeState`], one that does not end or become ready within 90 s [`Error::NodeTimeout`].
+/// Each command returns once it has taken effect. It fails with [`Error::UnknownNode`] if the node does not exist,
+/// [`Error::NodeState`] if the node is in the wrong state, and [`Error::NodeTimeout`] if the node does not exit or
+/// become ready within 90 s.
 impl Cluster {
-    /// Asks a node to shut down (SIGTERM) and waits until it has. Leaders move away before, as far as there are other replicas.
+    /// Shuts a node down gracefully (SIGTERM) and waits until it has exited. Leadership first moves to other replicas,
+    /// where they exist.
     ///
     /// # Errors
     ///
@@ -22,7 +24,7 @@ impl Cluster {
         self.node(node)?.stop()
     }
 
-    /// Ends a node at once (SIGKILL), also a frozen one: what a crash does.
+    /// Kills a node (SIGKILL) to simulate a crash. The node may be frozen.
     ///
     /// # Errors
     ///
@@ -31,9 +33,10 @@ impl Cluster {
         self.node(node)?.kill()
     }
 
-    /// Starts a node that was stopped or killed, with the same data and ports, and waits until it answers and is registered. The controller
-    /// lets a broker in only after its old session has run out, which takes 9 s, also after an orderly stop; a suite that restarts nodes often
-    /// sets `broker.session.timeout.ms` and `broker.heartbeat.interval.ms` to less.
+    /// Starts a stopped or killed node with the same data and ports, and waits until it responds and is registered. The
+    /// controller accepts the broker only after its old session has expired, which takes 9 s even after a graceful
+    /// stop. Suites that restart nodes often should lower `broker.session.timeout.ms` and
+    /// `broker.heartbeat.interval.ms`.
     ///
     /// # Errors
     ///
@@ -54,7 +57,8 @@ impl Cluster {
         self.start_node(node)
     }
 
-    /// Halts a node where it is (SIGSTOP): connections stay, new ones are accepted by the kernel, nothing is answered.
+    /// Suspends a node (SIGSTOP). Its connections stay open and the kernel accepts new ones, but no request gets a
+    /// response.
     ///
     /// # Errors
     ///
@@ -63,7 +67,7 @@ impl Cluster {
         self.node(node)?.freeze()
     }
 
-    /// Lets a frozen node go on (SIGCONT).
+    /// Resumes a frozen node (SIGCONT).
     ///
     /// # Errors
     ///
@@ -72,7 +76,7 @@ impl Cluster {
         self.node(node)?.thaw()
     }
 
-    /// Whether a node's process is there and not frozen.
+    /// Whether a node's process is running and not frozen.
     ///
     /// # Errors
     ///
@@ -81,36 +85,38 @@ impl Cluster {
         Ok(self.node(node)?.is_running())
     }
 
-    /// Sends ApiVersions to a node on a connection of its own and returns the connection, the answer unread.
+    /// Sends ApiVersions to a node on a new connection, without waiting for the response.
     ///
     /// # Errors
     ///
-    /// [`Error::Io`] if nobody accepts.
+    /// [`Error::Io`] if the connection fails.
+    #[doc(alias = "probe")]
     pub fn ask(&self, node: i32) -> Result<Asked> {
         let address = self.address(node)?;
-        let stream =
-            probe::ask(address, CONNECT).context(|| format!("send ApiVersions to {address}"))?;
+        let stream = probe::send_request(address, CONNECT)
+            .context(|| format!("send ApiVersions to {address}"))?;
         Ok(Asked { stream })
     }
 }
 
-/// How long connecting to a port of this machine may take.
+/// The timeout for connecting to a local port.
 const CONNECT: Duration = Duration::from_secs(10);
 
-/// A request that was sent to a node. Made by [`Cluster::ask`].
+/// An ApiVersions request in flight to a node. Created by [`Cluster::ask`].
 #[derive(Debug)]
+#[doc(alias = "PendingRequest")]
 pub struct Asked {
     stream: TcpStream,
 }
 
 impl Asked {
-    /// Whether the answer comes within `limit`. May be asked again after a false.
+    /// Whether the response arrives within `limit`. After `false`, the method may be called again.
     ///
     /// # Errors
     ///
-    /// [`Error::Io`] if the connection is closed or something else than the answer comes.
+    /// [`Error::Io`] if the connection is closed or the data is not the expected response.
     pub fn is_answered(&mut self, limit: Duration) -> Result<bool> {
-        match probe::read_answer(&mut self.stream, limit) {
+        match probe::read_response(&mut self.stream, limit) {
             Ok(()) => Ok(true),
             Err(error)
                 if matches!(

@@ -1,4 +1,4 @@
-//! What goes wrong when Kafka is fetched, started or driven, and what to do about it.
+//! Errors from downloading, starting and driving Kafka, with their remedies.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,32 +12,32 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// A program that the real suites need is not installed.
+    /// A program that the suites against Apache Kafka need is not installed.
     #[error(
         "`{tool}` was not found: install {install} and have it on the PATH; the suites under the feature `real-kafka` cannot run without it"
     )]
     MissingTool {
         /// Name of the program.
         tool: &'static str,
-        /// The package that brings it.
+        /// The package that provides it.
         install: &'static str,
     },
     /// Maven could not fetch the jars of Apache Kafka.
     #[error(
-        "maven could not fetch the jars of Apache Kafka ({status}); it needs to reach Maven Central or a mirror of it (~/.m2/settings.xml). It said:\n{output}"
+        "maven could not fetch the jars of Apache Kafka ({status}); it needs to reach Maven Central or a mirror of it (~/.m2/settings.xml). Its output:\n{output}"
     )]
     Fetch {
-        /// How Maven ended.
+        /// Maven's exit status.
         status: ExitStatus,
         /// The end of its output.
         output: String,
     },
     /// The Java helper does not compile.
     #[error(
-        "javac could not compile the helper ({status}); a JDK of version 17 or newer is needed. It said:\n{output}"
+        "javac could not compile the helper ({status}); a JDK of version 17 or newer is needed. Its output:\n{output}"
     )]
     Compile {
-        /// How javac ended.
+        /// The exit status of javac.
         status: ExitStatus,
         /// Its output.
         output: String,
@@ -45,25 +45,25 @@ pub enum Error {
     /// A file, folder, port or process could not be used.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried, with the path or address.
+        /// The operation, with its path or address.
         what: String,
         /// Why it failed.
         source: io::Error,
     },
-    /// A node was to be used that the cluster does not have.
+    /// A setting or command named a node that the cluster does not have.
     #[error("there is no node {node}: the cluster has the nodes 1 to {nodes}")]
     UnknownNode {
-        /// The id that was asked for.
+        /// The requested node id.
         node: i32,
         /// Number of nodes.
         nodes: usize,
     },
-    /// An address was given for a listener that the cluster does not have.
+    /// An advertised address was set for a listener that the cluster does not have.
     #[error("there is no listener {name}: the cluster has {}", known.join(", "))]
     UnknownListener {
-        /// The name that was given.
+        /// The requested listener name.
         name: String,
-        /// The names that there are.
+        /// The names of the cluster's listeners.
         known: Vec<String>,
     },
     /// A node is not in the state that the command needs.
@@ -71,17 +71,17 @@ pub enum Error {
     NodeState {
         /// The node's id.
         node: i32,
-        /// What was to be done.
+        /// The attempted action.
         action: &'static str,
-        /// What the node is instead.
+        /// The node's actual state.
         state: &'static str,
     },
-    /// A node's process ended although nobody stopped it.
+    /// A node's process exited unexpectedly.
     #[error("node {node} ended by itself ({status}); the end of {}:\n{tail}", log.display())]
     NodeExited {
         /// The node's id.
         node: i32,
-        /// How it ended.
+        /// The exit status.
         status: ExitStatus,
         /// Its log.
         log: PathBuf,
@@ -93,57 +93,57 @@ pub enum Error {
     NodeTimeout {
         /// The node's id.
         node: i32,
-        /// What it should have done.
+        /// The awaited action, such as "become ready".
         wanted: &'static str,
-        /// How long it had.
+        /// The timeout.
         limit: Duration,
-        /// What was seen last.
+        /// The last observed state.
         state: String,
         /// Its log.
         log: PathBuf,
         /// The last lines of the log.
         tail: String,
     },
-    /// Kafka, or the Java client, refused a command.
+    /// Kafka or the Java client rejected a command.
     #[error("{command} failed with {kind}: {message}")]
     Command {
-        /// The command and what it was about.
+        /// The command and its subject, such as a topic name.
         command: String,
-        /// The class of the Java exception, as `TopicExistsException`.
+        /// The class of the Java exception, such as `TopicExistsException`.
         kind: String,
         /// Its message, and those of its causes.
         message: String,
     },
-    /// A command was given up.
+    /// A command timed out.
     #[error("{command} was not answered within {limit:?}; the end of {}:\n{tail}", log.display())]
     CommandTimeout {
-        /// The command and what it was about.
+        /// The command and its subject, such as a topic name.
         command: String,
-        /// How long it had.
+        /// The timeout.
         limit: Duration,
         /// The helper's log.
         log: PathBuf,
         /// The last lines of the log.
         tail: String,
     },
-    /// The JVM that carries out the commands is gone.
+    /// The Java helper exited before it responded to a command.
     #[error("{command} was not answered: the Java helper has ended; the end of {}:\n{tail}", log.display())]
     HelperGone {
-        /// The command and what it was about.
+        /// The command and its subject, such as a topic name.
         command: String,
         /// The helper's log.
         log: PathBuf,
         /// The last lines of the log.
         tail: String,
     },
-    /// The helper answered something else than expected.
+    /// The helper's response could not be deserialized.
     #[error("the Java helper answered {command} with something unexpected ({source}): {answer}")]
     Answer {
-        /// The command and what it was about.
+        /// The command and its subject, such as a topic name.
         command: String,
-        /// What came.
+        /// The response, as JSON.
         answer: String,
-        /// Why it does not fit.
+        /// The deserialization error.
         source: serde_json::Error,
     },
     /// A tool of Apache Kafka failed.
@@ -151,9 +151,9 @@ pub enum Error {
     Tool {
         /// The tool's class and arguments.
         tool: String,
-        /// How it ended.
+        /// The exit status.
         status: ExitStatus,
-        /// The end of what it wrote to stderr.
+        /// The last lines of its stderr.
         stderr: String,
     },
     /// A topic was not compacted.
@@ -163,21 +163,21 @@ pub enum Error {
     NotCompacted {
         /// The topic.
         topic: String,
-        /// How long it had.
+        /// The timeout.
         limit: Duration,
-        /// What is not done yet, per partition.
+        /// The unmet precondition, or the partitions that are not compacted yet.
         state: String,
     },
 }
 
 impl Error {
-    /// The class name of the Java exception if the cluster or the client refused the command.
+    /// The class name of the Java exception, if the cluster or the client rejected the command.
     ///
     /// ```no_run
     /// # let kafka = integration_tests::kafka::Cluster::builder().start()?;
     /// kafka.create_topic("orders", 1, 1, &[])?;
-    /// let refused = kafka.create_topic("orders", 1, 1, &[]).unwrap_err();
-    /// assert_eq!(refused.java_kind(), Some("TopicExistsException"));
+    /// let error = kafka.create_topic("orders", 1, 1, &[]).unwrap_err();
+    /// assert_eq!(error.java_kind(), Some("TopicExistsException"));
     /// # Ok::<(), integration_tests::kafka::Error>(())
     /// ```
     pub fn java_kind(&self) -> Option<&str> {
@@ -188,7 +188,7 @@ impl Error {
     }
 }
 
-/// Names what an I/O operation was for.
+/// Adds a description of the operation to an I/O error.
 pub(crate) trait Context<T> {
     fn context(self, what: impl FnOnce() -> String) -> Result<T>;
 }
@@ -223,7 +223,7 @@ mod tests {
     use super::last_lines;
 
     #[test]
-    fn the_tail_is_the_end() {
+    fn last_lines_keeps_at_most_40_lines() {
         let text: String = (0..100).map(|line| format!("{line}\n")).collect();
         let tail = last_lines(text.as_bytes());
         assert!(tail.starts_with("60\n") && tail.ends_with("\n99"), "{tail}");

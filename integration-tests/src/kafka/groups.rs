@@ -1,4 +1,4 @@
-//! Groups, as the cluster describes them.
+//! Describes and configures groups.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::helper::QUICK;
 pub struct GroupDescription {
     /// `Stable`, `Empty` and so on, as Kafka names them.
     pub state: String,
-    /// `Classic` or `Consumer` (KIP-848). A group with members of both protocols is of the second.
+    /// `Classic` or `Consumer` (KIP-848). A group with members of both protocols is `Consumer`.
     pub protocol: String,
     /// The assignor in use, by its short name; empty while there is none.
     pub assignor: String,

@@ -1,4 +1,4 @@
-//! The Java helper: one JVM per cluster that carries out commands with the Java client.
+//! The Java helper: one JVM per cluster that executes commands with the Java client.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -17,17 +17,18 @@ use serde_json::{Value, json};
 use super::error::{Context, Error, Result, tail};
 use super::jars::{JDK, Jars, not_started};
 
-/// For a command that changes or asks something small.
+/// The timeout for administrative commands.
 pub(crate) const QUICK: Duration = Duration::from_secs(60);
-/// For a command that moves a lot of data.
+/// The timeout for commands that transfer a lot of data.
 pub(crate) const LONG: Duration = Duration::from_secs(300);
-/// The helper gives a command up by itself and says what was missing; this is how much later it is given up without that.
+/// The helper enforces the timeout itself and reports what it was waiting for. The harness waits this much longer for
+/// that report.
 const GRACE: Duration = Duration::from_secs(10);
 
-/// Commands that wait for their answer, by id. `None` once the helper has ended.
+/// The commands that await a response, by id. `None` once the helper has exited.
 type Pending = Arc<Mutex<Option<HashMap<u64, mpsc::Sender<Value>>>>>;
 
-/// The running helper. Commands may be given from many threads; they run side by side.
+/// The running helper. It executes commands from different threads concurrently.
 #[derive(Debug)]
 pub(crate) struct Helper {
     process: Child,
@@ -52,19 +53,19 @@ impl Helper {
                 "Helper",
                 bootstrap_servers,
             ])
-            // it ends by itself when its stdin does, so also when the test process is killed
+            // The helper exits when its stdin closes, which also happens when the test process is killed.
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(stderr)
             .process_group(0)
             .spawn()
             .map_err(|source| not_started(source, "java", JDK))?;
-        let (Some(pipe), Some(answers)) = (process.stdin.take(), process.stdout.take()) else {
-            unreachable!("both were asked for as pipes");
+        let (Some(pipe), Some(responses)) = (process.stdin.take(), process.stdout.take()) else {
+            unreachable!("stdin and stdout are piped");
         };
         let pending: Pending = Arc::new(Mutex::new(Some(HashMap::new())));
         let dispatched = Arc::clone(&pending);
-        thread::spawn(move || dispatch(answers, &dispatched));
+        thread::spawn(move || dispatch(responses, &dispatched));
         let requests = Mutex::new(Requests { pipe, last_id: 0 });
         Ok(Self {
             process,
@@ -74,7 +75,7 @@ impl Helper {
         })
     }
 
-    /// Carries out a command; `subject` says in errors what it is about.
+    /// Executes a command. Errors include `subject`, such as the topic's name.
     pub(crate) fn call<T: DeserializeOwned>(
         &self,
         command: &str,
@@ -100,12 +101,12 @@ impl Helper {
             let limit_ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
             let line =
                 json!({"id": id, "command": command, "limit_ms": limit_ms, "arguments": arguments});
-            // an error means that it has ended, which the reader of its answers will see, too
+            // A write error means that the helper has exited, which `dispatch` also detects.
             let _ = requests.pipe.write_all(format!("{line}\n").as_bytes());
             id
         };
-        let mut answer = match receiver.recv_timeout(limit + GRACE) {
-            Ok(answer) => answer,
+        let mut response = match receiver.recv_timeout(limit + GRACE) {
+            Ok(response) => response,
             Err(RecvTimeoutError::Disconnected) => return Err(gone()),
             Err(RecvTimeoutError::Timeout) => {
                 if let Some(pending) =
@@ -121,7 +122,7 @@ impl Helper {
                 });
             }
         };
-        if let Some(error) = answer.get("error") {
+        if let Some(error) = response.get("error") {
             let text = |field| {
                 error
                     .get(field)
@@ -135,7 +136,7 @@ impl Helper {
                 message: text("message"),
             });
         }
-        let ok = answer.get_mut("ok").map(Value::take).unwrap_or_default();
+        let ok = response.get_mut("ok").map(Value::take).unwrap_or_default();
         T::deserialize(&ok).map_err(|source| Error::Answer {
             command: name(),
             answer: ok.to_string(),
@@ -160,22 +161,22 @@ impl Drop for Helper {
     }
 }
 
-/// Gives each answer to the command that waits for it, until the helper ends.
-fn dispatch(answers: ChildStdout, pending: &Mutex<Option<HashMap<u64, mpsc::Sender<Value>>>>) {
-    for line in BufReader::new(answers).lines().map_while(Result::ok) {
+/// Routes each response to the waiting command, until the helper exits.
+fn dispatch(responses: ChildStdout, pending: &Mutex<Option<HashMap<u64, mpsc::Sender<Value>>>>) {
+    for line in BufReader::new(responses).lines().map_while(Result::ok) {
         match serde_json::from_str::<Value>(&line) {
-            Ok(answer) => {
-                let id = answer.get("id").and_then(Value::as_u64);
+            Ok(response) => {
+                let id = response.get("id").and_then(Value::as_u64);
                 let waiting = pending.lock().unwrap_or_else(PoisonError::into_inner);
                 let waiting = waiting
                     .as_ref()
                     .zip(id)
                     .and_then(|(waiting, id)| waiting.get(&id));
-                // a command that was given up does not listen any more
-                let _ = waiting.map(|waiting| waiting.send(answer));
+                // The send fails if the command has timed out.
+                let _ = waiting.map(|waiting| waiting.send(response));
             }
             Err(error) => {
-                eprintln!("the Java helper wrote a line that is no answer ({error}): {line}")
+                eprintln!("the Java helper wrote a line that is not a response ({error}): {line}")
             }
         }
     }

@@ -10,10 +10,10 @@ use std::process::Command;
 use super::cache;
 use super::error::{Context, Error, Result, last_lines};
 
-/// Where `pom.xml` and the helper's sources are.
+/// The folder with `pom.xml` and the helper's sources.
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/java");
 
-/// For programs that live for seconds: the second compiler would cost more than it gains.
+/// JVM options for short-lived programs, for which the optimizing JIT compiler costs more than it saves.
 pub(crate) const LIGHT: [&str; 3] = ["-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"];
 
 /// Apache Kafka as a class path.
@@ -24,8 +24,8 @@ pub struct Jars {
 }
 
 impl Jars {
-    /// The jars that `java/pom.xml` names, and the compiled helper: fetched with Maven and compiled with javac at the first use, from the
-    /// target folder afterwards. Several processes may call this at once.
+    /// Returns the jars listed in `java/pom.xml` and the compiled helper. The first call downloads them with Maven and
+    /// runs javac; later calls use the cache in the target folder. Several processes may call this concurrently.
     ///
     /// # Errors
     ///
@@ -35,7 +35,8 @@ impl Jars {
         Self::of(&classes(&folder)?, folder)
     }
 
-    /// The same helper with the Java client 3.9.1 in place of Apache Kafka 4.4.0. Only classes that use what both have run with it.
+    /// Returns the helper with the Java client 3.9.1 instead of Apache Kafka 4.4.0. Only classes that use the API
+    /// common to both versions work with it.
     ///
     /// # Errors
     ///
@@ -85,7 +86,7 @@ impl Jars {
     }
 }
 
-/// Runs a program to its end, or says that it is not installed.
+/// Runs a program to completion, or reports that it is not installed.
 fn run(
     command: &mut Command,
     tool: &'static str,
@@ -108,7 +109,7 @@ pub(crate) fn not_started(source: io::Error, tool: &'static str, install: &'stat
     }
 }
 
-/// What brings `java` and `javac`.
+/// The package that provides `java` and `javac`.
 pub(crate) const JDK: &str = "a JDK of version 17 or newer (Debian: openjdk-17-jdk-headless)";
 
 /// The folder with the jars of Apache Kafka 4.4.0.
@@ -190,7 +191,7 @@ fn compile(sources: &[PathBuf], jars: &Path, classes: &Path) -> Result<()> {
     })
 }
 
-/// Tells contents apart, so that a change of them is a new name in the cache.
+/// Hashes the files' names and contents, so that any change results in a new cache entry.
 fn digest(files: &[PathBuf]) -> Result<String> {
     let mut hasher = DefaultHasher::new();
     for file in files {
@@ -225,17 +226,14 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_does_not_compile_is_shown() -> Result<()> {
+    fn a_compile_error_includes_the_javac_output() -> Result<()> {
         let folder = cache::folder()?.join(format!("test-compile-{}", std::process::id()));
         cache::create(&folder)?;
         let source = folder.join("Wrong.java");
         fs::write(&source, "class Wrong { int x = \"text\"; }").context(|| "write".into())?;
-        let refused = compile(&[source], Path::new("nothing"), &folder).unwrap_err();
+        let error = compile(&[source], Path::new("nothing"), &folder).unwrap_err();
         cache::remove(&folder)?;
-        assert!(
-            refused.to_string().contains("incompatible types"),
-            "{refused}"
-        );
+        assert!(error.to_string().contains("incompatible types"), "{error}");
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! Numbers that brokers keep of themselves.
+//! Reads broker metrics over JMX.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,19 @@ use super::helper::QUICK;
 
 /// # Metrics
 impl Cluster {
-    /// An attribute of all of a node's MBeans that fit a pattern of object names, by name. Beans that come with their first use (a request
-    /// type, a topic) are not there before, and a number that is not finite (a mean of nothing) is left out.
+    /// Reads an attribute of each of a node's MBeans that match an object name pattern, and returns the values by bean
+    /// name. The beans of a request type or topic exist only after its first use. Non-finite values, such as the mean
+    /// of no samples, are omitted.
     ///
-    /// Of use here: `Count` of `kafka.network:type=RequestMetrics,name=RequestsPerSec,request=Fetch,version=*`, of
-    /// `kafka.server:type=FetchSessionCache,name=IncrementalFetchSessionEvictionsPerSec*,*` (one per shard) and of
-    /// `kafka.server:type=BrokerTopicMetrics,name=BytesOutPerSec,topic=T`; `Value` of
+    /// Useful metrics are `Count` of `kafka.network:type=RequestMetrics,name=RequestsPerSec,request=Fetch,version=*`,
+    /// of `kafka.server:type=FetchSessionCache,name=IncrementalFetchSessionEvictionsPerSec*,*` (one per shard) and of
+    /// `kafka.server:type=BrokerTopicMetrics,name=BytesOutPerSec,topic=T`; and `Value` of
     /// `kafka.server:type=FetchSessionCache,name=NumIncrementalFetchSessions*,*`.
     ///
     /// # Errors
     ///
-    /// [`Error::Command`](super::Error::Command) for a node that is down, a malformed pattern, or an attribute that is no number.
+    /// [`Error::Command`](super::Error::Command) if the node is down, the pattern is malformed, or the attribute is not
+    /// numeric.
     pub fn metric(
         &self,
         node: i32,
@@ -36,7 +38,7 @@ impl Cluster {
         )
     }
 
-    /// The sum of [`metric`](Self::metric); 0 if no bean fits.
+    /// The sum of [`metric`](Self::metric); 0 if no bean matches.
     ///
     /// # Errors
     ///

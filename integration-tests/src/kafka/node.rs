@@ -12,16 +12,16 @@ use super::ports::Port;
 use super::probe;
 use super::process::Process;
 
-/// How long a node may take to start or to stop. A node alone on a machine needs two seconds.
+/// The timeout for starting or stopping a node. On an idle machine it takes two seconds.
 pub(crate) const START_STOP: Duration = Duration::from_secs(90);
-/// How long a single probe waits.
+/// The timeout of one readiness probe.
 const PROBE: Duration = Duration::from_secs(2);
 
-/// A node of a cluster; its files stay when its process does not.
+/// A node of a cluster. Its files survive restarts of its process.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: i32,
-    /// The plain listener's, then those of the other listeners.
+    /// The port of the `PLAINTEXT` listener, followed by those of the added listeners.
     pub(crate) ports: Vec<Port>,
     pub(crate) jmx: Port,
     pub(crate) data: PathBuf,
@@ -60,7 +60,7 @@ impl Node {
         }
     }
 
-    /// The address of the listener with this place among the ports.
+    /// The address of the listener at this index in `ports`.
     pub(crate) fn address(&self, listener: usize) -> Option<SocketAddr> {
         self.ports
             .get(listener)
@@ -74,7 +74,7 @@ impl Node {
         ))
     }
 
-    /// Starts the broker's process; it is not ready yet.
+    /// Starts the broker's process without waiting until it is ready.
     pub(crate) fn spawn(&self, jars: &Jars, jvm_options: &[String]) -> Result<()> {
         let mut state = self.state();
         if !matches!(*state, State::Down) {
@@ -90,13 +90,13 @@ impl Node {
         Ok(())
     }
 
-    /// Waits until the broker answers ApiVersions.
+    /// Waits until the broker responds to ApiVersions.
     pub(crate) fn await_ready(&self) -> Result<()> {
         let end = Instant::now() + START_STOP;
         loop {
             self.check_alive()?;
-            let asked = probe::ask(self.plain_address(), PROBE);
-            let Err(error) = asked.and_then(|mut stream| probe::read_answer(&mut stream, PROBE))
+            let sent = probe::send_request(self.plain_address(), PROBE);
+            let Err(error) = sent.and_then(|mut stream| probe::read_response(&mut stream, PROBE))
             else {
                 return Ok(());
             };
@@ -110,7 +110,7 @@ impl Node {
         }
     }
 
-    /// An error with the log if the process ended by itself.
+    /// Fails with the tail of the log if the process has exited unexpectedly.
     pub(crate) fn check_alive(&self) -> Result<()> {
         let mut state = self.state();
         let (State::Running(process) | State::Frozen(process)) = &mut *state else {
@@ -129,12 +129,12 @@ impl Node {
         })
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits until the process exits.
     pub(crate) fn stop(&self) -> Result<()> {
         self.end("stop", "TERM")
     }
 
-    /// SIGKILL, and waits for the end.
+    /// Sends SIGKILL and waits until the process exits.
     pub(crate) fn kill(&self) -> Result<()> {
         self.end("kill", "KILL")
     }
@@ -143,7 +143,7 @@ impl Node {
         let mut state = self.state();
         let process = match &mut *state {
             State::Running(process) => process,
-            // a frozen process dies of SIGKILL, but does not hear SIGTERM
+            // SIGKILL terminates a frozen process, whereas SIGTERM stays pending.
             State::Frozen(process) if signal == "KILL" => process,
             _ => return Err(self.wrong_state(action, &state)),
         };
@@ -160,7 +160,7 @@ impl Node {
         Ok(())
     }
 
-    /// SIGSTOP.
+    /// Sends SIGSTOP.
     pub(crate) fn freeze(&self) -> Result<()> {
         let mut state = self.state();
         match std::mem::replace(&mut *state, State::Down) {
@@ -182,7 +182,7 @@ impl Node {
         }
     }
 
-    /// SIGCONT.
+    /// Sends SIGCONT.
     pub(crate) fn thaw(&self) -> Result<()> {
         let mut state = self.state();
         match std::mem::replace(&mut *state, State::Down) {
@@ -254,7 +254,7 @@ impl Node {
 
 const LOGGING: [&str; 4] = [
     "-Dorg.slf4j.simpleLogger.defaultLogLevel=info",
-    // every setting, a dozen times over, would be all that the end of the log has
+    // Kafka logs its whole configuration a dozen times, which would fill the log tail that errors show.
     "-Dorg.slf4j.simpleLogger.log.org.apache.kafka.common.config.AbstractConfig=warn",
     "-Dorg.slf4j.simpleLogger.showDateTime=true",
     "-Dorg.slf4j.simpleLogger.dateTimeFormat=yyyy-MM-dd'T'HH:mm:ss.SSSXXX",

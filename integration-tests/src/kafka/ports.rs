@@ -1,4 +1,4 @@
-//! Ports that nobody else takes while a cluster lives.
+//! Reserves ports for the lifetime of a cluster.
 
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
@@ -8,8 +8,8 @@ use std::ops::Range;
 use super::cache;
 use super::error::{Error, Result};
 
-/// Below the ports that systems hand out for outgoing connections (Linux from 32768, others from 49152): a broker that is restarted finds
-/// its port free.
+/// The range lies below the ephemeral ports (from 32768 on Linux, 49152 elsewhere), so no outgoing connection takes a
+/// broker's port during a restart.
 const RANGE: Range<u16> = 20_000..32_000;
 
 /// A port of this machine, locked against other test processes until dropped.
@@ -20,7 +20,7 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Takes a port on which nobody listens.
+    /// Reserves a free port.
     pub(crate) fn take() -> Result<Self> {
         let folder = cache::folder()?.join("ports");
         cache::create(&folder)?;
@@ -55,7 +55,7 @@ mod tests {
     use std::collections::HashSet;
 
     #[test]
-    fn no_port_is_given_twice() {
+    fn reserved_ports_are_distinct() {
         let ports: Vec<Port> = (0..50).map(|_| Port::take().unwrap()).collect();
         let numbers: HashSet<u16> = ports.iter().map(Port::number).collect();
         assert_eq!(numbers.len(), 50);

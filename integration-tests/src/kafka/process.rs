@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 use super::error::{Context, Result};
 
-/// Starts the program given as arguments and stays its parent. Takes signals for it, by name, as lines on stdin and answers each with a
-/// line. The end of stdin, which the kernel brings about when the test process dies in whatever way, kills the program, also a stopped one.
-/// Ends with the program and with its status.
+/// A shell script that runs the program in its arguments as a child. It reads signal names from stdin, sends each to
+/// the program, and responds with a line. When stdin closes, as it does however the test process dies, the script kills
+/// the program, even a stopped one. The script exits with the program's status.
 const GUARD: &str = r#"
 exec 3<&0
 out=$1 err=$2
@@ -39,17 +39,18 @@ exit "$status"
 pub struct Process {
     shell: Child,
     signals: Option<ChildStdin>,
-    answers: BufReader<ChildStdout>,
+    responses: BufReader<ChildStdout>,
     pid: u32,
 }
 
 impl Process {
-    /// Starts a program with its arguments; its output is added to the two files, which may be one and the same. What else the command
-    /// says, as variables of the environment, has no effect.
+    /// Starts a program with its arguments, and appends its output to the two files, which may be the same. Other
+    /// settings of the command, such as environment variables, are ignored.
     ///
     /// # Errors
     ///
-    /// [`Error::Io`](super::Error::Io) if a file cannot be opened or no shell started. A program that is not there ends with status 127.
+    /// [`Error::Io`](super::Error::Io) if a file cannot be opened or the shell cannot be started. A program that does
+    /// not exist exits with status 127.
     pub fn spawn(program: &Command, out: &Path, err: &Path) -> Result<Self> {
         let name = program.get_program().to_string_lossy();
         for file in [out, err] {
@@ -64,23 +65,23 @@ impl Process {
             .args([out, err])
             .arg(program.get_program())
             .args(program.get_args())
-            // Ctrl-C at the terminal is for the test process; its end is what ends this one
+            // Ctrl-C must reach only the test process, whose exit then kills this one.
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
             .context(|| format!("start {name}"))?;
-        let (Some(signals), Some(answers)) = (shell.stdin.take(), shell.stdout.take()) else {
-            unreachable!("both were asked for as pipes");
+        let (Some(signals), Some(responses)) = (shell.stdin.take(), shell.stdout.take()) else {
+            unreachable!("stdin and stdout are piped");
         };
         let mut process = Self {
             shell,
             signals: Some(signals),
-            answers: BufReader::new(answers),
+            responses: BufReader::new(responses),
             pid: 0,
         };
-        let line = process.answer().context(|| format!("start {name}"))?;
+        let line = process.read_line().context(|| format!("start {name}"))?;
         process.pid = line
             .parse()
             .map_err(io::Error::other)
@@ -93,11 +94,11 @@ impl Process {
         self.pid
     }
 
-    /// Sends a signal by name (`TERM`). Returns when it is sent; false if the program has ended.
+    /// Sends a signal by name, such as `TERM`, and waits until it is sent. Returns false if the program has exited.
     ///
     /// # Errors
     ///
-    /// That the shell which sends it cannot be reached.
+    /// Fails if the pipes to the supervising shell fail.
     pub fn signal(&mut self, name: &str) -> io::Result<bool> {
         let Some(signals) = &mut self.signals else {
             return Ok(false);
@@ -109,23 +110,23 @@ impl Process {
                 Err(error)
             };
         }
-        Ok(self.answer()? == "sent")
+        Ok(self.read_line()? == "sent")
     }
 
-    /// How the program ended, if it has. One that a signal ended has 128 and the signal's number as its status.
+    /// The exit status, if the program has exited. After a fatal signal it is 128 plus the signal's number.
     ///
     /// # Errors
     ///
-    /// That of the operating system.
+    /// Fails if the operating system cannot report the status.
     pub fn ended(&mut self) -> io::Result<Option<ExitStatus>> {
         self.shell.try_wait()
     }
 
-    /// Waits for the end of the program; `None` if it still runs after `limit`.
+    /// Waits until the program exits; `None` if it is still running after `limit`.
     ///
     /// # Errors
     ///
-    /// That of the operating system.
+    /// Fails if the operating system cannot report the status.
     pub fn wait(&mut self, limit: Duration) -> io::Result<Option<ExitStatus>> {
         let end = Instant::now() + limit;
         loop {
@@ -137,10 +138,10 @@ impl Process {
         }
     }
 
-    /// The next line of the shell; empty if it has ended.
-    fn answer(&mut self) -> io::Result<String> {
+    /// Reads the shell's next line, which is empty if the shell has exited.
+    fn read_line(&mut self) -> io::Result<String> {
         let mut line = String::new();
-        self.answers.read_line(&mut line)?;
+        self.responses.read_line(&mut line)?;
         Ok(line.trim_end().to_owned())
     }
 }
@@ -148,7 +149,7 @@ impl Process {
 impl Drop for Process {
     fn drop(&mut self) {
         drop(self.signals.take());
-        // the shell is the program's parent: when it has ended, the program has
+        // The shell is the program's parent and exits only after it.
         if let Err(error) = self.shell.wait() {
             eprintln!("process {} may be left over: {error}", self.pid);
         }
@@ -161,7 +162,7 @@ mod tests {
     use super::*;
     use std::fs;
 
-    /// Whether a process exists and is no zombie.
+    /// Whether a process exists and is not a zombie.
     fn lives(pid: u32) -> bool {
         let state = Command::new("ps")
             .args(["-o", "stat=", "-p", &pid.to_string()])
@@ -178,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn output_and_status_are_the_programs() {
+    fn output_and_exit_status_come_from_the_program() {
         let run = RunFolder::create().unwrap();
         let (out, err) = (run.path().join("out file"), run.path().join("err"));
         let mut process = Process::spawn(
@@ -193,7 +194,7 @@ mod tests {
         assert_eq!(fs::read_to_string(err).unwrap(), "to err\n");
         assert!(
             !process.signal("TERM").unwrap(),
-            "nobody is there to be signalled"
+            "an exited program cannot be signalled"
         );
     }
 
@@ -219,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn dropping_kills_also_what_is_stopped() {
+    fn drop_kills_a_running_or_stopped_program() {
         let run = RunFolder::create().unwrap();
         let out = run.path().join("out");
         for stopped in [false, true] {

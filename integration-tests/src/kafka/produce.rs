@@ -11,7 +11,8 @@ use super::error::Result;
 use super::helper::{LONG, QUICK};
 use crate::Tally;
 
-/// What to produce. Begin with [`ProduceSpec::default`] and give what matters; the same specification makes the same bytes.
+/// Describes the records to produce. Start from [`ProduceSpec::default`] and set the fields that matter. The same
+/// specification always generates the same bytes.
 #[derive(Clone, Debug, Serialize)]
 pub struct ProduceSpec {
     /// The topic, which must exist.
@@ -20,7 +21,7 @@ pub struct ProduceSpec {
     pub records: u64,
     /// Patterns of keys: record `i` has the key of pattern `i % len`. At least one.
     pub keys: Vec<Key>,
-    /// Patterns of values, as those of keys. At least one.
+    /// Patterns of values, cycled like those of keys. At least one.
     pub values: Vec<Value>,
     /// Headers of every record, in this order; a name may come twice, a value may be null or empty.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
@@ -28,18 +29,18 @@ pub struct ProduceSpec {
     pub partitioning: Partitioning,
     /// Compression.
     pub codec: Codec,
-    /// `batch.size` in bytes; 0 makes every record a batch of its own. Not used with `records_per_batch`.
+    /// `batch.size` in bytes; 0 puts each record in its own batch. Ignored if `records_per_batch` is set.
     pub batch_size: u32,
     /// `linger.ms`. Not used with `records_per_batch`.
     pub linger_ms: u32,
     /// Exactly this many records in each batch (the last one of each partition or transaction may have fewer). A batch larger than the topic's
     /// `max.message.bytes` is an error.
     pub records_per_batch: Option<u32>,
-    /// The timestamp of the first record, in milliseconds since 1970; the producer's clock if not given.
+    /// The timestamp of the first record, in milliseconds since the Unix epoch. Defaults to the producer's clock.
     pub first_timestamp: Option<i64>,
-    /// How much later than the one before it each record is; may be negative.
+    /// The milliseconds between the timestamps of consecutive records; may be negative.
     pub timestamp_step: i64,
-    /// Whether and how in transactions.
+    /// How records are grouped into transactions; `None` produces without transactions.
     pub transactions: Option<Transactions>,
     /// Any other property of the Java producer, by its own name.
     pub properties: BTreeMap<String, String>,
@@ -84,9 +85,9 @@ impl Default for ProduceSpec {
 pub enum Key {
     /// No key.
     Null,
-    /// A key of no bytes.
+    /// A zero-length key.
     Empty,
-    /// The record's number modulo `distinct`, in decimal digits, filled up with zeros to `size` bytes.
+    /// The record's index modulo `distinct`, in decimal digits, zero-padded to `size` bytes.
     Numbered {
         /// Number of different keys.
         distinct: u64,
@@ -103,13 +104,13 @@ pub enum Key {
 pub enum Value {
     /// No value: a tombstone.
     Null,
-    /// A value of no bytes.
+    /// A zero-length value.
     Empty,
-    /// So many bytes that look like JSON and compress as such.
+    /// This many bytes of JSON-like text, which compresses like real events.
     Text(u32),
-    /// So many random bytes.
+    /// This many random bytes.
     Random(u32),
-    /// Random bytes, from the first to the second number of them, both included.
+    /// Random bytes, with a length in this inclusive range.
     RandomBetween(u32, u32),
     /// These bytes.
     Bytes(Vec<u8>),
@@ -119,11 +120,11 @@ pub enum Value {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Partitioning {
-    /// Java's: by the hash of the key; without a key whichever partition has room.
+    /// Java's default partitioner: by key hash, or the sticky partition for records without a key.
     Default,
     /// Record `i` goes to partition `i % partitions`.
     RoundRobin,
-    /// All go to this partition.
+    /// All records go to this partition.
     Fixed(i32),
 }
 
@@ -166,29 +167,29 @@ pub struct Transactions {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Its records are read under `read_committed`.
+    /// The records are visible under `read_committed`.
     Commit,
-    /// They are not.
+    /// The records are skipped under `read_committed`.
     Abort,
 }
 
-/// What was produced, as the brokers acknowledged it.
+/// Tallies of the records that the brokers acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Produced {
-    /// All records: what is read under `read_uncommitted`.
+    /// All records, as read under `read_uncommitted`.
     pub all: Tally,
-    /// Those of no transaction or a committed one: what is read under `read_committed`.
+    /// Non-transactional and committed records, as read under `read_committed`.
     pub committed: Tally,
-    /// By partition, those that got records.
+    /// The tallies of each partition that received records.
     pub partitions: BTreeMap<i32, ProducedPartition>,
 }
 
-/// What was produced to one partition.
+/// The records acknowledged for one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct ProducedPartition {
     /// All records.
     pub all: Tally,
-    /// Those of no transaction or a committed one.
+    /// Non-transactional and committed records.
     pub committed: Tally,
     /// The offset of the first record.
     pub first_offset: i64,
@@ -196,10 +197,10 @@ pub struct ProducedPartition {
     pub last_offset: i64,
 }
 
-/// A record given in full, for [`Cluster::produce_records`].
+/// A fully specified record, for [`Cluster::produce_records`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ExplicitRecord {
-    /// The partition; the default partitioner's choice if not given.
+    /// The partition; `None` uses the default partitioner.
     pub partition: Option<i32>,
     /// The key.
     pub key: Option<Vec<u8>>,
@@ -207,12 +208,13 @@ pub struct ExplicitRecord {
     pub value: Option<Vec<u8>>,
     /// Headers, in order.
     pub headers: Vec<(String, Option<Vec<u8>>)>,
-    /// Milliseconds since 1970; the producer's clock if not given. Not negative: the Java producer refuses that.
+    /// Milliseconds since the Unix epoch; `None` uses the producer's clock. The Java producer rejects negative values.
     pub timestamp: Option<i64>,
 }
 
-/// Where a record was put.
+/// The metadata of an acknowledged record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[doc(alias = "RecordMetadata")]
 pub struct Place {
     /// The partition.
     pub partition: i32,
@@ -224,7 +226,7 @@ pub struct Place {
 
 /// # Producing
 impl Cluster {
-    /// Produces records of a shape and waits until all are acknowledged.
+    /// Produces the records that `spec` describes and waits until all are acknowledged.
     ///
     /// # Errors
     ///
@@ -249,14 +251,14 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`Error::Command`](super::Error::Command) if there is none of this id, or the broker has aborted it.
+    /// [`Error::Command`](super::Error::Command) if no open transaction has this id, or the broker has aborted it.
     pub fn end_transaction(&self, transactional_id: &str, outcome: Outcome) -> Result<()> {
         let arguments = json!({"id": transactional_id, "outcome": outcome});
         self.helper
             .call("end_transaction", transactional_id, arguments, QUICK)
     }
 
-    /// Produces the given records, those of one partition in one batch, and answers where each is.
+    /// Produces the records in one batch per partition, and returns the partition, offset and timestamp of each.
     ///
     /// # Errors
     ///

@@ -1,4 +1,4 @@
-//! A producer that goes on until it is told to end.
+//! A producer that runs in the background until it is stopped.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,34 +11,36 @@ use super::error::Result;
 use super::produce::ProduceSpec;
 use crate::Tally;
 
-/// Produces the same records again and again, whatever happens to the brokers meanwhile: nobody else may write to the topic. Ends with
-/// this value at the latest.
+/// Produces the same records repeatedly, through broker failures. It must be the topic's only producer. Dropping it
+/// stops it.
 #[derive(Debug)]
+#[doc(alias = "BackgroundProducer")]
 pub struct Production {
     is_over: Arc<AtomicBool>,
     acknowledged: Arc<AtomicU64>,
     thread: Option<JoinHandle<Result<BTreeMap<i32, Acknowledged>>>>,
 }
 
-/// What the brokers acknowledged of one partition.
+/// The records that the brokers acknowledged for one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Acknowledged {
     /// All records.
     pub all: Tally,
-    /// The offset after the last.
+    /// The offset after the last record.
     pub end: i64,
 }
 
 impl Production {
-    /// Begins to produce `spec`, resting for `pause` after each time.
+    /// Starts producing `spec` repeatedly, sleeping for `pause` after each round.
     ///
-    /// The Java producer's settings for a cluster whose brokers fail are added: it waits for all replicas, numbers its batches
-    /// (idempotence), has one request in flight per broker, and tries again for four minutes.
+    /// To survive broker failures, the Java producer uses `acks=all`, idempotence, one request in flight per broker,
+    /// and a delivery timeout of four minutes.
     pub fn start(kafka: Arc<Cluster>, mut spec: ProduceSpec, pause: Duration) -> Self {
         let settings = [
             ("acks", "all"),
             ("enable.idempotence", "true"),
-            // a new producer whose first batch is refused by a leader that does not know yet, and whose second is taken, never gets over it
+            // An idempotent producer never recovers if a broker that has not yet learned of its leadership rejects the
+            // first batch and then accepts the second.
             ("max.in.flight.requests.per.connection", "1"),
             ("request.timeout.ms", "2000"),
             ("delivery.timeout.ms", "240000"),
@@ -76,11 +78,11 @@ impl Production {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Lets the records that are under way be acknowledged, and tells what all of them are.
+    /// Waits for the records in flight, stops, and returns the acknowledged records of each partition.
     ///
     /// # Errors
     ///
-    /// The producer's first failure: records may be in the log that were not acknowledged.
+    /// Returns the producer's first failure. The log may then contain unacknowledged records.
     pub fn end(mut self) -> Result<BTreeMap<i32, Acknowledged>> {
         self.is_over.store(true, Ordering::Relaxed);
         match self.thread.take().map(JoinHandle::join) {
@@ -93,7 +95,7 @@ impl Production {
 
 impl Drop for Production {
     fn drop(&mut self) {
-        // where whoever started it failed before its end
+        // This stops the thread if the test fails before it calls `end`.
         self.is_over.store(true, Ordering::Relaxed);
     }
 }

@@ -3,27 +3,27 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// A listener that a test asks for besides the plain one.
+/// A listener that a test adds besides `PLAINTEXT`.
 #[derive(Clone, Debug)]
 pub(crate) struct Listener {
     pub(crate) name: String,
     pub(crate) protocol: String,
 }
 
-/// What tells one node's configuration from another's.
+/// The values that a node's configuration is generated from.
 #[derive(Debug)]
 pub(crate) struct NodeProperties<'a> {
     pub(crate) id: i32,
     pub(crate) nodes: usize,
     pub(crate) data: &'a Path,
-    /// Where the controller, which is in node 1, listens.
+    /// The port of the controller, which runs in node 1.
     pub(crate) controller_port: u16,
     /// ZooKeeper listens on `controller_port` instead.
     pub(crate) zookeeper: bool,
     /// The plain listener's port, then those of `listeners`.
     pub(crate) ports: &'a [u16],
     pub(crate) listeners: &'a [Listener],
-    /// Addresses that clients are told in place of a listener's own: name and address.
+    /// Advertised addresses that replace the listeners' own, as pairs of listener name and address.
     pub(crate) advertised: &'a [(&'a str, &'a str)],
 }
 
@@ -40,7 +40,7 @@ impl NodeProperties<'_> {
             all.push((key.to_owned(), value.to_owned()));
         }
         all.iter().fold(String::new(), |mut text, (key, value)| {
-            // a backslash begins an escape in a properties file, and a line ends a value
+            // In a properties file, a backslash starts an escape and a newline ends the value.
             let value = value.replace('\\', "\\\\").replace('\n', "\\n");
             let _ = writeln!(text, "{key}={value}");
             text
@@ -56,9 +56,9 @@ impl NodeProperties<'_> {
         let mut listeners: Vec<String> = ports()
             .map(|(name, port)| format!("{name}://127.0.0.1:{port}"))
             .collect();
-        let told = |name| self.advertised.iter().rev().find(|(of, _)| *of == name);
+        let override_of = |name| self.advertised.iter().rev().find(|(of, _)| *of == name);
         let advertised: Vec<String> = ports()
-            .map(|(name, port)| match told(name) {
+            .map(|(name, port)| match override_of(name) {
                 Some((_, host)) if !host.contains(':') => format!("{name}://{host}:{port}"),
                 Some((_, address)) => format!("{name}://{address}"),
                 None => format!("{name}://127.0.0.1:{port}"),
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_override_wins_and_a_key_is_there_once() {
+    fn the_last_override_of_a_key_replaces_earlier_values() {
         let text = text(
             1,
             &[

@@ -11,7 +11,8 @@ use super::process::Process;
 
 /// # Tools
 impl Cluster {
-    /// Runs a Java class of Apache Kafka to its end and answers its stdout. Each run starts a JVM, which takes about a second.
+    /// Runs a main class of Apache Kafka to completion and returns its stdout. Each run starts a JVM, which takes about
+    /// a second.
     ///
     /// ```no_run
     /// # let kafka = integration_tests::kafka::Cluster::builder().start()?;

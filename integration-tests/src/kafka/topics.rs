@@ -9,7 +9,7 @@ use super::cluster::Cluster;
 use super::error::Result;
 use super::helper::QUICK;
 
-/// A place in the log of a partition, for [`Cluster::list_offsets`].
+/// Selects an offset in a partition's log, for [`Cluster::list_offsets`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -18,7 +18,7 @@ pub enum Offset {
     Earliest,
     /// The high watermark: the offset after the last replicated record.
     Latest,
-    /// The last stable offset: what `read_committed` reads to.
+    /// The last stable offset, at which `read_committed` consumers stop.
     LatestStable,
     /// The record with the greatest timestamp (KIP-734).
     MaxTimestamp,
@@ -31,7 +31,7 @@ pub enum Offset {
 pub struct TopicDescription {
     /// The topic's id in the base64 form of Kafka. A topic that is deleted and created again has a new one.
     pub id: String,
-    /// By partition.
+    /// The partitions, by index.
     pub partitions: BTreeMap<i32, PartitionDescription>,
     /// Every setting in force, defaults included.
     pub configs: BTreeMap<String, String>,
@@ -44,11 +44,11 @@ pub struct PartitionDescription {
     pub leader: Option<i32>,
     /// All replicas, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those in sync.
+    /// The in-sync replicas.
     pub isr: Vec<i32>,
 }
 
-/// What a group has committed for a partition.
+/// A group's committed offset for a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Committed {
     /// The topic.
@@ -59,13 +59,14 @@ pub struct Committed {
     pub offset: i64,
     /// The leader epoch of the last record read, if it was committed.
     pub leader_epoch: Option<i32>,
-    /// What the member wrote beside it.
+    /// The metadata string committed with the offset.
     pub metadata: String,
 }
 
 /// # Topics
 ///
-/// A refusal of Kafka is [`Error::Command`](super::Error::Command) with the class of the Java exception.
+/// If Kafka rejects a command, the error is [`Error::Command`](super::Error::Command) with the class of the Java
+/// exception.
 impl Cluster {
     /// Creates a topic and waits until all its partitions have leaders.
     ///
@@ -86,8 +87,8 @@ impl Cluster {
         )
     }
 
-    /// Creates a topic whose replicas are given per partition, the first of each being the leader: `&[&[1, 2], &[2, 1]]` has partition 0 on
-    /// node 1.
+    /// Creates a topic with an explicit replica list per partition. The first replica is the leader:
+    /// `&[&[1, 2], &[2, 1]]` puts the leader of partition 0 on node 1.
     ///
     /// # Errors
     ///
@@ -142,7 +143,8 @@ impl Cluster {
             .call("describe_topic", topic, json!({"topic": topic}), QUICK)
     }
 
-    /// Makes a broker the leader of a partition and waits until it leads. A broker without a replica gets one, in place of the present leader's.
+    /// Makes a broker the leader of a partition and waits until it leads. If the broker is not a replica, it replaces
+    /// the current leader in the replica list.
     ///
     /// # Errors
     ///
@@ -157,7 +159,7 @@ impl Cluster {
         )
     }
 
-    /// Changes settings of a topic; `None` takes one back to its default.
+    /// Changes settings of a topic; `None` restores the default.
     ///
     /// # Errors
     ///
@@ -166,7 +168,7 @@ impl Cluster {
         self.alter_configs("TOPIC", topic, configs)
     }
 
-    /// Changes settings of a running node; `None` takes one back to its default. Kafka refuses those that need a restart.
+    /// Changes settings of a running node; `None` restores the default. Kafka rejects settings that need a restart.
     ///
     /// # Errors
     ///
@@ -187,7 +189,7 @@ impl Cluster {
             .call("alter_configs", &format!("{kind} {name}"), arguments, QUICK)
     }
 
-    /// Deletes a partition's records before an offset and answers the new start of the log.
+    /// Deletes a partition's records before an offset and returns the new log start offset.
     ///
     /// # Errors
     ///
@@ -215,7 +217,7 @@ impl Cluster {
             .collect())
     }
 
-    /// The offset of a place in the log of each partition; `None` where no record is there (a timestamp after the last record's).
+    /// Looks up an offset in each partition; `None` if no record matches, as for a timestamp after the last record's.
     ///
     /// # Errors
     ///
@@ -229,7 +231,7 @@ impl Cluster {
         )
     }
 
-    /// All that a group has committed.
+    /// All committed offsets of a group.
     ///
     /// # Errors
     ///

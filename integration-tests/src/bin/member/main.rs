@@ -1,11 +1,11 @@
-//! Our consumer as a member of a group in a process of its own, for suites that kill, freeze and end members.
+//! A group member in its own process, for suites that kill, freeze and terminate members.
 //!
 //! `member BOOTSTRAP_SERVERS TOPIC GROUP [KEY=VALUE]...`
 //!
-//! Prints a line `Partition:P<tab>Offset:O` for each record, as Kafka's console consumer does when told to, and a line `fault TEXT` for what
-//! does not happen where all changes are in order. What a poll gave is out before the next one begins, so nothing is committed that is not
-//! out. With `enable.auto.commit=false` it commits when partitions are revoked, and otherwise every [`COMMIT`]. SIGTERM has it leave in
-//! order. Logs to stderr as RUST_LOG says.
+//! It prints `Partition:P<tab>Offset:O` for each record, the format of Kafka's console consumer, and `fault TEXT` for
+//! errors and lost partitions, which clean rebalances never cause. Each poll's records are flushed before the next
+//! poll, so no record is committed before it is printed. With `enable.auto.commit=false` it commits on revocation and
+//! every [`COMMIT`]. SIGTERM closes the consumer gracefully. `RUST_LOG` controls the log on stderr.
 //!
 //! With `processor.events=FILE` it runs a processor instead, prints each finished record, and appends its handler calls to that file.
 //! With `share.events=FILE` it joins a share group; see [`share`].
@@ -91,7 +91,8 @@ async fn main() -> Result<()> {
             Err(error) => fault(&format!("poll: {error}")),
         }
         if commits && committed.elapsed() >= COMMIT {
-            // one that was away for too long is refused: it is told of the loss in the next poll
+            // The commit is rejected if the member was removed from the group. The next poll reports the lost
+            // partitions.
             if let Err(error) = consumer.commit().await {
                 tracing::warn!("not committed: {error}");
             }
