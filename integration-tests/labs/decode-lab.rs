@@ -1,9 +1,10 @@
-//! Whether decoding gets faster with threads: what `poll_batches` gives of a zstd topic on the embedded broker, decoded by one thread and by two. All is
-//! fetched before the clock starts. Prints a Markdown table; fails if two threads are not nearly twice as fast as one.
+//! Measures whether decoding scales with threads. It fetches a zstd topic from the embedded broker with `poll_batches`,
+//! and then times only the decoding, on one thread and on two. It prints a Markdown table, and fails unless two threads
+//! are nearly twice as fast as one.
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "the real clock is the point here, and no actor calls it"
+    reason = "the lab measures real time, and no actor calls it"
 )]
 
 use std::process::ExitCode;
@@ -24,13 +25,13 @@ const RECORDS: u64 = 64;
 const VALUE_BYTES: usize = 1_024;
 const ALL: u64 = PARTITIONS as u64 * BATCHES * RECORDS;
 const THREADS: [usize; 2] = [1, 2];
-/// Of the speed of one thread, that two have at least.
-const LEAST: f64 = 1.8;
+/// The minimum speedup of two threads over one.
+const MIN_SPEEDUP: f64 = 1.8;
 
 /// Compares decoding on one thread and on two.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// How often each number of threads has its turn; the medians count.
+    /// The number of runs per thread count; their medians are compared.
     #[arg(long, default_value_t = 9)]
     rounds: usize,
 }
@@ -60,9 +61,9 @@ fn main() -> Result<ExitCode> {
         );
     }
     let gain = one.as_secs_f64() / two.as_secs_f64();
-    let is_reached = gain >= LEAST;
+    let is_reached = gain >= MIN_SPEEDUP;
     let word = if is_reached { "reached" } else { "MISSED" };
-    println!("\n- {word}: two threads, times one: {gain:.2}, at least {LEAST}");
+    println!("\n- {word}: two threads, times one: {gain:.2}, at least {MIN_SPEEDUP}");
     Ok(if is_reached {
         ExitCode::SUCCESS
     } else {
@@ -70,7 +71,7 @@ fn main() -> Result<ExitCode> {
     })
 }
 
-/// Values that compress about four to one, as JSON does.
+/// Produces values that compress about four to one, like typical JSON.
 fn produce(broker: &TestBroker) -> Result<()> {
     let mut state = 1_u64;
     let mut number = || {
@@ -104,7 +105,7 @@ fn produce(broker: &TestBroker) -> Result<()> {
     Ok(())
 }
 
-/// All batches of the topic, undecoded.
+/// Fetches all batches of the topic without decoding them.
 async fn fetch(broker: &TestBroker) -> Result<Vec<PartitionBatches>> {
     let mut consumer = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
@@ -127,7 +128,7 @@ async fn fetch(broker: &TestBroker) -> Result<Vec<PartitionBatches>> {
     Ok(all)
 }
 
-/// Decodes all and looks at each record. Returns how long it takes.
+/// Decodes all batches, checks each record's length, and returns the elapsed time.
 fn decode(batches: Vec<PartitionBatches>, threads: usize) -> Result<Duration> {
     let waiting = Mutex::new(batches);
     let next = || waiting.lock().unwrap_or_else(PoisonError::into_inner).pop();

@@ -1,4 +1,4 @@
-//! The processes of the lab, and what they have said.
+//! Starts the lab's producer and consumer processes and parses their output.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,7 +13,7 @@ use integration_tests::kafka::{Jars, Process};
 use crate::place::Place;
 use crate::setting::Setting;
 
-/// Who reads.
+/// The consumer under test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Mode {
     Ours,
@@ -35,18 +35,18 @@ impl Mode {
 }
 
 /// A partition and an offset.
-pub(crate) type Name = (i32, i64);
+pub(crate) type RecordId = (i32, i64);
 
-/// What the writer says of a record: when it was sent and when it was acknowledged, in ns.
+/// The times at which a record was sent and acknowledged, in ns since the Unix epoch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Written {
     pub(crate) sent: i128,
     pub(crate) acknowledged: i128,
 }
 
-/// What a reader says of a record.
+/// The time at which a poll returned a record, in ns since the Unix epoch.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Given {
+pub(crate) struct Delivered {
     pub(crate) at: i128,
     /// When its partition was last resumed, or 0.
     pub(crate) resumed: i128,
@@ -84,11 +84,11 @@ impl Client {
                 command
             }
         };
-        let habit = setting.habit().to_possible_value();
-        let habit = habit.context("every habit has a name")?;
+        let pattern = setting.pattern().to_possible_value();
+        let pattern = pattern.context("every poll pattern has a name")?;
         command.arg(setting.name());
         command.arg(setting.partitions().to_string());
-        command.arg(habit.get_name());
+        command.arg(pattern.get_name());
         command.args(setting.properties(&place.readers_servers(setting)?));
         match mode {
             Mode::Ours | Mode::Earlier(_) => {}
@@ -103,7 +103,7 @@ impl Client {
         Self::start(what, &command, folder)
     }
 
-    /// Writes so many records, and ends.
+    /// Starts a producer that writes `records` records and exits.
     pub(crate) fn write(
         setting: Setting,
         records: usize,
@@ -131,7 +131,7 @@ impl Client {
         })
     }
 
-    /// Whether it has ended, and well.
+    /// Whether the process has exited. An unsuccessful exit is an error.
     pub(crate) fn has_ended(&mut self) -> Result<bool> {
         match self.process.ended()? {
             Some(status) if !status.success() => {
@@ -142,14 +142,14 @@ impl Client {
         }
     }
 
-    /// Processor time that it has used so far, in seconds.
+    /// The process's CPU time so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
         /// USER_HZ, which is 100 wherever Linux runs.
         const TICKS: f64 = 100.0;
         let pid = self.process.pid();
         let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
             .with_context(|| format!("processor time of {}", self.what))?;
-        // the name, in brackets, may have blanks
+        // The process name, in parentheses, may contain spaces.
         let (_, fields) = stat.rsplit_once(')').context("/proc/PID/stat")?;
         let fields: Vec<&str> = fields.split_whitespace().collect();
         let ticks =
@@ -157,27 +157,27 @@ impl Client {
         Ok((ticks(11)? + ticks(12)?) / TICKS)
     }
 
-    /// Fetch requests so far, as of a second ago at most.
+    /// The number of fetch requests so far, which the process reports once per second.
     pub(crate) fn requests(&self) -> Result<f64> {
         let last = self.lines()?.pop_requests();
-        last.with_context(|| format!("{} has not told its requests", self.what))
+        last.with_context(|| format!("{} has not reported its request count", self.what))
     }
 
-    pub(crate) fn written(&self) -> Result<BTreeMap<Name, Written>> {
+    pub(crate) fn written(&self) -> Result<BTreeMap<RecordId, Written>> {
         let lines = self.lines()?;
         let records = lines.records(|sent, acknowledged| Written { sent, acknowledged });
         records.collect()
     }
 
-    pub(crate) fn given(&self) -> Result<BTreeMap<Name, Given>> {
+    pub(crate) fn delivered(&self) -> Result<BTreeMap<RecordId, Delivered>> {
         let lines = self.lines()?;
-        let records = lines.records(|at, resumed| Given { at, resumed });
+        let records = lines.records(|at, resumed| Delivered { at, resumed });
         records.collect()
     }
 
     fn lines(&self) -> Result<Lines> {
         let text = fs::read_to_string(&self.out)?;
-        // the last line may not be whole yet
+        // The last line may be incomplete.
         let whole = text.rsplit_once('\n').map_or("", |(whole, _)| whole);
         Ok(Lines(whole.to_owned()))
     }
@@ -194,7 +194,7 @@ impl Lines {
     fn records<'a, T>(
         &'a self,
         of: impl Fn(i128, i128) -> T + 'a,
-    ) -> impl Iterator<Item = Result<(Name, T)>> + 'a {
+    ) -> impl Iterator<Item = Result<(RecordId, T)>> + 'a {
         let records = self
             .0
             .lines()

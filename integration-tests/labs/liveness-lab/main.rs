@@ -1,8 +1,8 @@
-//! How late a lone record is, and what a consumer costs that has nothing to do.
+//! Measures the delivery latency of single records and the cost of an idle consumer.
 //!
-//! Three nodes, and beside each other our consumer and the Java client with both group protocols, each in a process of its own, all reading
-//! the same records. One writer sends them one at a time. Prints a Markdown table per setting and, below it, whether our figures are reached;
-//! fails if one is not.
+//! Our consumer and the Java client, with both group protocols, read the same records from three nodes, each in its own
+//! process. One producer sends the records one at a time. The lab prints a Markdown table and the targets for each
+//! setting, and fails if a target is missed.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -23,20 +23,20 @@ use measure::Plan;
 use place::Place;
 use setting::{ALL, Setting};
 
-/// Measures the delay of lone records and the cost of waiting, against real brokers or the embedded one.
+/// Measures the latency of single records and the cost of idling, against Apache Kafka or the embedded broker.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
-    /// The settings, one after the other; all of them if none is named.
+    /// The settings to run, in order; all by default.
     #[arg(value_enum, ignore_case = true)]
     settings: Vec<Setting>,
-    /// Against the embedded broker, in place of Apache Kafka.
+    /// Uses the embedded broker instead of Apache Kafka.
     #[arg(long)]
     embedded: bool,
     /// Measures 2 s of records and 4 s of silence for each setting: less than 2 minutes in all.
     #[arg(long)]
     short: bool,
-    /// Our consumer alone.
+    /// Measures only our consumer.
     #[arg(long)]
     ours: bool,
     /// Adds the consumer of another build of this lab, which reads the same records.
@@ -48,7 +48,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Role {
-    /// Reads as one of the lab's processes.
+    /// Runs a consumer process; the lab starts this itself.
     #[command(hide = true)]
     Read(reader::Arguments),
 }
@@ -82,7 +82,8 @@ fn main() -> Result<ExitCode> {
         named => named,
     };
     let place = Place::start(arguments.embedded)?;
-    // a node that was frozen for long is no place for a new topic until the controller has let it in again
+    // All topics are created first, because a node that was frozen cannot host a new topic until the controller has
+    // unfenced it.
     for &setting in settings {
         place.create_topic(setting)?;
     }

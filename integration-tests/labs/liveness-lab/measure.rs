@@ -1,4 +1,4 @@
-//! One setting: consumers start, records come one at a time, and then none come.
+//! Runs one setting: the consumers start, records arrive one at a time, and an idle period follows.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -7,15 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::clients::{Client, Given, Mode, Name, Written};
+use crate::clients::{Client, Delivered, Mode, RecordId, Written};
 use crate::place::Place;
-use crate::setting::{Habit, Setting};
+use crate::setting::{PollPattern, Setting};
 
-/// Records before the first that counts: consumers find leaders and positions, and the JVMs warm up.
-const FIRST: usize = 200;
-/// For whatever should take a moment, on a machine that has other things to do.
-const PATIENCE: Duration = Duration::from_secs(90);
-const A_MOMENT: Duration = Duration::from_millis(200);
+/// Unmeasured records, during which the consumers find their leaders and positions and the JVMs warm up.
+const WARMUP_RECORDS: usize = 200;
+/// The timeout for steps that are normally quick. It allows for a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(90);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -27,7 +27,7 @@ pub(crate) struct Plan {
 #[derive(Debug)]
 pub(crate) struct Measured {
     pub(crate) place: &'static str,
-    /// From a record's sending to its acknowledgement, ms, in order.
+    /// The times from each record's send to its acknowledgement, in ms, sorted.
     pub(crate) round_trips: Vec<f64>,
     pub(crate) readers: Vec<MeasuredReader>,
 }
@@ -35,17 +35,17 @@ pub(crate) struct Measured {
 #[derive(Debug)]
 pub(crate) struct MeasuredReader {
     pub(crate) mode: Mode,
-    /// From a record's acknowledgement to the poll that gave it, ms, in order.
+    /// The times from each record's acknowledgement to its delivery by a poll, in ms, sorted.
     pub(crate) delays: Vec<f64>,
-    /// Share of a core while nothing comes.
+    /// The CPU use while no records arrive, as a fraction of one core.
     pub(crate) idle_share: f64,
-    /// Share of a core while records come.
+    /// The CPU use while records arrive, as a fraction of one core.
     pub(crate) busy_share: f64,
-    /// Fetch requests per second while records come, and while none come.
+    /// Fetch requests per second while records arrive, and while none do.
     pub(crate) requests: [f64; 2],
 }
 
-/// What a consumer has used at a moment.
+/// A snapshot of a consumer's cumulative CPU time and fetch requests.
 struct Cost {
     cpu: f64,
     requests: f64,
@@ -75,8 +75,8 @@ pub(crate) fn run(setting: Setting, plan: &Plan, place: &Place) -> Result<Measur
     for mode in &plan.modes {
         readers.push(Client::read(mode, setting, place, &folder.0)?);
     }
-    let mut first = Client::write(setting, FIRST, place, &folder.0)?;
-    let first = written(&mut first, setting.period() * FIRST as u32)?;
+    let mut first = Client::write(setting, WARMUP_RECORDS, place, &folder.0)?;
+    let first = written(&mut first, setting.period() * WARMUP_RECORDS as u32)?;
     for reader in &mut readers {
         wait_for(reader, first.keys().copied())?;
     }
@@ -89,7 +89,7 @@ pub(crate) fn run(setting: Setting, plan: &Plan, place: &Place) -> Result<Measur
     for reader in &mut readers {
         wait_for(reader, written.keys().copied())?;
     }
-    // whatever the last records set going is over
+    // The work caused by the last records must finish before the idle period starts.
     pause(Duration::from_secs(1));
     let silence: Vec<Cost> = readers.iter().map(Cost::of).collect::<Result<_>>()?;
     pause(plan.silence);
@@ -101,7 +101,7 @@ pub(crate) fn run(setting: Setting, plan: &Plan, place: &Place) -> Result<Measur
         let (idle_share, idle_requests) = over[index].since(&silence[index]);
         measured.push(MeasuredReader {
             mode: mode.clone(),
-            delays: delays(setting, &written, &reader.given()?),
+            delays: delays(setting, &written, &reader.delivered()?),
             idle_share,
             busy_share,
             requests: [busy_requests, idle_requests],
@@ -115,53 +115,50 @@ pub(crate) fn run(setting: Setting, plan: &Plan, place: &Place) -> Result<Measur
     })
 }
 
-/// Waits for the end of a writer.
-fn written(writer: &mut Client, takes: Duration) -> Result<BTreeMap<Name, Written>> {
+/// Waits until the producer exits, and returns the records that it wrote.
+fn written(writer: &mut Client, takes: Duration) -> Result<BTreeMap<RecordId, Written>> {
     let begun = now();
     while !writer.has_ended()? {
-        ensure!(
-            begun.elapsed() < takes + PATIENCE,
-            "records are not written"
-        );
-        pause(A_MOMENT);
+        ensure!(begun.elapsed() < takes + TIMEOUT, "records are not written");
+        pause(CHECK_INTERVAL);
     }
     writer.written()
 }
 
-/// Waits until a reader was given all of these.
-fn wait_for(reader: &mut Client, names: impl Iterator<Item = Name> + Clone) -> Result<()> {
+/// Waits until a consumer has received all of these records.
+fn wait_for(reader: &mut Client, names: impl Iterator<Item = RecordId> + Clone) -> Result<()> {
     let begun = now();
     loop {
         ensure!(!reader.has_ended()?, "a reader ended");
-        let given = reader.given()?;
+        let delivered = reader.delivered()?;
         let missing = names
             .clone()
-            .filter(|name| !given.contains_key(name))
+            .filter(|name| !delivered.contains_key(name))
             .count();
         if missing == 0 {
             return Ok(());
         }
         ensure!(
-            begun.elapsed() < PATIENCE,
-            "{missing} records were not given"
+            begun.elapsed() < TIMEOUT,
+            "{missing} records were not delivered"
         );
-        pause(A_MOMENT);
+        pause(CHECK_INTERVAL);
     }
 }
 
-/// A record of a paused partition is late from the resume on.
+/// Returns the sorted delivery latencies in ms. For a paused partition, the latency starts at the resume.
 fn delays(
     setting: Setting,
-    written: &BTreeMap<Name, Written>,
-    given: &BTreeMap<Name, Given>,
+    written: &BTreeMap<RecordId, Written>,
+    delivered: &BTreeMap<RecordId, Delivered>,
 ) -> Vec<f64> {
     sorted(written.iter().filter_map(|(name, record)| {
-        let given = given.get(name)?;
-        let due = match setting.habit() {
-            Habit::Pauses => record.acknowledged.max(given.resumed),
-            Habit::Waits | Habit::Storms => record.acknowledged,
+        let delivered = delivered.get(name)?;
+        let due = match setting.pattern() {
+            PollPattern::Pauses => record.acknowledged.max(delivered.resumed),
+            PollPattern::Waits | PollPattern::Storms => record.acknowledged,
         };
-        Some(millis(given.at - due))
+        Some(millis(delivered.at - due))
     }))
 }
 
@@ -175,7 +172,7 @@ fn millis(nanos: i128) -> f64 {
     nanos as f64 / 1e6
 }
 
-/// What the processes say is kept as long as it is needed.
+/// A temporary folder for the processes' output, which is removed on drop.
 struct Folder(PathBuf);
 
 impl Folder {
@@ -188,7 +185,7 @@ impl Folder {
 
 impl Drop for Folder {
     fn drop(&mut self) {
-        // it is in the folder for what may be deleted at any time
+        // A failure is harmless, because the folder is in the system's temporary directory.
         let _ = fs::remove_dir_all::<&Path>(&self.0);
     }
 }

@@ -1,4 +1,4 @@
-//! Three nodes: Apache Kafka's, or those of the embedded broker in this process.
+//! The three-node cluster: Apache Kafka, or the embedded broker in this process.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ impl Place {
             .nodes(NODES)
             .listener(PROXIED, "PLAINTEXT")
             .advertised(THIRD, PROXIED, &proxy.address().to_string())
-            // what users have
+            // Production brokers run with the optimizing JIT compiler.
             .jvm_option("-XX:TieredStopAtLevel=4")
             .start()?;
         let target = cluster.listener_address(THIRD, PROXIED)?;
@@ -58,7 +58,7 @@ impl Place {
         }
     }
 
-    /// Where the writer connects.
+    /// The producer's bootstrap servers.
     pub(crate) fn servers(&self) -> String {
         match self {
             Self::Kafka(cluster) => cluster.bootstrap_servers().to_owned(),
@@ -66,7 +66,7 @@ impl Place {
         }
     }
 
-    /// Where the readers connect.
+    /// The consumers' bootstrap servers.
     pub(crate) fn readers_servers(&self, setting: Setting) -> Result<String> {
         match self {
             Self::Kafka(cluster) if setting == Setting::SlowNode => {
@@ -77,7 +77,7 @@ impl Place {
         }
     }
 
-    /// The setting's topic, its leaders round the nodes.
+    /// Creates the setting's topic, with its leaders spread round-robin over the nodes.
     pub(crate) fn create_topic(&self, setting: Setting) -> Result<()> {
         let (name, partitions) = (setting.name(), setting.partitions());
         match self {
@@ -93,7 +93,7 @@ impl Place {
         Ok(())
     }
 
-    /// Begins what is wrong with the third node.
+    /// Injects the setting's fault into the third node.
     pub(crate) fn disturb(&self, setting: Setting) -> Result<()> {
         match (self, setting) {
             (Self::Kafka(cluster), Setting::FrozenNode) => cluster.freeze(THIRD)?,
@@ -110,7 +110,7 @@ impl Place {
         Ok(())
     }
 
-    /// Ends it.
+    /// Removes the fault that `disturb` injected.
     pub(crate) fn restore(&self, setting: Setting) -> Result<()> {
         match (self, setting) {
             (Self::Kafka(cluster), Setting::FrozenNode) => cluster.thaw(THIRD)?,

@@ -1,4 +1,4 @@
-//! Our consumer, in a process of its own. Says what `LivenessLab read` says.
+//! Our consumer, in its own process. It prints the same lines as the Java class `LivenessLab` in `read` mode.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -9,20 +9,20 @@ use clap::Args;
 use consumer_app::{Consumer, Records, TopicPartition};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use crate::setting::Habit;
+use crate::setting::PollPattern;
 
 const POLL: Duration = Duration::from_millis(500);
 const STORM: Duration = Duration::from_millis(1);
 const PAUSES: Duration = Duration::from_millis(20);
 const SECOND: Duration = Duration::from_secs(1);
 
-/// What a reader does.
+/// The arguments of a consumer process.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     topic: String,
     partitions: i32,
     #[arg(value_enum)]
-    habit: Habit,
+    pattern: PollPattern,
     /// `KEY=VALUE` of the client's configuration.
     properties: Vec<String>,
 }
@@ -43,31 +43,31 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
         all,
         resumed: BTreeMap::new(),
         paused: None,
-        told: None,
+        last_report: None,
     };
     let mut tick = interval(STORM);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let records = match arguments.habit {
-            Habit::Waits => Some(reader.consumer.poll(POLL).await),
-            Habit::Storms => tokio::select! {
+        let records = match arguments.pattern {
+            PollPattern::Waits => Some(reader.consumer.poll(POLL).await),
+            PollPattern::Storms => tokio::select! {
                 biased;
                 _ = tick.tick() => None,
                 records = reader.consumer.poll(POLL) => Some(records),
             },
-            Habit::Pauses => Some(reader.consumer.poll(PAUSES).await),
+            PollPattern::Pauses => Some(reader.consumer.poll(PAUSES).await),
         };
         match records {
-            Some(Ok(records)) => reader.tell(&records)?,
+            Some(Ok(records)) => reader.print_records(&records)?,
             // A frozen broker is reported, while the others keep delivering.
             Some(Err(error)) if error.is_retriable() => eprintln!("{error}"),
             Some(Err(error)) => return Err(error.into()),
             None => {}
         }
-        if arguments.habit == Habit::Pauses {
+        if arguments.pattern == PollPattern::Pauses {
             reader.pause_or_resume().await?;
         }
-        reader.tell_requests().await?;
+        reader.print_requests().await?;
     }
 }
 
@@ -77,13 +77,13 @@ struct Reader {
     /// When a partition was last resumed.
     resumed: BTreeMap<i32, u128>,
     paused: Option<TopicPartition>,
-    /// When the number of requests was last told.
-    told: Option<Instant>,
+    /// When the request count was last printed.
+    last_report: Option<Instant>,
 }
 
 impl Reader {
-    /// A line for each record: partition, offset, when it was given, and when its partition was last resumed.
-    fn tell(&self, records: &Records) -> io::Result<()> {
+    /// Prints a line per record: its partition, offset and delivery time, and when its partition was last resumed.
+    fn print_records(&self, records: &Records) -> io::Result<()> {
         let now = now();
         let mut out = io::stdout().lock();
         for record in records {
@@ -94,7 +94,7 @@ impl Reader {
         Ok(())
     }
 
-    /// One partition at a time is paused, until the next turn.
+    /// Resumes the paused partition if there is one, and otherwise pauses a random one.
     async fn pause_or_resume(&mut self) -> Result<()> {
         match self.paused.take() {
             Some(paused) => {
@@ -110,19 +110,22 @@ impl Reader {
         Ok(())
     }
 
-    /// A line each second: fetch requests so far.
-    async fn tell_requests(&mut self) -> Result<()> {
-        if self.told.is_some_and(|told| told.elapsed() < SECOND) {
+    /// Prints the number of fetch requests so far, at most once per second.
+    async fn print_requests(&mut self) -> Result<()> {
+        if self
+            .last_report
+            .is_some_and(|last_report| last_report.elapsed() < SECOND)
+        {
             return Ok(());
         }
-        self.told = Some(Instant::now());
+        self.last_report = Some(Instant::now());
         let requests = self.consumer.metrics().await?.fetch_requests;
         writeln!(io::stdout().lock(), "requests {requests}")?;
         Ok(())
     }
 }
 
-/// What processes have in common is the clock of the system.
+/// Returns ns since the Unix epoch. The system clock is used because times are compared across processes.
 fn now() -> u128 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.unwrap_or_default().as_nanos()

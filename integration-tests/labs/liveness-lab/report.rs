@@ -1,4 +1,4 @@
-//! The table, and whether the figures that matter are reached.
+//! Formats the results table and checks the targets.
 
 use std::fmt::Write as _;
 
@@ -6,10 +6,10 @@ use crate::clients::Mode;
 use crate::measure::{Measured, Plan};
 use crate::setting::Setting;
 
-/// Above the producer's round trip, ms.
-const MOST_DELAY: f64 = 2.0;
-/// Of a core, while nothing comes.
-const MOST_IDLE: f64 = 0.05;
+/// The maximum median latency after the producer's acknowledgement, in ms.
+const MAX_DELAY_MS: f64 = 2.0;
+/// The limit on the CPU use of an idle consumer, as a fraction of one core.
+const MAX_IDLE_CPU: f64 = 0.05;
 
 /// A Markdown table, a row per consumer.
 pub(crate) fn table(setting: Setting, plan: &Plan, measured: &Measured) -> String {
@@ -24,7 +24,7 @@ pub(crate) fn table(setting: Setting, plan: &Plan, measured: &Measured) -> Strin
     text += "| | delay p50 | p90 | p99 | most | requests/s | with no data | CPU of a core | with no data |\n";
     text += "|---|--:|--:|--:|--:|--:|--:|--:|--:|\n";
     let trips = &measured.round_trips;
-    // writing to a string does not fail
+    // Writing to a `String` cannot fail.
     let _ = writeln!(
         text,
         "| producer, sent to acknowledged | {} | | | | |",
@@ -50,13 +50,13 @@ fn percentiles(sorted: &[f64]) -> String {
     shown.join(" | ")
 }
 
-/// The smallest value that is not below so large a share of them.
+/// Returns a percentile by the nearest-rank method.
 fn percentile(sorted: &[f64], share: f64) -> f64 {
     let rank = (share * sorted.len() as f64).ceil() as usize;
     sorted.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)
 }
 
-/// A figure that we have to reach.
+/// A target and whether it was met.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) what: String,
@@ -69,8 +69,8 @@ pub(crate) fn verdicts(setting: Setting, measured: &Measured) -> Vec<Verdict> {
         return Vec::new();
     };
     let median = percentile(&ours.delays, 0.5);
-    // sent to given is the round trip and what follows the acknowledgement
-    let most = MOST_DELAY + setting.own_wait().as_secs_f64() * 1e3;
+    // With `fetch.min.bytes`, the broker delays records on purpose, so that wait is added to the limit.
+    let most = MAX_DELAY_MS + setting.broker_wait().as_secs_f64() * 1e3;
     let share = 100.0 * ours.idle_share;
     vec![
         Verdict {
@@ -82,9 +82,9 @@ pub(crate) fn verdicts(setting: Setting, measured: &Measured) -> Vec<Verdict> {
         Verdict {
             what: format!(
                 "with no data less than {:.0} % of a core: {share:.1} %",
-                100.0 * MOST_IDLE
+                100.0 * MAX_IDLE_CPU
             ),
-            reached: ours.idle_share < MOST_IDLE,
+            reached: ours.idle_share < MAX_IDLE_CPU,
         },
     ]
 }

@@ -1,23 +1,23 @@
-//! The settings, as data.
+//! The scenarios that the lab measures.
 
 use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// What is going on around a lone record.
+/// The conditions under which single records are delivered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Setting {
-    /// A record each 10 ms, to three nodes in turn.
+    /// A record arrives every 10 ms, round-robin on three nodes.
     Trickle,
-    /// One of the nodes has none.
+    /// One node receives no records.
     IdleNode,
-    /// One of the nodes answers after 5 s.
+    /// One node responds after 5 s.
     SlowNode,
-    /// One of the nodes answers nothing.
+    /// One node never responds.
     FrozenNode,
     /// `fetch.min.bytes` of 1 MiB, `fetch.max.wait.ms` of 500.
     MinBytes,
-    /// The application gives each poll 1 ms.
+    /// The application cancels each poll after 1 ms.
     Storm,
     /// 1,000 partitions, of which one has records.
     OneOfMany,
@@ -36,14 +36,14 @@ pub(crate) const ALL: [Setting; 8] = [
     Setting::Pauses,
 ];
 
-/// How an application goes about its polls.
+/// How the application polls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Habit {
+pub(crate) enum PollPattern {
     /// Waits in each poll for records.
     Waits,
-    /// Gives each poll 1 ms: drops it then, or, with Java, has it time out.
+    /// Ends each poll after 1 ms: by dropping its future, or in Java by a timeout.
     Storms,
-    /// Pauses or resumes a partition after each poll, which it gives 20 ms.
+    /// Polls with a timeout of 20 ms, and pauses or resumes a partition after each poll.
     Pauses,
 }
 
@@ -61,7 +61,7 @@ impl Setting {
         }
     }
 
-    /// Partitions that the consumers are assigned. Partition 0 is led by node 1, partition 1 by node 2, and so on round.
+    /// The number of assigned partitions. Their leaders are spread round-robin, starting with partition 0 on node 1.
     pub(crate) fn partitions(self) -> usize {
         match self {
             Self::OneOfMany => 1_000,
@@ -85,11 +85,11 @@ impl Setting {
         Duration::from_millis(10)
     }
 
-    pub(crate) fn habit(self) -> Habit {
+    pub(crate) fn pattern(self) -> PollPattern {
         match self {
-            Self::Storm => Habit::Storms,
-            Self::Pauses => Habit::Pauses,
-            _ => Habit::Waits,
+            Self::Storm => PollPattern::Storms,
+            Self::Pauses => PollPattern::Pauses,
+            _ => PollPattern::Waits,
         }
     }
 
@@ -106,8 +106,8 @@ impl Setting {
         ]
     }
 
-    /// For how long the brokers are asked to let a record wait.
-    pub(crate) fn own_wait(self) -> Duration {
+    /// How long the fetch settings let a broker hold back a record.
+    pub(crate) fn broker_wait(self) -> Duration {
         match self {
             Self::MinBytes => Duration::from_millis(500),
             _ => Duration::ZERO,

@@ -1,4 +1,4 @@
-//! What is measured: sizes of records, what the application does, how much memory it allows.
+//! The measured cases: combinations of record size, application behaviour and memory budget.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use clap::ValueEnum;
 /// Partitions of each topic.
 pub(crate) const PARTITIONS: i32 = 100;
 pub(crate) const NODES: usize = 3;
-/// A topic with one small record in each partition, compressed: what a consumer takes that has read them, and has nothing to do, is no matter of
-/// the budget. Code and contexts of codecs are there by then.
+/// A topic with one small compressed record per partition. The baseline memory is measured after reading it, so that
+/// code pages and codec contexts, which the budget does not cover, are already resident.
 pub(crate) const IDLE: &str = "idle";
-/// One record in so many does not compress, the others do to nearly nothing.
+/// One record in this many is incompressible; the others compress to almost nothing.
 const ONE_IN: u32 = 20;
 
-/// Records of one topic.
+/// The records of one topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Load {
     pub(crate) topic: &'static str,
@@ -25,18 +25,19 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    /// Bytes of a batch, decompressed, its framing left out.
+    /// The decompressed size of a batch, without framing.
     pub(crate) const fn batch_bytes(&self) -> u64 {
         self.record_bytes as u64 * self.per_batch as u64
     }
 
-    /// Records of one partition.
+    /// The number of records in a partition.
     pub(crate) const fn records_of(&self, partition: u32) -> u32 {
         let partitions = PARTITIONS.unsigned_abs();
         self.records / partitions + (partition < self.records % partitions) as u32
     }
 
-    /// How often a record that does not compress comes; `None`: all are such, or, in large ones, all compress alike.
+    /// The interval between incompressible records. `None` if the topic is uncompressed, or if its records are large
+    /// and all have the same kind of content.
     pub(crate) const fn one_in(&self) -> Option<u32> {
         if self.compressed && self.record_bytes < 1 << 20 {
             Some(ONE_IN)
@@ -74,7 +75,7 @@ const LARGE_LZ4: Load = compressed("8MB-lz4", LARGE, 2);
 
 const MIB: u32 = 1 << 20;
 
-/// What the application does.
+/// The application's behaviour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Application {
     /// Does not poll for a while, then reads everything.
@@ -95,12 +96,12 @@ impl fmt::Display for Application {
     }
 }
 
-/// Whose consumer.
+/// The consumer under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
-    /// Ours, with so much `buffer.memory`.
+    /// Our consumer, with this `buffer.memory`.
     Ours(u32),
-    /// Java's, which has no such limit.
+    /// The Java consumer, which has no such limit.
     Java,
 }
 
@@ -121,7 +122,7 @@ pub(crate) struct Case {
     pub(crate) client: Client,
 }
 
-/// How much is measured.
+/// Selects which cases run and for how long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Extent {
     pub(crate) short: bool,
@@ -129,7 +130,7 @@ pub(crate) struct Extent {
 }
 
 impl Extent {
-    /// For how long an application stops.
+    /// How long the application stops polling.
     pub(crate) const fn stop(self) -> Duration {
         Duration::from_secs(if self.short { 4 } else { 30 })
     }
@@ -150,7 +151,7 @@ impl Extent {
             let of = |load| [Stop, Keep, One].map(|application| (load, application, all));
             loads.into_iter().flat_map(of).collect()
         };
-        // there is a record of 8 MB in every fourth partition: nothing to be behind with
+        // A topic of 8 MB records has at most one per partition, so a single partition has no backlog to read.
         rows.retain(|&(load, application, _)| application != One || load.records >= 1_000);
         let mut cases = Vec::new();
         for (load, application, memories) in rows {
@@ -165,7 +166,7 @@ impl Extent {
         cases
     }
 
-    /// What must be written for them.
+    /// The topics that the cases need.
     pub(crate) fn loads(self) -> Vec<Load> {
         let mut loads: Vec<Load> = self.cases().into_iter().map(|case| case.load).collect();
         loads.dedup();

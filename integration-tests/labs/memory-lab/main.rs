@@ -1,5 +1,6 @@
-//! How much memory a consumer takes (KIP-81): resident memory of a process of its own, with small and large budgets, small and large
-//! records, compressed and not, and an application that does not keep up. Prints a Markdown table, and fails where memory is not bounded.
+//! Measures a consumer's resident memory (KIP-81) in its own process, with an application that does not keep up. The
+//! cases vary the budget, the record size and the compression. It prints a Markdown table, and fails if memory exceeds
+//! its bound.
 
 use std::process::ExitCode;
 
@@ -21,13 +22,13 @@ struct Arguments {
     /// Fewer cases, and shorter stops: under two minutes.
     #[arg(long)]
     short: bool,
-    /// Reads from the embedded test broker in place of Apache Kafka.
+    /// Reads from the embedded test broker instead of Apache Kafka.
     #[arg(long)]
     embedded: bool,
     /// Leaves out the Java client.
     #[arg(long)]
     no_java: bool,
-    /// Only records and clients with this in their names, `1KB-lz4` or `ours, 8 MiB`.
+    /// Runs only the cases with this topic or client, such as `1KB-lz4` or `ours, 8 MiB`.
     #[arg(long)]
     only: Option<String>,
     #[command(subcommand)]
@@ -36,7 +37,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Task {
-    /// What the lab starts for each case.
+    /// Runs the consumer of one case; the lab starts this itself.
     #[command(hide = true)]
     Read(reading::Task),
 }

@@ -1,4 +1,4 @@
-//! One process, and what it tells of itself.
+//! Runs a case's consumer process and parses its measurements.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Stdio};
@@ -8,10 +8,10 @@ use integration_tests::kafka::Jars;
 
 use crate::case::{Application, Case, Client, Extent, NODES, PARTITIONS};
 
-/// What a process told.
+/// The measurements that a consumer process printed.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Measured {
-    /// By moment and name.
+    /// The values, by phase (`idle`, `stopped` or `end`) and name.
     values: BTreeMap<(String, String), u64>,
 }
 
@@ -21,12 +21,12 @@ impl Measured {
         self.values.get(&key).copied()
     }
 
-    /// What is told at the end, 0 by a client that has nothing like it.
+    /// A value of the `end` phase, or 0 if the client does not report it.
     pub(crate) fn end(&self, name: &str) -> u64 {
         self.get("end", name).unwrap_or(0)
     }
 
-    /// Connections beyond two to each node: lane 2 is opened when it is first needed.
+    /// The connections beyond two per node. The second one is lane 2, which opens on demand.
     pub(crate) fn reconnects(&self) -> u64 {
         self.end("connections").saturating_sub(2 * NODES as u64)
     }

@@ -1,4 +1,4 @@
-//! Our consumer in a process of its own. Prints what it sees of itself: lines of `KEY=VALUE`, the first word says when.
+//! Our consumer, in its own process. It prints a line per phase: the phase's name, then `KEY=VALUE` measurements.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use crate::case::{Application, IDLE, PARTITIONS};
 const REST: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(500);
 const SAMPLE: Duration = Duration::from_millis(20);
-/// Nothing comes any more.
+/// The run fails if no record arrives for this long.
 const STALLED: Duration = Duration::from_secs(60);
 
-/// What one process does.
+/// The arguments of a consumer process.
 #[derive(Debug, Args)]
 pub(crate) struct Task {
     #[arg(long)]
@@ -39,7 +39,7 @@ pub(crate) struct Task {
 
 #[derive(Default)]
 struct Peaks {
-    /// Bytes of the budget in use, those that the application keeps left out.
+    /// The peak bytes of the budget in use, excluding those that the application keeps.
     held: AtomicU64,
     kept: AtomicU64,
     over: AtomicBool,
@@ -85,7 +85,7 @@ pub(crate) async fn run(task: Task) -> Result<()> {
     } = application;
     peaks.over.store(true, Ordering::Relaxed);
     sampler.await??;
-    // most is kept at the last record, which no sample between two polls sees
+    // The kept memory peaks at the last record, which the periodic samples can miss.
     peaks.sample(&consumer.handle()).await?;
     drop(kept);
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -97,7 +97,8 @@ pub(crate) async fn run(task: Task) -> Result<()> {
         rss("VmHWM")?,
         peaks.held.load(Ordering::Relaxed),
         peaks.kept.load(Ordering::Relaxed),
-        // those of the topic of before end with it: no node has a partition until the leaders of this one are known
+        // The idle topic's connections are not counted. They close on reassignment, because no node has a partition
+        // until the new leaders are known.
         after.fetch_connections - before,
         after.sessions_lost,
         after.overdrawn_replies,
@@ -114,7 +115,7 @@ struct Reader<'a> {
     task: &'a Task,
     next: BTreeMap<i32, i64>,
     records: u64,
-    /// Polls that said that the application keeps all memory.
+    /// The number of polls that failed with `MemoryHeld`.
     memory_held: u64,
     kept: Vec<Bytes>,
 }
@@ -124,7 +125,7 @@ impl Reader<'_> {
         match self.task.application {
             Application::Keep => {}
             Application::Stop => {
-                // the first poll is what makes a consumer fetch that waits for it
+                // One poll comes first, because a consumer may not fetch before it is polled.
                 self.poll(consumer).await?;
                 tokio::time::sleep(Duration::from_millis(self.task.stop_ms)).await;
                 println!("stopped rss={}", rss("VmRSS")?);
@@ -187,8 +188,8 @@ impl Reader<'_> {
 }
 
 impl Peaks {
-    /// Looks twice: what is in use and what the application keeps of it cannot be read in one instant, and what is dropped in
-    /// between would count as held.
+    /// Updates the peaks from the lower of two readings. The used and the kept bytes are not read atomically, so memory
+    /// freed between the two would count as held.
     async fn sample(&self, consumer: &ConsumerHandle) -> Result<()> {
         let mut held = u64::MAX;
         for _ in 0..2 {

@@ -1,15 +1,16 @@
-//! The table, and whether memory stays within its bounds.
+//! Formats the results table and checks the memory bounds.
 
 use crate::case::{Application, Case, Client, NODES};
 use crate::measured::{Measured, records};
 
-/// What allocators and page sizes may add to all that is resident.
+/// The factor allowed for allocator overhead and page rounding.
 const SLACK: f64 = 1.1;
-/// The framing of a reply that is larger than what was reserved for it.
+/// The bytes allowed for the framing of a response that exceeds its reservation.
 const FRAMING: u64 = 64 * 1024;
 
-/// The largest batch that may come on top: decompressed, or larger than what was reserved for it (KIP-74).
-fn on_top(case: &Case, measured: &Measured) -> u64 {
+/// The allowance beyond the budget: one batch, if batches are decompressed or a response exceeded its reservation
+/// (KIP-74).
+fn batch_allowance(case: &Case, measured: &Measured) -> u64 {
     if case.load.compressed || measured.end("overdrawn") > 0 {
         case.load.batch_bytes() + FRAMING
     } else {
@@ -17,22 +18,22 @@ fn on_top(case: &Case, measured: &Measured) -> u64 {
     }
 }
 
-/// The most that the process may take.
+/// The limit on the process's peak resident memory.
 fn allowed(case: &Case, memory: u32, measured: &Measured) -> u64 {
     let idle = measured.get("idle", "rss").unwrap_or(0);
     let resident = (idle + u64::from(memory)) as f64 * SLACK;
-    // a single record that is larger than the budget is here beside what it decompresses to
+    // A record larger than the budget is in memory twice: compressed and decompressed.
     let oversized = if case.load.compressed && measured.end("overdrawn") > 0 {
         measured.end("held").saturating_sub(memory.into())
     } else {
         0
     };
-    // each piece that is kept has pages of its own
+    // Each buffer that the application keeps occupies its own pages.
     let kept = measured.end("kept");
-    resident as u64 + oversized + on_top(case, measured) + kept + kept / 100
+    resident as u64 + oversized + batch_allowance(case, measured) + kept + kept / 100
 }
 
-/// What does not hold, in words.
+/// Describes each bound that the measurements violate.
 pub(crate) fn breaches(case: &Case, measured: &Measured) -> Vec<String> {
     let mut breaches = Vec::new();
     let (read, expected) = (measured.end("records"), u64::from(records(case)));
@@ -48,9 +49,9 @@ pub(crate) fn breaches(case: &Case, measured: &Measured) -> Vec<String> {
         breaches.push(format!("{} MB resident, {} allowed", mb(peak), mb(allowed)));
     }
     let held = measured.end("held");
-    let mut bound = u64::from(memory) + on_top(case, measured);
+    let mut bound = u64::from(memory) + batch_allowance(case, measured);
     if measured.end("overdrawn") > 0 {
-        // what the other nodes were asked for before, and is not here yet, counts as held
+        // The reservations of requests in flight to the other nodes also count as held.
         bound += u64::from(memory) * (NODES as u64 - 1) / (2 * NODES as u64) + FRAMING;
     }
     if held > bound {
@@ -139,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_beyond_a_bound_is_told() -> Result<()> {
+    fn each_exceeded_bound_is_reported() -> Result<()> {
         let good = "idle rss=10000000\nstopped rss=11000000\n\
                     end rss=10500000 peak=12100000 records=200000 held=1048576 kept=0 connections=6 sessions_lost=0 overdrawn=0";
-        let told = |text: &str, application| -> Result<Vec<String>> {
+        let violations = |text: &str, application| -> Result<Vec<String>> {
             Ok(breaches(&case("1KB", application), &Measured::parse(text)?))
         };
-        assert_eq!(told(good, Application::Stop)?, Vec::<String>::new());
-        // what is changed, and what is said of it
+        assert_eq!(violations(good, Application::Stop)?, Vec::<String>::new());
+        // Each row replaces one measurement and lists the expected violation.
         let table = [
             (
                 "peak=12100000",
@@ -165,29 +166,35 @@ mod tests {
                 "1 reconnects, 0 sessions lost",
             ),
         ];
-        for (from, to, said) in table {
-            assert_eq!(told(&good.replace(from, to), Application::Stop)?, [said]);
+        for (from, to, expected) in table {
+            assert_eq!(
+                violations(&good.replace(from, to), Application::Stop)?,
+                [expected]
+            );
         }
         let kept = good.replace("peak=12100000", "peak=52100000");
         let kept = kept.replace("kept=0", "kept=40000000");
-        assert_eq!(told(&kept, Application::Keep)?, Vec::<String>::new());
+        assert_eq!(violations(&kept, Application::Keep)?, Vec::<String>::new());
         let overdrawn = good.replace("held=1048576", "held=1548576");
         let overdrawn = overdrawn.replace("overdrawn=0", "overdrawn=1");
-        assert_eq!(told(&overdrawn, Application::Stop)?, Vec::<String>::new());
+        assert_eq!(
+            violations(&overdrawn, Application::Stop)?,
+            Vec::<String>::new()
+        );
         Ok(())
     }
 
-    /// A compressed record of 3 MB that is 8 MB large, in a budget of 1 MiB.
+    /// The record is 3 MB compressed and 8 MB decompressed, and the budget is 1 MiB.
     #[test]
-    fn a_record_larger_than_the_budget_is_there_twice() -> Result<()> {
+    fn an_oversized_record_may_be_resident_compressed_and_decompressed() -> Result<()> {
         let text = "idle rss=9000000\nstopped rss=9000000\n\
                     end rss=9500000 peak=21000000 records=50 held=3400000 kept=0 connections=6 sessions_lost=0 overdrawn=1";
         let case = case("8MB-lz4", Application::Stop);
-        let told =
+        let violations =
             |text: &str| -> Result<Vec<String>> { Ok(breaches(&case, &Measured::parse(text)?)) };
-        assert_eq!(told(text)?, Vec::<String>::new());
+        assert_eq!(violations(text)?, Vec::<String>::new());
         let more = text.replace("peak=21000000", "peak=22000000");
-        assert_eq!(told(&more)?, ["22.0 MB resident, 21.5 allowed"]);
+        assert_eq!(violations(&more)?, ["22.0 MB resident, 21.5 allowed"]);
         Ok(())
     }
 }

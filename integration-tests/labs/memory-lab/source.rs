@@ -1,4 +1,4 @@
-//! The brokers that are read, with their records: Apache Kafka, or the embedded test broker behind real sockets.
+//! Starts and fills the cluster: Apache Kafka, or the embedded test broker on real sockets.
 
 use anyhow::Result;
 use integration_tests::kafka::{Cluster, Codec, Partitioning, ProduceSpec, Value};
@@ -8,14 +8,14 @@ use tokio::runtime::Runtime;
 
 use crate::case::{IDLE, Load, NODES, PARTITIONS};
 
-/// Large enough for every batch.
+/// A `max.message.bytes` that admits every batch.
 const LARGEST: &str = "20000000";
 
 pub(crate) enum Source {
     Kafka(Box<Cluster>),
     Embedded {
         broker: TestBroker,
-        // last: the broker runs in it
+        // The runtime is dropped last, because the broker runs in it.
         _runtime: Runtime,
     },
 }
@@ -34,7 +34,7 @@ impl Source {
         })?;
         for load in loads {
             kafka.create_topic(load.topic, PARTITIONS, 1, &[("max.message.bytes", LARGEST)])?;
-            // one partition at a time: a producer has a whole batch of each in memory
+            // Partitions are filled one at a time, because the producer buffers a whole batch for each.
             for partition in 0..PARTITIONS {
                 kafka.produce(spec(load, partition))?;
             }
@@ -90,14 +90,14 @@ fn spec(load: &Load, partition: i32) -> ProduceSpec {
         } else {
             Codec::None
         },
-        // each a batch of its own, or exactly so many
+        // A batch has exactly `per_batch` records.
         batch_size: 0,
         records_per_batch: (load.per_batch > 1).then_some(load.per_batch),
         ..ProduceSpec::default()
     }
 }
 
-/// The same for the embedded broker.
+/// Writes a load's records to the embedded broker.
 fn write(broker: &TestBroker, load: &Load) -> Result<()> {
     let codec = if load.compressed {
         Compression::Lz4

@@ -1,4 +1,4 @@
-//! Who reads, and what is measured of it.
+//! The compared clients and their measurements.
 
 use std::fmt;
 use std::time::Duration;
@@ -8,18 +8,19 @@ use consumer_app::Policy;
 /// A client, and how it treats buffered partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Client {
-    /// Our consumer with a policy of the planner.
+    /// Our consumer with this fetch policy.
     Ours(Policy),
     /// The Java client 4.4.0 with this `group.protocol`.
     Java(&'static str),
 }
 
-/// The one that is compared, and with whom.
+/// The client that the target applies to.
 pub(crate) const DEFAULT: Client = Client::Ours(Policy::ReadAhead);
 pub(crate) const JAVA_ASYNC: Client = Client::Java("consumer");
 
 impl Client {
-    /// Ours with Java's rule (a node with buffered partitions is not asked) tells the rule's share in the difference.
+    /// `SkipNode` is Java's rule: it does not fetch from a node that has buffered partitions. It shows how much of the
+    /// difference that rule causes.
     pub(crate) const ALL: [Self; 4] = [
         DEFAULT,
         JAVA_ASYNC,
@@ -39,14 +40,14 @@ impl fmt::Display for Client {
     }
 }
 
-/// One client, once.
+/// One run of one client.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Run {
     pub(crate) client: Client,
     pub(crate) measured: Measured,
 }
 
-/// What a client read in how long, with how many polls and fetches.
+/// The records, elapsed time, polls and fetch requests of a run.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Measured {
     pub(crate) records: u64,

@@ -1,7 +1,9 @@
-//! How much a client gets out of a long line: one partition, whose fetches can only follow one another, and eight, that one broker leads.
+//! Measures throughput over a high-latency link, with one partition, whose fetches are necessarily sequential, and with
+//! eight on one broker.
 //!
-//! Without work all clients get the same of eight: a full reply for each partition a round trip (`max.partition.fetch.bytes`), more is not to be had
-//! of positions that are known with the reply before. So eight are read once more by an application that takes as long for a buffer as it takes to fetch.
+//! Without application work, all clients reach the same limit on eight partitions: `max.partition.fetch.bytes` per
+//! partition and round trip, since each fetch offset depends on the previous response. So the eight are read again by
+//! an application whose work on a buffer takes as long as fetching it.
 
 use std::time::Duration;
 
@@ -9,30 +11,30 @@ use anyhow::Result;
 use integration_tests::kafka::{Partitioning, ProduceSpec, Value};
 
 use crate::client::{Client, DEFAULT, JAVA_ASYNC, Measured, Run};
-use crate::report::{Verdict, fetching_takes, median};
-use crate::{Course, behind_a_line, rounds};
+use crate::report::{Verdict, fetch_time_per_record, median};
+use crate::{Workload, rounds, start_with_latency};
 
 const DELAY: Duration = Duration::from_millis(50);
 const RECORD_BYTES: u32 = 1_000;
-/// What a record takes in the log beside its value, at least.
+/// The minimum size of a record in the log, excluding its value.
 const RECORD_OVERHEAD: u32 = 8;
-/// The defaults of `max.partition.fetch.bytes` in all clients.
+/// The default of `max.partition.fetch.bytes` in all clients.
 const PARTITION_FETCH_BYTES: u32 = 1 << 20;
-/// Of full replies one after the other, each a round trip long.
-const LEAST_OF_LINE: f64 = 0.9;
-/// Of the faster one of Java's consumers.
-const LEAST_OF_JAVA: f64 = 1.5;
+/// The minimum throughput, as a fraction of one full response per round trip.
+const MIN_LINK_USE: f64 = 0.9;
+/// The minimum throughput, as a multiple of the faster Java consumer's.
+const MIN_SPEEDUP: f64 = 1.5;
 
 const JAVA: [Client; 2] = [JAVA_ASYNC, Client::Java("classic")];
 const CLIENTS: [Client; 3] = [DEFAULT, JAVA[0], JAVA[1]];
 
-/// The topics, their partitions, and for each partition the records that are measured: some fifty replies.
+/// The topics and their partition counts. Each partition holds about fifty responses of measured records.
 const TOPICS: [(&str, i32); 2] = [("one", 1), ("eight", 8)];
 const RECORDS: u64 = 50_000;
 const SKIP: u64 = 10_000;
 
 pub(crate) fn run(repeats: u32) -> Result<Vec<Verdict>> {
-    let (kafka, servers) = behind_a_line(DELAY)?;
+    let (kafka, servers) = start_with_latency(DELAY)?;
     let mut runs = Vec::new();
     let mut working = Vec::new();
     for (topic, partitions) in TOPICS {
@@ -40,14 +42,14 @@ pub(crate) fn run(repeats: u32) -> Result<Vec<Verdict>> {
         kafka.create_topic(topic, partitions, 1, &[])?;
         kafka.produce(ProduceSpec {
             topic: topic.into(),
-            // the last answers are smaller: no client gets to them
+            // Five percent more records keep the last, smaller responses out of the measurement.
             records: each * (SKIP + RECORDS) * 21 / 20,
             values: vec![Value::Random(RECORD_BYTES)],
             partitioning: Partitioning::RoundRobin,
             linger_ms: 5,
             ..ProduceSpec::default()
         })?;
-        let course = Course {
+        let workload = Workload {
             servers: servers.clone(),
             topic,
             partitions,
@@ -55,10 +57,10 @@ pub(crate) fn run(repeats: u32) -> Result<Vec<Verdict>> {
             skip: each * SKIP,
             records: each * RECORDS,
         };
-        let free = rounds(&CLIENTS, repeats, &course, Duration::ZERO, &kafka)?;
+        let free = rounds(&CLIENTS, repeats, &workload, Duration::ZERO, &kafka)?;
         if partitions > 1 {
-            let work = fetching_takes(&free);
-            working = rounds(&CLIENTS, repeats, &course, work, &kafka)?;
+            let work = fetch_time_per_record(&free);
+            working = rounds(&CLIENTS, repeats, &workload, work, &kafka)?;
         }
         runs.push((partitions, "none", free));
     }
@@ -94,24 +96,24 @@ fn table(all: &[(i32, &str, Vec<Run>)]) -> String {
     text
 }
 
-/// Of one partition without work, and of eight with work.
+/// Checks the targets for one partition without work and for eight partitions with work.
 fn verdicts(one: &[Run], eight: &[Run]) -> Vec<Verdict> {
-    let full_reply = f64::from(PARTITION_FETCH_BYTES / (RECORD_BYTES + RECORD_OVERHEAD));
-    let of_line = records_per_second(one, DEFAULT) * (2 * DELAY).as_secs_f64() / full_reply;
+    let full_response = f64::from(PARTITION_FETCH_BYTES / (RECORD_BYTES + RECORD_OVERHEAD));
+    let link_use = records_per_second(one, DEFAULT) * (2 * DELAY).as_secs_f64() / full_response;
     let java = JAVA.map(|client| records_per_second(eight, client));
-    let of_java = records_per_second(eight, DEFAULT) / java[0].max(java[1]);
+    let speedup = records_per_second(eight, DEFAULT) / java[0].max(java[1]);
     vec![
         Verdict {
             what: format!(
-                "one partition, of a full reply each round trip: {of_line:.2}, at least {LEAST_OF_LINE}"
+                "one partition, of a full reply each round trip: {link_use:.2}, at least {MIN_LINK_USE}"
             ),
-            reached: of_line >= LEAST_OF_LINE,
+            reached: link_use >= MIN_LINK_USE,
         },
         Verdict {
             what: format!(
-                "eight partitions, with work, records per second, of the faster one of Java's consumers: {of_java:.2}, at least {LEAST_OF_JAVA}"
+                "eight partitions, with work, records per second, of the faster one of Java's consumers: {speedup:.2}, at least {MIN_SPEEDUP}"
             ),
-            reached: of_java >= LEAST_OF_JAVA,
+            reached: speedup >= MIN_SPEEDUP,
         },
     ]
 }
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_line_and_the_faster_one_of_javas_are_compared() {
+    fn throughput_is_compared_with_the_link_limit_and_the_faster_java_consumer() {
         let reached = |one, eight| -> Vec<bool> {
             let verdicts = verdicts(&runs(one), &runs(eight));
             verdicts.iter().map(|verdict| verdict.reached).collect()

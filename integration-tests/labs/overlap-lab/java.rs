@@ -5,27 +5,27 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration_tests::kafka::{Cluster, Jars};
 
-use crate::Course;
+use crate::Workload;
 use crate::client::Measured;
 
 pub(crate) fn read(
     protocol: &str,
-    course: &Course,
+    workload: &Workload,
     work: Duration,
     kafka: &Cluster,
 ) -> Result<Measured> {
     let mut command = Jars::fetch()?.java();
-    // as users run it
-    command.args(["-XX:TieredStopAtLevel=4", "OverlapLab", course.topic]);
-    command.arg(course.partitions.to_string());
-    command.arg(course.skip.to_string());
-    command.arg(course.records.to_string());
+    // Users run the JVM with the optimizing JIT compiler.
+    command.args(["-XX:TieredStopAtLevel=4", "OverlapLab", workload.topic]);
+    command.arg(workload.partitions.to_string());
+    command.arg(workload.skip.to_string());
+    command.arg(workload.records.to_string());
     command.arg(work.as_nanos().to_string());
-    command.arg(format!("bootstrap.servers={}", course.servers));
+    command.arg(format!("bootstrap.servers={}", workload.servers));
     command.arg(format!("group.protocol={protocol}"));
     command.arg("auto.offset.reset=earliest");
     command.arg("enable.metrics.push=false");
-    let properties = course.properties.iter();
+    let properties = workload.properties.iter();
     command.args(properties.map(|(key, value)| format!("{key}={value}")));
     let log = kafka.log(1)?.with_file_name("overlap.err");
     let output = command.stderr(std::fs::File::create(&log)?).output()?;

@@ -1,13 +1,13 @@
-//! Whether fetching goes on while the application works: behind a line with a delay, an application whose work on a buffer takes as long
-//! as fetching it.
+//! Measures whether fetching overlaps with the application's work. The broker is behind a proxy that adds latency, and
+//! the work on a buffer takes as long as fetching it.
 //!
-//! First every client reads without work: that tells how long fetching takes, per record. Then all work for as long, on each record, in
-//! turns. With `--far`: how much a client gets out of a long line, without work and with it. Prints a Markdown table and whether the figures are reached;
-//! fails if not.
+//! Each client first reads without work, which yields the fetch time per record. Then the clients take turns reading
+//! with that much work per record. With `--far`, the lab measures throughput over a high-latency link instead. It
+//! prints a Markdown table and the targets, and fails if one is missed.
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "blocking and the real clock are the point here: an application that works, and no actor calls it"
+    reason = "the lab simulates a blocking application, and no actor calls it"
 )]
 
 use std::process::ExitCode;
@@ -30,35 +30,35 @@ use report::Verdict;
 const TOPIC: &str = "overlap";
 const PARTITIONS: i32 = 8;
 const RECORD_BYTES: u32 = 200;
-/// Keys of the Java client, the same for all. A buffer is 1 MiB then, one answer, and takes ten polls.
+/// The settings of all clients. With them, a response is 1 MiB and takes ten polls to consume.
 const PROPERTIES: [(&str, &str); 3] = [
     ("max.partition.fetch.bytes", "131072"),
     ("max.poll.records", "500"),
     ("enable.auto.commit", "false"),
 ];
 
-/// Compares how consumers overlap fetching and work, on a real broker behind a line with a delay.
+/// Compares how consumers overlap fetching and work, on a real broker behind a proxy that adds latency.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// A line of 50 ms each way: one partition, and eight without work and with it.
+    /// Uses a delay of 50 ms each way, and reads one partition, then eight without and with work.
     #[arg(long)]
     far: bool,
-    /// The line's delay in milliseconds, each way.
+    /// The proxy's delay in milliseconds, each way.
     #[arg(long, default_value_t = 10)]
     delay: u64,
-    /// How often each client reads, without work and with it; the medians count.
+    /// The number of runs per client, without work and with it; their medians are compared.
     #[arg(long, default_value_t = 3)]
     rounds: u32,
     /// Records that are measured.
     #[arg(long, default_value_t = 600_000)]
     records: u64,
-    /// Records before those, while caches fill and compilers work.
+    /// Unmeasured records at the start, which warm up caches and the JIT compiler.
     #[arg(long, default_value_t = 300_000)]
     skip: u64,
 }
 
-/// What every client does, but for its work.
-struct Course {
+/// The parameters that all clients share, apart from the work per record.
+struct Workload {
     servers: String,
     topic: &'static str,
     partitions: i32,
@@ -67,8 +67,8 @@ struct Course {
     records: u64,
 }
 
-/// A broker behind a line with so long a delay each way, and where the line begins.
-fn behind_a_line(delay: Duration) -> Result<(Cluster, String)> {
+/// Starts a broker behind a proxy that adds `delay` each way. Returns the broker and the proxy's address.
+fn start_with_latency(delay: Duration) -> Result<(Cluster, String)> {
     let proxy = Proxy::open(delay)?;
     let kafka = Cluster::builder()
         .listener("FAR", "PLAINTEXT")
@@ -100,18 +100,18 @@ fn main() -> Result<ExitCode> {
 }
 
 fn overlap(arguments: &Arguments) -> Result<Vec<Verdict>> {
-    let (kafka, servers) = behind_a_line(Duration::from_millis(arguments.delay))?;
+    let (kafka, servers) = start_with_latency(Duration::from_millis(arguments.delay))?;
     kafka.create_topic(TOPIC, PARTITIONS, 1, &[])?;
     kafka.produce(ProduceSpec {
         topic: TOPIC.into(),
-        // the last answers are smaller: no client gets to them
+        // Five percent more records keep the last, smaller responses out of the measurement.
         records: (arguments.skip + arguments.records) * 21 / 20,
         values: vec![Value::Random(RECORD_BYTES)],
         partitioning: Partitioning::RoundRobin,
         linger_ms: 5,
         ..ProduceSpec::default()
     })?;
-    let course = Course {
+    let workload = Workload {
         servers,
         topic: TOPIC,
         partitions: PARTITIONS,
@@ -123,12 +123,12 @@ fn overlap(arguments: &Arguments) -> Result<Vec<Verdict>> {
     let free = rounds(
         &Client::ALL,
         arguments.rounds,
-        &course,
+        &workload,
         Duration::ZERO,
         &kafka,
     )?;
-    let work = report::fetching_takes(&free);
-    let working = rounds(&Client::ALL, arguments.rounds, &course, work, &kafka)?;
+    let work = report::fetch_time_per_record(&free);
+    let working = rounds(&Client::ALL, arguments.rounds, &workload, work, &kafka)?;
     println!(
         "{} ms each way, {PARTITIONS} partitions, records of {RECORD_BYTES} bytes, {PROPERTIES:?}; {} records after {}, medians of {}\n",
         arguments.delay, arguments.records, arguments.skip, arguments.rounds,
@@ -137,11 +137,11 @@ fn overlap(arguments: &Arguments) -> Result<Vec<Verdict>> {
     Ok(vec![report::verdict(&working)])
 }
 
-/// Every client in turn, as often as there are rounds: what else the machine does hits all alike.
+/// Runs the clients in turn for each round, so that background load affects them equally.
 fn rounds(
     clients: &[Client],
     rounds: u32,
-    course: &Course,
+    workload: &Workload,
     work: Duration,
     kafka: &Cluster,
 ) -> Result<Vec<Run>> {
@@ -149,8 +149,8 @@ fn rounds(
     for _ in 0..rounds {
         for &client in clients {
             let run = match client {
-                Client::Ours(policy) => ours::read(policy, course, work),
-                Client::Java(protocol) => java::read(protocol, course, work, kafka),
+                Client::Ours(policy) => ours::read(policy, workload, work),
+                Client::Java(protocol) => java::read(protocol, workload, work, kafka),
             };
             let measured = run.with_context(|| client.to_string())?;
             runs.push(Run { client, measured });

@@ -1,11 +1,11 @@
-//! The table, and whether the figure is reached.
+//! Formats the results table and checks the target.
 
 use std::time::Duration;
 
 use crate::client::{Client, DEFAULT, JAVA_ASYNC, Measured, Run};
 
-/// Records per second, of those of Java's async consumer.
-const LEAST: f64 = 1.7;
+/// The minimum throughput, as a multiple of that of Java's async consumer.
+const MIN_SPEEDUP: f64 = 1.7;
 
 pub(crate) fn median(runs: &[Run], client: Client, of: impl Fn(&Measured) -> f64) -> f64 {
     let own = runs.iter().filter(|run| run.client == client);
@@ -14,8 +14,8 @@ pub(crate) fn median(runs: &[Run], client: Client, of: impl Fn(&Measured) -> f64
     all[all.len() / 2]
 }
 
-/// How long fetching takes, per record: what Java's async consumer takes for one if nobody works.
-pub(crate) fn fetching_takes(free: &[Run]) -> Duration {
+/// The fetch time per record: the time that Java's async consumer needs when the application does no work.
+pub(crate) fn fetch_time_per_record(free: &[Run]) -> Duration {
     Duration::from_secs_f64(median(free, JAVA_ASYNC, Measured::seconds_per_record))
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn table(free: &[Run], working: &[Run], work: Duration) -> String {
             of(working, Measured::polls_per_fetch),
         );
     }
-    // with Java's rule the fetch goes on during the last poll of a buffer only
+    // Java skips nodes with buffered partitions, so its fetch overlaps only with the last poll of a buffer.
     let polls = median(working, JAVA_ASYNC, Measured::polls_per_fetch);
     text += &format!(
         "\nA client that fetches only while the last of a buffer's {polls:.1} polls is worked on takes {:.2} times what one takes that never waits.\n",
@@ -58,7 +58,7 @@ pub(crate) fn table(free: &[Run], working: &[Run], work: Duration) -> String {
     text
 }
 
-/// A figure that has to be reached.
+/// A target and whether it was met.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) what: String,
@@ -70,7 +70,7 @@ pub(crate) fn verdict(working: &[Run]) -> Verdict {
     let share = rate(DEFAULT) / rate(JAVA_ASYNC);
     Verdict {
         what: format!("records per second, of those of Java's async consumer: {share:.2}"),
-        reached: share >= LEAST,
+        reached: share >= MIN_SPEEDUP,
     }
 }
 
@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn the_medians_are_compared() {
+    fn the_target_compares_median_throughput() {
         let mut runs = Vec::new();
         for (ours, java) in [(1_000, 1_700), (900, 2_000), (5_000, 1_600)] {
             runs.push(run(DEFAULT, ours));
@@ -98,7 +98,7 @@ mod tests {
         let verdict = verdict(&runs);
         assert!(verdict.reached);
         assert!(verdict.what.ends_with(": 1.70"), "{}", verdict.what);
-        assert_eq!(fetching_takes(&runs), Duration::from_micros(1_700));
+        assert_eq!(fetch_time_per_record(&runs), Duration::from_micros(1_700));
         runs.push(run(DEFAULT, 1_100));
         runs.push(run(DEFAULT, 1_100));
         assert!(!super::verdict(&runs).reached);

@@ -1,4 +1,4 @@
-//! One number of nodes and of partitions, and what is measured of it.
+//! Measures one combination of node count and partition count.
 
 use std::time::Duration;
 
@@ -12,10 +12,10 @@ use crate::consumer::{Consumer, Cost};
 /// Records of the backlog, in all partitions together.
 const BACKLOG: u64 = 1_000_000;
 
-/// Records of a batch: with 100 bytes each, what fits into a producer's default `batch.size` (16 KiB).
+/// The records per batch. At 100 bytes each, they fit into a producer's default `batch.size` (16 KiB).
 const BATCH: u64 = 100;
 
-/// Records that come one at a time, and the pause between two.
+/// The number of records that are produced one at a time, [`PAUSE`] apart.
 const SINGLES: u64 = 1_000;
 const PAUSE: Duration = Duration::from_millis(3);
 
@@ -28,7 +28,7 @@ pub(crate) struct Case {
 }
 
 pub(crate) struct Measured {
-    /// From the start of the process until every partition has been asked for.
+    /// The cost from the start of the process until every partition has been fetched.
     pub(crate) beginning: Cost,
     pub(crate) backlog: Cost,
     pub(crate) one_at_a_time: Cost,
@@ -59,7 +59,7 @@ impl Case {
         })
     }
 
-    /// To partitions all over the topic, so that lanes and nodes take turns.
+    /// Spreads single records over the whole topic, so that different nodes and fetch connections deliver them.
     async fn produce_singles(&self, broker: &TestBroker) -> Result<()> {
         let batch = batch(1);
         let partitions = self.partitions as u64;

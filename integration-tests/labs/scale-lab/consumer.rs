@@ -1,4 +1,4 @@
-//! The consumer's process, as the lab talks to it: a line says what to do, a line answers what it cost.
+//! Controls the consumer process: the lab writes a command line, and the process responds with the command's cost.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// What the consumer has used for something.
+/// The resources that the consumer used for one phase.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cost {
     pub(crate) wall: Duration,
-    /// Processor time of all its threads, in user and kernel mode.
+    /// The CPU time of all its threads, in user and kernel mode.
     pub(crate) cpu: Duration,
     pub(crate) fetches: u64,
     pub(crate) records: u64,
 }
 
 impl Cost {
-    /// Of a core.
+    /// The CPU use, as a fraction of one core.
     pub(crate) fn share(&self) -> f64 {
         self.cpu.as_secs_f64() / self.wall.as_secs_f64()
     }
 }
 
-/// Dropping it kills the process.
+/// The consumer process, which is killed on drop.
 pub(crate) struct Consumer {
     process: Child,
     to: ChildStdin,
@@ -45,26 +45,26 @@ impl Consumer {
         })
     }
 
-    /// Waits until every partition has been asked for.
+    /// Waits until every partition has been fetched.
     pub(crate) fn begin(&mut self) -> Result<Cost> {
-        self.answer()
+        self.read_cost()
     }
 
-    /// Polls for so long, in vain.
+    /// Polls for `time` while no records arrive.
     pub(crate) fn idle(&mut self, time: Duration) -> Result<Cost> {
-        self.ask(&format!("idle {}", time.as_millis()))?;
-        self.answer()
+        self.send(&format!("idle {}", time.as_millis()))?;
+        self.read_cost()
     }
 
-    /// Polls until so many records have come, which `produce` writes meanwhile.
+    /// Polls until `records` records have arrived, while `produce` writes them.
     pub(crate) fn read(
         &mut self,
         records: u64,
         produce: impl FnOnce() -> Result<()>,
     ) -> Result<Cost> {
-        self.ask(&format!("read {records}"))?;
+        self.send(&format!("read {records}"))?;
         produce()?;
-        let cost = self.answer()?;
+        let cost = self.read_cost()?;
         ensure!(
             cost.records == records,
             "{} records of {records}",
@@ -74,18 +74,18 @@ impl Consumer {
     }
 
     pub(crate) fn end(mut self) -> Result<()> {
-        self.ask("end")?;
+        self.send("end")?;
         let status = self.process.wait()?;
         ensure!(status.success(), "the consumer ended: {status}");
         Ok(())
     }
 
-    fn ask(&mut self, what: &str) -> Result<()> {
+    fn send(&mut self, what: &str) -> Result<()> {
         writeln!(self.to, "{what}")?;
         Ok(self.to.flush()?)
     }
 
-    fn answer(&mut self) -> Result<Cost> {
+    fn read_cost(&mut self) -> Result<Cost> {
         let mut line = String::new();
         self.from.read_line(&mut line)?;
         let numbers: Vec<u64> = line
@@ -93,7 +93,7 @@ impl Consumer {
             .map(str::parse)
             .collect::<Result<_, _>>()?;
         let [wall, cpu, fetches, records] = numbers[..] else {
-            bail!("the consumer said {line:?}");
+            bail!("the consumer printed {line:?}");
         };
         Ok(Cost {
             wall: Duration::from_nanos(wall),
@@ -106,7 +106,7 @@ impl Consumer {
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        // where it has ended by itself there is nothing to kill
+        // Errors are ignored, because the process may have exited already.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -1,6 +1,9 @@
-//! What many partitions cost. The embedded broker, and our consumer in a process of its own: 1, 100, 1,000 and 10,000 partitions on 1, 3 and 6 nodes,
-//! and for each the processor time that the consumer takes to begin, per record of a backlog, per fetch request when records come one at a time,
-//! and while nothing comes. Prints a Markdown table; fails if a consumer of 10,000 idle partitions takes 1 % of a core.
+//! Measures the cost of many partitions. Our consumer runs in its own process and reads 1, 100, 1,000 and 10,000
+//! partitions from 1, 3 and 6 nodes of the embedded broker.
+//!
+//! The lab prints a Markdown table of the consumer's CPU time: at startup, per record of a backlog, per fetch request
+//! when records arrive one at a time, and while idle. It fails if a consumer of 10,000 idle partitions uses 1 % of a
+//! core.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -30,7 +33,7 @@ struct Arguments {
     /// Numbers of nodes.
     #[arg(long, value_delimiter = ',', default_values_t = NODES)]
     nodes: Vec<i32>,
-    /// Seconds of silence.
+    /// The length of the idle phase, in seconds.
     #[arg(long, default_value_t = 20)]
     idle: u64,
     #[command(subcommand)]
@@ -39,7 +42,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Role {
-    /// Reads as the lab's consumer.
+    /// Runs the consumer process; the lab starts this itself.
     #[command(hide = true)]
     Read(reader::Arguments),
 }

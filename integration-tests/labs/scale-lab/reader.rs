@@ -1,5 +1,5 @@
-//! Our consumer, in a process of its own. Reads what to do from its input, and answers with nanoseconds of time and of processor time, fetch
-//! requests, and records.
+//! Our consumer, in its own process. It reads commands from stdin, and responds to each with the elapsed time and CPU
+//! time in ns, the fetch requests, and the records.
 
 use std::io::{self, BufRead, Write};
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::case::TOPIC;
 
 const POLL: Duration = Duration::from_millis(500);
 
-/// What the consumer reads.
+/// The arguments of the consumer process.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
     bootstrap_servers: String,
     partitions: i32,
 }
 
-/// What has been used at a moment.
+/// A snapshot of the cumulative CPU time and fetch requests.
 struct Usage {
     at: Instant,
     cpu: Duration,
@@ -45,7 +45,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
         .map(|index| TopicPartition::new(TOPIC, index))
         .collect();
     consumer.assign(all.clone()).await?;
-    // the last of them has a position, and the first long poll is over
+    // Startup ends when every partition has a position and the first long poll has completed.
     while !all
         .iter()
         .all(|partition| consumer.position(partition).is_some())
@@ -53,7 +53,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
         consumer.poll(POLL).await?;
     }
     consumer.poll(2 * POLL).await?;
-    answer(&consumer, &before, 0).await?;
+    print_cost(&consumer, &before, 0).await?;
     for line in io::stdin().lock().lines() {
         let line = line?;
         before = usage(&consumer).await?;
@@ -82,7 +82,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
             None if line == "end" => break,
             _ => bail!("{line:?}"),
         };
-        answer(&consumer, &before, records).await?;
+        print_cost(&consumer, &before, records).await?;
     }
     consumer.close(Duration::from_secs(5)).await?;
     Ok(())
@@ -98,7 +98,7 @@ async fn usage(consumer: &Consumer) -> Result<Usage> {
     })
 }
 
-async fn answer(consumer: &Consumer, before: &Usage, records: u64) -> Result<()> {
+async fn print_cost(consumer: &Consumer, before: &Usage, records: u64) -> Result<()> {
     let after = usage(consumer).await?;
     let wall = (after.at - before.at).as_nanos();
     let cpu = (after.cpu - before.cpu).as_nanos();

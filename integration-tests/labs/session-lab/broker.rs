@@ -1,4 +1,4 @@
-//! What the broker says of sessions: gauges and counters over JMX, and the lines of its log that say what became of each.
+//! Reads the brokers' view of fetch sessions: JMX gauges and counters, and the log lines about creations and evictions.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Seek, SeekFrom};
@@ -9,10 +9,10 @@ use integration_tests::kafka::Cluster;
 use crate::mode::Mode;
 use crate::setting::Load;
 
-/// The listener of the readers that are measured: what goes through it is theirs alone.
+/// A listener that only the measured consumers use, so that its traffic counters are theirs alone.
 const READERS: &str = "READERS";
 
-/// Starts brokers with few session slots that log what they do with sessions.
+/// Starts brokers that have few session slots and log their fetch session events.
 pub(crate) fn start(load: &Load) -> Result<Cluster> {
     let kafka = Cluster::builder()
         .nodes(usize::try_from(load.brokers)?)
@@ -27,13 +27,13 @@ pub(crate) fn start(load: &Load) -> Result<Cluster> {
     Ok(kafka)
 }
 
-/// Where the readers that are measured connect.
+/// The bootstrap address of the measured consumers.
 pub(crate) fn readers_address(kafka: &Cluster) -> Result<String> {
     let address = kafka.listener_address(1, READERS)?;
     Ok(address.context("the listener of the readers")?.to_string())
 }
 
-/// Sessions at one time.
+/// A sample of the number of fetch sessions and of the partitions in them.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sessions {
     pub(crate) sessions: f64,
@@ -41,7 +41,7 @@ pub(crate) struct Sessions {
 }
 
 impl Sessions {
-    /// Of all brokers.
+    /// Reads the totals of all brokers.
     pub(crate) fn read(kafka: &Cluster, load: &Load) -> Result<Self> {
         let pattern = "kafka.server:type=FetchSessionCache,name=NumIncrementalFetch*,*";
         let mut all = Self {
@@ -61,16 +61,16 @@ impl Sessions {
     }
 }
 
-/// What the brokers have counted since they started.
+/// The brokers' cumulative counters.
 #[derive(Debug, Clone)]
 pub(crate) struct Counters {
     pub(crate) evictions: f64,
     pub(crate) id_not_found: f64,
-    /// All requests of the readers, of whatever type, and their bytes in and out.
+    /// The measured consumers' requests of all types. The next two fields count their bytes.
     pub(crate) requests: f64,
     pub(crate) request_bytes: f64,
     pub(crate) response_bytes: f64,
-    /// Where the log of each ends.
+    /// The length of each broker's log file.
     logs: Vec<u64>,
 }
 
@@ -108,17 +108,17 @@ impl Counters {
     }
 }
 
-/// What the brokers have logged between two readings of its [`Counters`].
+/// The session events that the brokers logged between two readings of [`Counters`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Logged {
-    /// Requests with epoch 0 that were given a session, and those that were not.
+    /// Full fetch requests (epoch 0) that created a session, and those that got no slot.
     pub(crate) created: u64,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     /// Evictions of sessions that had not been used for longer than [`SESSION_AGE`](crate::setting::SESSION_AGE).
     pub(crate) evicted_by_age: u64,
-    /// Evictions for a larger session.
+    /// Evictions in favour of a larger session.
     pub(crate) evicted_by_size: u64,
-    /// Partitions that requests have taken out of their sessions.
+    /// Partitions that fetch requests removed from their sessions.
     pub(crate) forgotten: u64,
 }
 
@@ -146,13 +146,13 @@ impl Logged {
         if line.contains(" Created fetch session ") {
             self.created += 1;
         } else if line.contains(" No fetch session created ") {
-            self.refused += 1;
+            self.rejected += 1;
         } else if line.contains(" Evicting stale FetchSession ") {
             self.evicted_by_age += 1;
         } else if line.contains(" Evicting ") {
             self.evicted_by_size += 1;
         } else if line.contains(" Created a new incremental FetchContext ") {
-            // …: added 0 partition(s), updated 2 partition(s), removed 0 partition(s)
+            // The line ends like this: "added 0 partition(s), updated 2 partition(s), removed 0 partition(s)".
             let removed = line
                 .rsplit_once(" removed ")
                 .and_then(|(_, rest)| rest.split_once(' '))
@@ -163,8 +163,13 @@ impl Logged {
     }
 }
 
-/// Whether a broker's own counter and its log tell the same of evictions: if not, the log is not understood.
-pub(crate) fn agree(mode: Mode, load: &Load, evictions: f64, logged: &Logged) -> Result<()> {
+/// Checks that the brokers' eviction counter matches their logs. A mismatch means that the logs are parsed incorrectly.
+pub(crate) fn check_evictions(
+    mode: Mode,
+    load: &Load,
+    evictions: f64,
+    logged: &Logged,
+) -> Result<()> {
     let lines = logged.evicted_by_age + logged.evicted_by_size;
     anyhow::ensure!(
         (evictions - lines as f64).abs() <= f64::from(load.brokers),
@@ -203,7 +208,7 @@ mod tests {
         }
         let expected = Logged {
             created: 1,
-            refused: 2,
+            rejected: 2,
             evicted_by_age: 1,
             evicted_by_size: 1,
             forgotten: 23,

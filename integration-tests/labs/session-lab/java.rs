@@ -34,8 +34,8 @@ impl Clients {
         Self::start("writer", command, first)
     }
 
-    /// As many consumers of one kind as the load says, which work on the records of a poll as it says. With a life and a rest, each is
-    /// closed after the first, and another takes its place after the second.
+    /// Starts `load.readers` consumers of one kind, which simulate the load's work after each poll. If `life` is set,
+    /// each is closed after the first duration and replaced after the second.
     pub(crate) fn read(
         (client, version): (Client, Version),
         life: Option<(Duration, Duration)>,
@@ -64,7 +64,7 @@ impl Clients {
         let properties = load.properties(servers).into_iter();
         command.args(properties.map(|(key, value)| format!("{key}={value}")));
         command.arg(format!("group.protocol={}", client.group_protocol()));
-        // the one request more that only Java makes
+        // Only Java sends telemetry requests, which would distort the request counts.
         command.arg("enable.metrics.push=false");
         let what = format!(
             "{}-{version:?}-{}-{}",
@@ -87,7 +87,7 @@ impl Clients {
         })
     }
 
-    /// Records read so far, as of a second ago at most.
+    /// The number of records read so far, which the process reports once per second.
     pub(crate) fn records(&self) -> Result<u64> {
         let out = fs::read_to_string(&self.out)?;
         let whole = out.rsplit_once('\n').map_or("", |(whole, _)| whole);
@@ -96,7 +96,7 @@ impl Clients {
             .with_context(|| format!("{last:?} of {}", self.what))
     }
 
-    /// That no client has failed.
+    /// Fails if the process has exited, which it does when a client fails.
     pub(crate) fn check(&mut self) -> Result<()> {
         if let Some(status) = self.process.ended()? {
             let err = fs::read_to_string(&self.err)?;

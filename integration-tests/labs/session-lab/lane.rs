@@ -1,8 +1,8 @@
-//! One mode with a broker of its own.
+//! Measures one mode on its own cluster.
 
 #![expect(
     clippy::disallowed_methods,
-    reason = "blocking and the real clock are the point here: this watches processes, and no actor calls it"
+    reason = "the lab watches real processes, and no actor calls it"
 )]
 
 use std::thread;
@@ -11,28 +11,30 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use integration_tests::kafka::Cluster;
 
-use crate::broker::{Counters, Logged, Sessions, agree, readers_address};
+use crate::broker::{Counters, Logged, Sessions, check_evictions, readers_address};
 use crate::java::Clients;
 use crate::mode::{Client, Mode, Version};
 use crate::ours::Readers;
 use crate::setting::{Habit, Load, VISIT};
 
-/// Newcomers that have their sessions want no more of them, so each lives for so long.
-const NEWCOMERS_LIVE: Duration = Duration::from_secs(30);
-/// How often sessions are looked at.
+/// The lifetime of a newcomer. It is replaced regularly, because a consumer that has a session stops competing for a
+/// slot.
+const NEWCOMER_LIFETIME: Duration = Duration::from_secs(30);
+/// The interval between samples of the session gauges.
 const SAMPLE: Duration = Duration::from_secs(2);
-/// Readers that have no sessions after so long do not read.
-const SESSIONS_MADE: Duration = Duration::from_secs(60);
+/// The timeout for the consumers to create their sessions.
+const SESSION_CREATION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What differs from one run of a setting to another.
+/// The parameters of a run, after the command line's overrides.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
     pub(crate) load: Load,
-    /// Java consumers of 4.4.0 that come and go: each wants a session of all partitions, and asks for it with each fetch until it has it.
+    /// The number of short-lived Java 4.4.0 consumers that compete for slots. Each requests a session for all
+    /// partitions with every fetch until it gets one.
     pub(crate) newcomers: u32,
 }
 
-/// What was seen of a mode.
+/// The measurements of one mode.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Measured {
     pub(crate) mode: Mode,
@@ -43,20 +45,21 @@ pub(crate) struct Measured {
     pub(crate) request_bytes: f64,
     pub(crate) response_bytes: f64,
     pub(crate) logged: Logged,
-    /// Sessions at the samples: how many on average, and partitions per session.
+    /// The mean number of sessions in the samples. The next two fields are the mean and the lowest number of partitions
+    /// per session.
     pub(crate) sessions: f64,
     pub(crate) size: f64,
     pub(crate) lowest_size: f64,
     pub(crate) records: u64,
     /// Requests that only kept a session alive; Java has none.
     pub(crate) touches: Option<u64>,
-    /// Partitions that readers paused or had to give away, which sessions have to forget; not counted with Java.
-    pub(crate) let_go: Option<u64>,
+    /// Partitions that were paused or revoked, and so must leave their sessions; not counted for Java.
+    pub(crate) released: Option<u64>,
 }
 
-/// Reads with a mode's consumers and measures, until the time is over.
+/// Runs a mode's consumers and measures them for the planned time.
 pub(crate) fn run(mode: Mode, plan: &Plan, kafka: &Cluster) -> Result<Measured> {
-    let mut clients = Measurand::start(mode, plan, kafka)?;
+    let mut clients = Consumers::start(mode, plan, kafka)?;
     await_sessions(mode, plan, kafka)?;
     if plan.load.habit == Habit::InGroup {
         clients.visit(plan, kafka)?;
@@ -68,7 +71,7 @@ pub(crate) fn run(mode: Mode, plan: &Plan, kafka: &Cluster) -> Result<Measured> 
 
     let begun = Instant::now();
     let from = Counters::read(kafka, &plan.load)?;
-    let (records, touches, let_go) = (clients.records()?, clients.touches()?, clients.let_go());
+    let (records, touches, released) = (clients.records()?, clients.touches()?, clients.released());
     let mut samples = Vec::new();
     while begun.elapsed() < plan.load.measure {
         samples.push(Sessions::read(kafka, &plan.load)?);
@@ -80,7 +83,7 @@ pub(crate) fn run(mode: Mode, plan: &Plan, kafka: &Cluster) -> Result<Measured> 
     let seconds = begun.elapsed().as_secs_f64();
     let logged = Logged::between(kafka, &from, &to)?;
     let evictions = to.evictions - from.evictions;
-    agree(mode, &plan.load, evictions, &logged)?;
+    check_evictions(mode, &plan.load, evictions, &logged)?;
 
     let sessions: f64 = samples.iter().map(|sample| sample.sessions).sum();
     let partitions: f64 = samples.iter().map(|sample| sample.partitions).sum();
@@ -104,14 +107,14 @@ pub(crate) fn run(mode: Mode, plan: &Plan, kafka: &Cluster) -> Result<Measured> 
             (Some(before), Some(after)) => Some(after - before),
             _ => None,
         },
-        let_go: let_go
-            .zip(clients.let_go())
+        released: released
+            .zip(clients.released())
             .map(|(before, after)| after - before),
     })
 }
 
 fn start_newcomers(plan: &Plan, kafka: &Cluster) -> Result<Clients> {
-    let as_fast_as_they_can = Load {
+    let without_work = Load {
         readers: plan.newcomers,
         work: (Duration::ZERO, Duration::ZERO),
         max_poll_records: 500,
@@ -120,14 +123,14 @@ fn start_newcomers(plan: &Plan, kafka: &Cluster) -> Result<Clients> {
     };
     Clients::read(
         (Client::Classic, Version::V4_4_0),
-        Some((NEWCOMERS_LIVE, Duration::ZERO)),
-        &as_fast_as_they_can,
+        Some((NEWCOMER_LIFETIME, Duration::ZERO)),
+        &without_work,
         kafka.bootstrap_servers(),
         kafka,
     )
 }
 
-/// Until as many readers have a session as can have one.
+/// Waits until every consumer has a session or all slots are taken.
 fn await_sessions(mode: Mode, plan: &Plan, kafka: &Cluster) -> Result<()> {
     let wanted = plan.load.slots.min(plan.load.readers) * u32::try_from(plan.load.brokers)?;
     let begun = Instant::now();
@@ -137,15 +140,15 @@ fn await_sessions(mode: Mode, plan: &Plan, kafka: &Cluster) -> Result<()> {
             return Ok(());
         }
         ensure!(
-            begun.elapsed() < SESSIONS_MADE,
-            "{mode}: {sessions} of {wanted} sessions are there after {SESSIONS_MADE:?}"
+            begun.elapsed() < SESSION_CREATION_TIMEOUT,
+            "{mode}: {sessions} of {wanted} sessions are there after {SESSION_CREATION_TIMEOUT:?}"
         );
         thread::sleep(SAMPLE / 4);
     }
 }
 
 /// The consumers that are measured.
-enum Measurand {
+enum Consumers {
     Ours(Readers),
     Java {
         of: (Client, Version),
@@ -155,7 +158,7 @@ enum Measurand {
     },
 }
 
-impl Measurand {
+impl Consumers {
     fn start(mode: Mode, plan: &Plan, kafka: &Cluster) -> Result<Self> {
         let servers = readers_address(kafka)?;
         Ok(match mode {
@@ -168,7 +171,7 @@ impl Measurand {
         })
     }
 
-    /// Into each reader's group comes a second member, and leaves it again, time after time.
+    /// Starts a second member for each consumer's group, which repeatedly joins and leaves.
     fn visit(&mut self, plan: &Plan, kafka: &Cluster) -> Result<()> {
         match self {
             Self::Ours(readers) => readers.visit(),
@@ -200,9 +203,9 @@ impl Measurand {
         }
     }
 
-    fn let_go(&self) -> Option<u64> {
+    fn released(&self) -> Option<u64> {
         match self {
-            Self::Ours(readers) => Some(readers.let_go()),
+            Self::Ours(readers) => Some(readers.released()),
             Self::Java { .. } => None,
         }
     }

@@ -1,8 +1,9 @@
-//! Who keeps its fetch sessions (KIP-227) when a broker has fewer slots than consumers, and the application works on what it polls.
+//! Measures which clients keep their fetch sessions (KIP-227) when a broker has fewer slots than consumers and the
+//! application spends time on each poll's records.
 //!
-//! Each mode has a real broker of its own, with the same records written to all; the broker's counters and log are what is measured. A
-//! broker keeps a new session for 120 s whatever comes, so a run takes minutes. Prints a Markdown table per setting and, below it, whether
-//! the figures are reached; fails if one is not.
+//! Each mode has its own Apache Kafka cluster, and all clusters receive the same records. The measurements come from
+//! the brokers' counters and logs. A broker protects a new session from eviction for 120 s, so a run takes minutes. The
+//! lab prints a Markdown table and the targets for each setting, and fails if a target is missed.
 
 use std::process::ExitCode;
 use std::thread;
@@ -30,37 +31,38 @@ const TOPIC: &str = "lab";
 /// Compares how consumers keep their fetch sessions, on real brokers with few session slots.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// The settings, one after the other.
+    /// The settings to run, in order.
     #[arg(value_enum, ignore_case = true, default_value = "b")]
     settings: Vec<Setting>,
-    /// The modes, side by side: ours by the policy's name (read-ahead, omit, stop, max-bytes-1, skip-node), Java's as classic-4.4.0,
-    /// async-4.4.0 and async-3.9.1.
+    /// The modes, which run concurrently: ours by the policy's name (read-ahead, omit, stop, max-bytes-1, skip-node),
+    /// Java's as classic-4.4.0, async-4.4.0 and async-3.9.1.
     #[arg(
         long,
         value_delimiter = ',',
         default_value = "read-ahead,omit,classic-4.4.0,async-4.4.0"
     )]
     modes: Vec<Mode>,
-    /// Measures 35 s, and `f` 85 s, but for `c` and `d`: evictions are few, and the first ones, which come all at once, weigh more.
+    /// Measures for 35 s (85 s for `f`; `c` and `d` are not shortened). There are fewer evictions then, and their
+    /// initial burst weighs more.
     #[arg(long, conflicts_with = "measure")]
     short: bool,
-    /// Seconds before measuring, in place of the setting's.
+    /// Overrides the seconds before the measurement starts.
     #[arg(long)]
     skip: Option<u64>,
-    /// Seconds of measuring, in place of the setting's.
+    /// Overrides the seconds that are measured.
     #[arg(long)]
     measure: Option<u64>,
-    /// Consumers of each mode, in place of the setting's.
+    /// Overrides the number of consumers per mode.
     #[arg(long)]
     readers: Option<u32>,
-    /// Java consumers that come and go beside those of the mode, and want sessions, too.
+    /// The number of short-lived Java consumers that compete for session slots.
     #[arg(long, default_value_t = 4)]
     newcomers: u32,
-    /// `max.incremental.fetch.session.cache.slots` of each broker, in place of the setting's; a multiple of 8, in as many parts as the
-    /// cache is divided.
+    /// Overrides each broker's `max.incremental.fetch.session.cache.slots`. Use a multiple of 8, the number of cache
+    /// shards.
     #[arg(long)]
     slots: Option<u32>,
-    /// Runs of each setting, side by side: the table has the medians, and a figure is reached if it is in each of them.
+    /// The number of concurrent runs of each setting. The table shows the medians, and each run must meet the targets.
     #[arg(long, default_value_t = 1)]
     runs: usize,
 }
@@ -111,14 +113,14 @@ fn main() -> Result<ExitCode> {
     })
 }
 
-/// Every mode as often as there are runs, all side by side; what was seen, by run.
+/// Runs each mode `runs` times, all concurrently, and returns the measurements by run.
 fn run(plan: &Plan, modes: &[Mode], runs: usize) -> Result<Vec<Vec<Measured>>> {
     let modes: Vec<Mode> = modes.repeat(runs.max(1));
-    let clusters = side_by_side(&modes, |_| start(&plan.load))?;
+    let clusters = in_parallel(&modes, |_| start(&plan.load))?;
     let all: Vec<&Cluster> = clusters.iter().collect();
     let mut writer = Clients::write(&plan.load, &Jars::fetch()?, &all)?;
     let lanes: Vec<(Mode, &Cluster)> = modes.iter().copied().zip(all).collect();
-    let measured = side_by_side(&lanes, |&(mode, kafka)| lane::run(mode, plan, kafka))?;
+    let measured = in_parallel(&lanes, |&(mode, kafka)| lane::run(mode, plan, kafka))?;
     writer.check()?;
     let each = measured.len() / runs.max(1);
     Ok(measured.chunks(each.max(1)).map(<[_]>::to_vec).collect())
@@ -126,14 +128,14 @@ fn run(plan: &Plan, modes: &[Mode], runs: usize) -> Result<Vec<Vec<Measured>>> {
 
 fn start(load: &Load) -> Result<Cluster> {
     let kafka = broker::start(load)?;
-    // what has been read is of no use, and the runs are long
+    // Short retention limits the disk use of long runs; no record is read twice.
     let configs = [("retention.ms", "120000"), ("segment.bytes", "8388608")];
     kafka.create_topic(TOPIC, PARTITIONS, 1, &configs)?;
     Ok(kafka)
 }
 
-/// Does the same for each, in a thread each, and answers in their order.
-fn side_by_side<T: Sync, R: Send>(
+/// Calls `each` for every item on its own thread, and returns the results in order.
+fn in_parallel<T: Sync, R: Send>(
     all: &[T],
     each: impl Fn(&T) -> Result<R> + Sync,
 ) -> Result<Vec<R>> {

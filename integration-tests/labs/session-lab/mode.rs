@@ -1,4 +1,4 @@
-//! Whose consumers are measured.
+//! The clients that the lab compares.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use consumer_app::Policy;
 /// A client, and how it treats buffered partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
-    /// Our consumer with a policy of the planner.
+    /// Our consumer with this fetch policy.
     Ours(Policy),
     /// The Java consumer.
     Java(Client, Version),
@@ -27,9 +27,9 @@ pub(crate) enum Client {
 /// A version of the Java client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
-    /// Before KAFKA-17182 was fixed.
+    /// A version from before the fix of KAFKA-17182, which removes buffered partitions from the session.
     V3_9_1,
-    /// A node that leads buffered partitions is not asked.
+    /// A version that does not fetch from a node that leads buffered partitions.
     V4_4_0,
 }
 

@@ -26,16 +26,16 @@ pub(crate) struct Readers {
     counts: Arc<Counts>,
     handles: Vec<ConsumerHandle>,
     tasks: JoinSet<Result<()>>,
-    // last: the tasks run in it
+    // The runtime is dropped last, because the tasks run in it.
     runtime: Runtime,
 }
 
-/// What all of them did.
+/// Counters that all consumers share.
 #[derive(Debug, Default)]
 struct Counts {
     records: AtomicU64,
-    /// Partitions paused, and partitions given away to another member of a group.
-    let_go: AtomicU64,
+    /// Partitions that were paused or revoked.
+    released: AtomicU64,
 }
 
 impl Readers {
@@ -50,7 +50,9 @@ impl Readers {
             runtime: Runtime::new()?,
         };
         for reader in 0..load.readers {
-            let mut consumer = readers.runtime.block_on(readers.maker(reader).consumer())?;
+            let mut consumer = readers
+                .runtime
+                .block_on(readers.factory(reader).consumer())?;
             readers.handles.push(consumer.handle());
             let (load, counts) = (*load, Arc::clone(&readers.counts));
             let reading = async move { read(&mut consumer, load, &counts).await };
@@ -59,8 +61,8 @@ impl Readers {
         Ok(readers)
     }
 
-    fn maker(&self, reader: u32) -> Maker {
-        Maker {
+    fn factory(&self, reader: u32) -> Factory {
+        Factory {
             policy: self.policy,
             load: self.load,
             servers: self.servers.clone(),
@@ -69,10 +71,10 @@ impl Readers {
         }
     }
 
-    /// A second member comes into each reader's group and leaves it again, time after time.
+    /// Starts a second member for each consumer's group, which repeatedly joins and leaves.
     pub(crate) fn visit(&mut self) {
         for reader in 0..self.load.readers {
-            let visiting = visit(self.maker(reader));
+            let visiting = visit(self.factory(reader));
             self.tasks.spawn_on(visiting, self.runtime.handle());
         }
     }
@@ -81,12 +83,12 @@ impl Readers {
         self.counts.records.load(Ordering::Relaxed)
     }
 
-    /// Partitions paused or given away so far.
-    pub(crate) fn let_go(&self) -> u64 {
-        self.counts.let_go.load(Ordering::Relaxed)
+    /// The number of partitions paused or revoked so far.
+    pub(crate) fn released(&self) -> u64 {
+        self.counts.released.load(Ordering::Relaxed)
     }
 
-    /// Touches of all consumers so far.
+    /// The number of requests so far that only kept a session alive, over all consumers.
     pub(crate) fn touches(&self) -> Result<u64> {
         self.runtime.block_on(async {
             let mut touches = 0;
@@ -97,7 +99,7 @@ impl Readers {
         })
     }
 
-    /// That none has failed.
+    /// Fails if a consumer has failed.
     pub(crate) fn check(&mut self) -> Result<()> {
         match self.tasks.try_join_next() {
             Some(ended) => ended?.context("a reader of ours failed"),
@@ -106,8 +108,8 @@ impl Readers {
     }
 }
 
-/// What a reader's consumer is made of.
-struct Maker {
+/// Builds the consumers of one reader.
+struct Factory {
     policy: Policy,
     load: Load,
     servers: String,
@@ -115,7 +117,7 @@ struct Maker {
     counts: Arc<Counts>,
 }
 
-impl Maker {
+impl Factory {
     async fn consumer(&self) -> Result<Consumer> {
         let mut builder = Consumer::builder()
             .client_id(&format!("reader-{}", self.reader))
@@ -151,16 +153,16 @@ struct CountsRevoked(Arc<Counts>);
 
 impl RebalanceListener for CountsRevoked {
     async fn revoked(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
-        let given_away = partitions.len() as u64;
-        self.0.let_go.fetch_add(given_away, Ordering::Relaxed);
+        let revoked = partitions.len() as u64;
+        self.0.released.fetch_add(revoked, Ordering::Relaxed);
     }
 }
 
-async fn visit(maker: Maker) -> Result<()> {
+async fn visit(factory: Factory) -> Result<()> {
     loop {
-        let mut consumer = maker.consumer().await?;
-        let reading = read(&mut consumer, maker.load, &maker.counts);
-        // dropped in the middle, it has lost no record; here none is committed
+        let mut consumer = factory.consumer().await?;
+        let reading = read(&mut consumer, factory.load, &factory.counts);
+        // Cancelling the read is safe: `poll` loses no records, and this lab commits none.
         if let Ok(ended) = tokio::time::timeout(VISIT, reading).await {
             return ended;
         }
@@ -180,7 +182,7 @@ async fn read(consumer: &mut Consumer, load: Load, counts: &Counts) -> Result<()
             let (half, rest) = all.split_at(all.len() / 2);
             let before = consumer.paused();
             let more = half.iter().filter(|one| !before.contains(one)).count();
-            counts.let_go.fetch_add(more as u64, Ordering::Relaxed);
+            counts.released.fetch_add(more as u64, Ordering::Relaxed);
             consumer.pause(half).await?;
             consumer.resume(rest).await?;
         }

@@ -1,4 +1,4 @@
-//! The table, and whether the figures that matter are reached.
+//! Formats the results table and checks the targets.
 
 use consumer_app::Policy;
 
@@ -6,10 +6,11 @@ use crate::lane::{Measured, Plan};
 use crate::mode::{Client, Mode, Version};
 use crate::setting::{PARTITIONS, SESSION_AGE, Setting};
 
-/// Against the Java client of the same run.
-const MOST_REQUEST_BYTES: f64 = 1.2;
-/// The same where partitions are resumed during long polls: ours asks for them at once, Java when the poll has ended.
-const MOST_REQUEST_BYTES_PAUSING: f64 = 2.5;
+/// The maximum request bytes, as a multiple of the Java client's in the same run.
+const MAX_REQUEST_BYTES: f64 = 1.2;
+/// The maximum when partitions are resumed during long polls. It is higher because our consumer fetches them at once,
+/// whereas Java waits until the long poll ends.
+const MAX_REQUEST_BYTES_PAUSING: f64 = 2.5;
 const DEFAULT: Mode = Mode::Ours(Policy::ReadAhead);
 
 /// A Markdown table, a row per mode.
@@ -39,9 +40,9 @@ pub(crate) fn table(setting: Setting, plan: &Plan, all: &[Measured]) -> String {
         let records = per_second(one.records as f64);
         let known =
             |number: Option<u64>| number.map_or("-".to_owned(), |number| number.to_string());
-        let (touches, let_go) = (known(one.touches), known(one.let_go));
+        let (touches, released) = (known(one.touches), known(one.released));
         text += &format!(
-            "| {} | {} | {:.3} | {:.0} % | {} | {:.1} | {:.1} ({:.1}) | {} + {} | {} | {} ({let_go}) | {:.1} | {:.1} | {:.1} | {:.1} | {:.0} % | {touches} |\n",
+            "| {} | {} | {:.3} | {:.0} % | {} | {:.1} | {:.1} ({:.1}) | {} + {} | {} | {} ({released}) | {:.1} | {:.1} | {:.1} | {:.1} | {:.0} % | {touches} |\n",
             one.mode,
             one.evictions,
             per_second(one.evictions),
@@ -51,7 +52,7 @@ pub(crate) fn table(setting: Setting, plan: &Plan, all: &[Measured]) -> String {
             one.size,
             one.lowest_size,
             one.logged.created,
-            one.logged.refused,
+            one.logged.rejected,
             one.id_not_found,
             one.logged.forgotten,
             per_second(one.requests),
@@ -64,14 +65,14 @@ pub(crate) fn table(setting: Setting, plan: &Plan, all: &[Measured]) -> String {
     text
 }
 
-/// A figure that our default policy has to reach, or that shows that the lab measures what it says.
+/// A target for our default policy, or a control that shows that the lab can detect lost sessions.
 #[derive(Debug)]
 pub(crate) struct Verdict {
     pub(crate) what: String,
     pub(crate) reached: bool,
 }
 
-/// Every figure that can be judged with the modes that ran.
+/// Checks every target that applies to the modes that ran.
 pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
     let of = |mode: Mode| all.iter().find(|one| one.mode == mode);
     let mut verdicts = Vec::new();
@@ -103,21 +104,21 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
             }
             Setting::F | Setting::G => {
                 verdict(format!("no eviction: {evictions}"), evictions == 0.0);
-                let let_go = ours.let_go.unwrap_or_default();
+                let released = ours.released.unwrap_or_default();
                 verdict(
                     format!(
-                        "partitions are paused or given away, and none other is forgotten: {forgotten} of {let_go}"
+                        "partitions are paused or given away, and none other is forgotten: {forgotten} of {released}"
                     ),
-                    let_go > 0 && forgotten <= let_go,
+                    released > 0 && forgotten <= released,
                 );
             }
         }
         let most = match setting {
             Setting::A | Setting::B | Setting::C | Setting::E | Setting::F => {
-                Some(MOST_REQUEST_BYTES)
+                Some(MAX_REQUEST_BYTES)
             }
-            Setting::G => Some(MOST_REQUEST_BYTES_PAUSING),
-            // ours has less memory than Java
+            Setting::G => Some(MAX_REQUEST_BYTES_PAUSING),
+            // Request bytes are not comparable here, because only our consumer has a memory limit.
             Setting::D => None,
         };
         if let Some(most) = most {
@@ -130,7 +131,7 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
             }
         }
     }
-    // without evictions where they are known to happen, none elsewhere means nothing
+    // The controls are known to lose sessions. If they lose none, the absence of evictions proves nothing.
     let controls: &[Mode] = match setting {
         Setting::A | Setting::B | Setting::E => &[
             Mode::Ours(Policy::OmitBuffered),
@@ -148,17 +149,18 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
             control.evictions > 0.0,
         );
     }
-    // the same where sessions have slots for all: there it is partitions that leave them
+    // These settings have a slot for every consumer, so the control must remove extra partitions from its sessions
+    // instead.
     if matches!(setting, Setting::F | Setting::G)
         && let Some(omit) = of(Mode::Ours(Policy::OmitBuffered))
     {
-        let (forgotten, let_go) = (omit.logged.forgotten, omit.let_go.unwrap_or_default());
+        let (forgotten, released) = (omit.logged.forgotten, omit.released.unwrap_or_default());
         verdict(
             format!(
-                "{} forgets other partitions, too: {forgotten} of {let_go}",
+                "{} forgets other partitions, too: {forgotten} of {released}",
                 omit.mode
             ),
-            forgotten > let_go,
+            forgotten > released,
         );
     }
     verdicts
@@ -184,7 +186,7 @@ mod tests {
             lowest_size: 24.0,
             records: 100,
             touches: Some(0),
-            let_go: Some(0),
+            released: Some(0),
         }
     }
 
@@ -195,13 +197,13 @@ mod tests {
     }
 
     #[test]
-    fn a_figure_that_is_missed_is_told() {
+    fn each_missed_target_is_reported() {
         let java = measured(Mode::Java(Client::Async, Version::V4_4_0));
         let good = measured(DEFAULT);
         assert_eq!(
             missed(Setting::B, &[good, java]),
             Vec::<String>::new(),
-            "all as it should be"
+            "a good run misses no target"
         );
         let bad = Measured {
             evictions: 1.0,
@@ -227,7 +229,7 @@ mod tests {
             "partitions are paused or given away, and none other is forgotten: 2 of 1",
         ];
         let bad_member = Measured {
-            let_go: Some(1),
+            released: Some(1),
             ..bad
         };
         assert_eq!(missed(Setting::F, &[bad_member]), of_groups);
@@ -236,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_is_lost_that_should_be_the_lab_proves_nothing() {
+    fn a_control_that_loses_nothing_fails_the_lab() {
         let omit = measured(Mode::Ours(Policy::OmitBuffered));
         let java = measured(Mode::Java(Client::Classic, Version::V4_4_0));
         assert_eq!(

@@ -1,9 +1,9 @@
-//! Several runs of the same.
+//! Combines repeated runs of a setting.
 
 use crate::broker::Logged;
 use crate::lane::Measured;
 
-/// Of each mode the medians of what was seen of it, each figure by itself.
+/// Returns each mode's medians, computed separately for each field.
 pub(crate) fn medians(runs: &[Vec<Measured>]) -> Vec<Measured> {
     let modes = runs.first().map_or(0, Vec::len);
     (0..modes)
@@ -40,7 +40,7 @@ fn medians_of(all: &[Measured]) -> Measured {
         response_bytes: real(|one| one.response_bytes),
         logged: Logged {
             created: whole(|one| one.logged.created),
-            refused: whole(|one| one.logged.refused),
+            rejected: whole(|one| one.logged.rejected),
             evicted_by_age: whole(|one| one.logged.evicted_by_age),
             evicted_by_size: whole(|one| one.logged.evicted_by_size),
             forgotten: whole(|one| one.logged.forgotten),
@@ -50,6 +50,6 @@ fn medians_of(all: &[Measured]) -> Measured {
         lowest_size: real(|one| one.lowest_size),
         records: whole(|one| one.records),
         touches: known(|one| one.touches),
-        let_go: known(|one| one.let_go),
+        released: known(|one| one.released),
     }
 }

@@ -1,57 +1,58 @@
-//! What is written, and how the application reads it.
+//! The scenarios: the produced load and the application's behaviour.
 
 use std::time::Duration;
 
 use clap::ValueEnum;
 
-/// Partitions of the topic: all sessions of a consumer that have lost none hold so many.
+/// The number of partitions in the topic. A consumer's sessions together hold this many if none was removed.
 pub(crate) const PARTITIONS: i32 = 24;
-/// A broker keeps a session for so long whatever comes (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`, a constant of Apache Kafka).
+/// How long a broker protects a session from eviction (`MIN_INCREMENTAL_FETCH_SESSION_EVICTION_MS`, a constant of
+/// Apache Kafka).
 pub(crate) const SESSION_AGE: Duration = Duration::from_secs(120);
 
-/// A way to have buffered records while other partitions are fetched.
+/// A scenario in which some partitions have buffered records while others are fetched.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Setting {
-    /// Small polls of much data: two records of each poll, 60 ms of work, 24 records each 2 s.
+    /// Small polls: two records per poll, 60 ms of work, and 24 new records every 2 s.
     A,
-    /// A trickle: a poll takes all there is, and more comes in while the application works.
+    /// A trickle: each poll returns all buffered records, and more arrive while the application works.
     B,
-    /// A buffer lasts longer than a broker keeps a session that is not used.
+    /// Consuming the buffered records takes longer than a broker protects an unused session.
     C,
-    /// Memory for less than a round of the node's records, and an application that is away for 300 s.
+    /// The memory budget holds less than one record per partition, and the application does not poll for 300 s.
     D,
-    /// As B, on three brokers: each consumer has a session at each.
+    /// Like B, on three brokers; each consumer has a session on each.
     E,
-    /// As B, with each reader in a group of its own, into which a second member comes and which it leaves again.
+    /// Like B, with each consumer in its own group, which a second member repeatedly joins and leaves.
     F,
-    /// As B, with a half of each reader's partitions paused, another half each 5 s.
+    /// Like B, with a random half of each consumer's partitions paused, chosen again every 5 s.
     G,
 }
 
-/// What a reader does about its partitions.
+/// How a consumer obtains and uses its partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Habit {
-    /// It has all of them.
+    /// It assigns all partitions manually.
     Assigned,
-    /// It has all of them, but for the half that another member of its group takes and gives back.
+    /// It subscribes, and loses half of the partitions while a second member is in its group.
     InGroup,
-    /// It pauses a half and resumes the other.
+    /// It pauses one half of the partitions and resumes the other.
     Pausing,
 }
 
-/// How long the second member of a group stays, and how long it is gone.
+/// How long a group's second member stays, and how long it waits before it joins again.
 pub(crate) const VISIT: Duration = Duration::from_secs(40);
-/// How often other partitions are paused.
+/// The interval at which the paused partitions change.
 pub(crate) const PAUSE: Duration = Duration::from_secs(5);
 
-/// A [`Setting`] in numbers.
+/// The parameters of a [`Setting`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Load {
-    /// Records that are written in each period, to the partitions in turn.
+    /// The records produced per period, round-robin over the partitions.
     pub(crate) records: u32,
     pub(crate) record_bytes: u32,
     pub(crate) period: Duration,
-    /// Shortest and longest work after a poll that gave records.
+    /// The shortest and longest work after a poll that returned records.
     pub(crate) work: (Duration, Duration),
     pub(crate) max_poll_records: u32,
     pub(crate) fetch_max_wait: Duration,
@@ -59,9 +60,9 @@ pub(crate) struct Load {
     pub(crate) readers: u32,
     pub(crate) habit: Habit,
     pub(crate) brokers: i32,
-    /// `max.incremental.fetch.session.cache.slots` of each; a multiple of 8, in as many parts as the cache is divided.
+    /// Each broker's `max.incremental.fetch.session.cache.slots`; a multiple of 8, the number of cache shards.
     pub(crate) slots: u32,
-    /// `buffer.memory` of ours, if not its default.
+    /// Our consumer's `buffer.memory`; `None` uses the default.
     pub(crate) buffer_memory: Option<u32>,
     /// How long to wait before measuring, and how long to measure.
     pub(crate) skip: Duration,
@@ -69,18 +70,18 @@ pub(crate) struct Load {
 }
 
 impl Setting {
-    /// What suffices to see what the setting is about, if that is less than its whole.
+    /// The measured time with `--short`; `None` if the setting cannot be shortened.
     pub(crate) const fn short(self) -> Option<Duration> {
         match self {
-            // of which those after the first 20 are those in which sessions can be lost
+            // Sessions become old enough for eviction after the first 20 s of this time.
             Self::A | Self::B | Self::E | Self::G => Some(Duration::from_secs(35)),
-            // a visit, and the time between two
+            // This covers one stay of the second member and one absence.
             Self::F => Some(Duration::from_secs(2 * VISIT.as_secs() + 5)),
             Self::C | Self::D => None,
         }
     }
 
-    /// The numbers; those of A, B and C are from the study that found where sessions are lost.
+    /// The setting's parameters. A, B and C reproduce loads under which Java clients are known to lose sessions.
     pub(crate) const fn load(self) -> Load {
         let usual = Load {
             records: 24,
@@ -94,7 +95,7 @@ impl Setting {
             brokers: 1,
             slots: 16,
             buffer_memory: None,
-            // shortly before the first session is old enough to be lost
+            // The measurement starts shortly before the first session is old enough for eviction.
             skip: Duration::from_secs(100),
             measure: Duration::from_secs(300),
         };
@@ -113,8 +114,9 @@ impl Setting {
                 brokers: 3,
                 ..trickle
             },
-            // Whoever gives half of its partitions away, or pauses them, has a session that is smaller than a newcomer's: a broker is
-            // right to give that its slot. So there are slots for all, and what is counted is which partitions leave their sessions.
+            // With half of its partitions revoked or paused, a session is smaller than a newcomer's, and the broker
+            // rightly evicts it. So these settings have a slot for every consumer, and the lab counts the partitions
+            // that leave their sessions.
             Self::F => Load {
                 habit: Habit::InGroup,
                 slots: 40,
@@ -141,7 +143,7 @@ impl Setting {
                 max_poll_records: 1,
                 fetch_max_wait: Duration::from_millis(500),
                 buffer_memory: Some(1 << 20),
-                // while the application is away
+                // The measurement covers the time in which the application does not poll.
                 skip: Duration::from_secs(20),
                 measure: Duration::from_secs(280),
                 ..usual
@@ -159,12 +161,12 @@ const fn around(mean_ms: u64) -> (Duration, Duration) {
 }
 
 impl Load {
-    /// Partitions of a session that has lost none.
+    /// The number of partitions in a session from which none was removed.
     pub(crate) fn full_session(&self) -> f64 {
         f64::from(PARTITIONS) / f64::from(self.brokers)
     }
 
-    /// What is written per second.
+    /// The records produced per second.
     pub(crate) fn written_per_second(&self) -> f64 {
         f64::from(self.records) / self.period.as_secs_f64()
     }

@@ -1,4 +1,4 @@
-//! The cluster, the producer, the members, and what happens to them when.
+//! Runs the cluster, the producer and the members, and schedules the samples and disruptions.
 
 #![expect(
     clippy::disallowed_methods,
@@ -19,9 +19,9 @@ use crate::sample::Sample;
 
 const PARTITIONS: i32 = 12;
 const NODES: i32 = 3;
-/// Between two changes of the group, by one member or the other.
+/// The interval at which the members take turns leaving and rejoining the group.
 const REJOINS: Duration = Duration::from_secs(45);
-/// How long a member that has ended its work may take to close.
+/// The timeout for a member to close at the end of the run.
 const CLOSE: Duration = Duration::from_secs(20);
 
 pub(crate) struct Plan {
@@ -31,7 +31,7 @@ pub(crate) struct Plan {
     pub(crate) protocol: String,
 }
 
-/// Soaks, and answers what each member told of itself.
+/// Runs the soak test and returns each member's samples.
 pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Sample>)>> {
     let kafka = start()?;
     let production = Production::start(Arc::clone(&kafka), records(), Duration::from_millis(200));
@@ -57,7 +57,7 @@ pub(crate) fn run(plan: &Plan) -> Result<Vec<(&'static str, Vec<Sample>)>> {
             }
             if let Some(count) = rejoins.next() {
                 let chosen = count % members.len();
-                members[chosen].order(REJOIN)?;
+                members[chosen].send(REJOIN)?;
                 println!("{at:7.0} {} leaves and joins", members[chosen].name);
             }
             if let Some(ended) = restarting.take_if(|thread| thread.is_finished()) {
@@ -86,7 +86,7 @@ fn joined(thread: thread::ScopedJoinHandle<'_, Result<()>>) -> Result<()> {
     }
 }
 
-/// Node 1, the controller, stays; the others go in turn, by order or by a crash.
+/// Restarts nodes 2 and 3 in turn, after a graceful stop or a kill. Node 1, the controller, keeps running.
 fn restart(kafka: &Cluster, count: usize, at: f64) -> Result<()> {
     let node = if count.is_multiple_of(2) { 2 } else { 3 };
     let is_crash = count % 4 >= 2;
@@ -112,7 +112,7 @@ fn start() -> Result<Arc<Cluster>> {
         .start()?;
     let configs = [
         ("min.insync.replicas", "2"),
-        // what was read is of no use, and the soak is long
+        // Short retention limits the disk use of a long run.
         ("retention.ms", "60000"),
         ("segment.bytes", "8388608"),
     ];
@@ -128,7 +128,7 @@ fn records() -> ProduceSpec {
     }
 }
 
-/// Something that happens at intervals, the first time after one.
+/// A periodic timer that first fires after one interval.
 struct Every {
     interval: Duration,
     next: Instant,
@@ -144,7 +144,7 @@ impl Every {
         }
     }
 
-    /// How often it was due before, if it is.
+    /// If the timer is due, returns how often it has fired before.
     fn next(&mut self) -> Option<usize> {
         if Instant::now() < self.next {
             return None;
@@ -155,12 +155,13 @@ impl Every {
     }
 }
 
-/// A member's process, and what it told so far. It ends with this value, or with this process, whose end closes its stdin.
+/// A member's process and its samples so far. The process exits when its stdin closes, so it outlives neither this
+/// value nor the lab.
 struct Member {
     name: &'static str,
     process: Child,
-    orders: ChildStdin,
-    answers: BufReader<ChildStdout>,
+    commands: ChildStdin,
+    responses: BufReader<ChildStdout>,
     samples: Vec<Sample>,
 }
 
@@ -173,24 +174,24 @@ impl Member {
             .stdout(Stdio::piped())
             .spawn()
             .context("start a member")?;
-        let (orders, answers) = (process.stdin.take(), process.stdout.take());
+        let (commands, responses) = (process.stdin.take(), process.stdout.take());
         Ok(Self {
             name,
-            orders: orders.context("stdin")?,
-            answers: BufReader::new(answers.context("stdout")?),
+            commands: commands.context("stdin")?,
+            responses: BufReader::new(responses.context("stdout")?),
             process,
             samples: Vec::new(),
         })
     }
 
-    fn order(&mut self, order: &str) -> Result<()> {
-        writeln!(self.orders, "{order}").with_context(|| format!("{} has ended", self.name))
+    fn send(&mut self, command: &str) -> Result<()> {
+        writeln!(self.commands, "{command}").with_context(|| format!("{} has ended", self.name))
     }
 
     fn sample(&mut self, at: f64) -> Result<&Sample> {
-        self.order(SAMPLE)?;
+        self.send(SAMPLE)?;
         let mut line = String::new();
-        self.answers.read_line(&mut line)?;
+        self.responses.read_line(&mut line)?;
         ensure!(!line.is_empty(), "{} has ended by itself", self.name);
         let mut sample: Sample = serde_json::from_str(&line)?;
         sample.at = at;
@@ -198,9 +199,9 @@ impl Member {
         self.samples.last().context("it was just added")
     }
 
-    /// Has it close.
+    /// Closes the member and returns its samples.
     fn end(mut self) -> Result<Vec<Sample>> {
-        drop(self.orders);
+        drop(self.commands);
         let begin = Instant::now();
         while begin.elapsed() < CLOSE {
             match self.process.try_wait()? {

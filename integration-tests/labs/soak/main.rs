@@ -1,8 +1,8 @@
-//! Whether a consumer that runs for long stays as it is: its memory, descriptors, threads, tasks, and what waits in its actors' mailboxes.
+//! Checks a long-running consumer for growth in memory, file descriptors, threads, tasks and actor mailboxes.
 //!
-//! Two members of a group, each in a process of its own, read what a producer writes steadily to a real cluster of three brokers. They
-//! seek, pause, leave and join again, and every few minutes a broker goes and comes back. Each member tells of itself at intervals; at the
-//! end each figure is judged, and the program fails if one is not flat.
+//! Two group members, each in its own process, read a steady stream from three Apache Kafka brokers. They seek, pause,
+//! leave and rejoin, and a broker restarts every few minutes. Each member is sampled at intervals, and the program
+//! fails if any metric grows.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -15,18 +15,18 @@ mod member;
 mod sample;
 mod verdict;
 
-/// Counts what is allocated and not freed, which tells of a leak before the memory of the process does.
+/// Counts live allocations, which reveal a leak earlier than resident memory does.
 #[global_allocator]
 static ALLOCATOR: &stats_alloc::StatsAlloc<std::alloc::System> = &stats_alloc::INSTRUMENTED_SYSTEM;
 
-/// Soaks a group of two members of ours on a real cluster, and judges whether they stay as they are.
+/// Runs a group of two members on Apache Kafka, and checks that their resource use does not grow.
 #[derive(Debug, Parser)]
 #[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
-    /// How long.
+    /// The length of the run.
     #[arg(long, default_value_t = 30)]
     minutes: u64,
-    /// Seconds between two readings.
+    /// Seconds between two samples.
     #[arg(long, default_value_t = 10)]
     interval: u64,
     /// Seconds between two restarts of a broker.
@@ -41,7 +41,7 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Role {
-    /// What the soak starts: a member that does what its stdin says.
+    /// Runs a member that takes commands from stdin; the soak test starts this itself.
     #[command(hide = true)]
     Member(member::Arguments),
 }

@@ -1,4 +1,5 @@
-//! A member in its own process: polls, seeks and pauses by itself, leaves and joins, or tells of itself, when a line on stdin says so.
+//! A member in its own process. It polls, seeks and pauses at random, and rejoins the group or prints a sample when
+//! stdin requests it.
 
 use std::io::{self, BufRead, Write};
 use std::thread;
@@ -15,19 +16,19 @@ use tracing_subscriber::EnvFilter;
 
 use crate::sample::Sample;
 
-/// Line on stdin: leave the group, and join it again.
+/// The command to leave the group and join it again.
 pub(crate) const REJOIN: &str = "rejoin";
-/// Line on stdin: answer a [`Sample`] as JSON.
+/// The command to print a [`Sample`] as JSON.
 pub(crate) const SAMPLE: &str = "sample";
 pub(crate) const GROUP: &str = "soak";
 pub(crate) const TOPIC: &str = "soak";
 
 const POLL: Duration = Duration::from_millis(200);
-/// How long it stays out of the group.
+/// How long the member stays out of the group when it rejoins.
 const AWAY: Duration = Duration::from_secs(1);
 const CLOSE: Duration = Duration::from_secs(10);
-/// On average between two seeks, two pauses.
-const CAPER: Duration = Duration::from_secs(5);
+/// The mean interval between random seeks, pauses and resumes.
+const ACTION_INTERVAL: Duration = Duration::from_secs(5);
 /// How far back a seek goes, in records.
 const BACK: i64 = 500;
 
@@ -35,32 +36,32 @@ const BACK: i64 = 500;
 pub(crate) struct Arguments {
     servers: String,
     protocol: String,
-    /// The actors run on the application's thread and in its runtime, whose tasks are counted.
+    /// Runs the actors in the application's runtime, so that their tasks are counted.
     #[arg(long)]
     one_thread: bool,
 }
 
-/// Ends when stdin does.
+/// Runs the member until stdin closes.
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::try_from_default_env().or_else(|_| EnvFilter::try_new("warn"))?)
         .with_writer(io::stderr)
         .with_ansi(false)
         .init();
-    let (sender, orders) = mpsc::unbounded_channel();
+    let (sender, commands) = mpsc::unbounded_channel();
     thread::spawn(move || {
         for line in io::stdin().lock().lines().map_while(Result::ok) {
-            // the member has failed
+            // The send fails only if the member has already stopped.
             let _ = sender.send(line);
         }
     });
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build_local(LocalOptions::default())?;
-    runtime.block_on(soak(arguments, orders))
+    runtime.block_on(soak(arguments, commands))
 }
 
-async fn soak(arguments: &Arguments, mut orders: mpsc::UnboundedReceiver<String>) -> Result<()> {
+async fn soak(arguments: &Arguments, mut commands: mpsc::UnboundedReceiver<String>) -> Result<()> {
     let builder = Consumer::builder()
         .bootstrap_servers(&arguments.servers)
         .group_id(GROUP)
@@ -75,11 +76,11 @@ async fn soak(arguments: &Arguments, mut orders: mpsc::UnboundedReceiver<String>
     };
     consumer.subscribe([TOPIC]).await?;
     let mut random = Rng::new();
-    let mut caper = Instant::now() + CAPER;
+    let mut next_action = Instant::now() + ACTION_INTERVAL;
     loop {
-        let order = tokio::select! {
+        let command = tokio::select! {
             biased;
-            order = orders.recv() => Some(order),
+            command = commands.recv() => Some(command),
             polled = consumer.poll(POLL) => {
                 match polled {
                     Ok(records) => drop(records),
@@ -88,40 +89,41 @@ async fn soak(arguments: &Arguments, mut orders: mpsc::UnboundedReceiver<String>
                 None
             }
         };
-        match order.as_ref().map(Option::as_deref) {
+        match command.as_ref().map(Option::as_deref) {
             None => {}
             Some(None) => break,
-            Some(Some(SAMPLE)) => tell(&consumer).await?,
+            Some(Some(SAMPLE)) => print_sample(&consumer).await?,
             Some(Some(REJOIN)) => {
                 consumer.unsubscribe().await?;
                 tokio::time::sleep(AWAY).await;
                 consumer.subscribe([TOPIC]).await?;
             }
-            Some(Some(other)) => anyhow::bail!("what is {other}?"),
+            Some(Some(other)) => anyhow::bail!("unknown command {other}"),
         }
-        if Instant::now() >= caper {
-            cut_a_caper(&consumer, &mut random).await;
-            caper = Instant::now() + CAPER.mul_f64(2.0 * random.f64());
+        if Instant::now() >= next_action {
+            random_action(&consumer, &mut random).await;
+            next_action = Instant::now() + ACTION_INTERVAL.mul_f64(2.0 * random.f64());
         }
     }
     consumer.close(CLOSE).await?;
     Ok(())
 }
 
-async fn tell(consumer: &Consumer) -> Result<()> {
-    let asked = Instant::now();
+async fn print_sample(consumer: &Consumer) -> Result<()> {
+    let requested = Instant::now();
     let metrics = consumer.handle().metrics();
     let metrics = metrics.await?;
-    let echo = asked.elapsed().as_micros();
+    let echo = requested.elapsed().as_micros();
     let sample = Sample::read(&metrics, u64::try_from(echo)?)?;
     let mut out = io::stdout().lock();
     serde_json::to_writer(&mut out, &sample)?;
     writeln!(out)?;
-    out.flush().context("tell")
+    out.flush().context("flush the sample")
 }
 
-/// Goes back in one partition, or pauses about half of them or none. A partition may be gone meanwhile: that is no fault.
-async fn cut_a_caper(consumer: &Consumer, random: &mut Rng) {
+/// Seeks back in one partition, pauses about half of the partitions, or resumes all. Errors are only logged, because a
+/// partition may have been revoked meanwhile.
+async fn random_action(consumer: &Consumer, random: &mut Rng) {
     let handle = consumer.handle();
     let all = handle.assignment();
     let some: Vec<&TopicPartition> = all.iter().filter(|_| random.bool()).collect();

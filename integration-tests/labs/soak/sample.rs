@@ -1,4 +1,4 @@
-//! What a member tells of itself.
+//! The measurements that a member takes of itself.
 
 use std::fmt;
 use std::fs;
@@ -7,32 +7,32 @@ use anyhow::{Context, Result};
 use consumer_app::Metrics;
 use serde::{Deserialize, Serialize};
 
-/// One reading.
+/// One sample of a member's resource use and progress.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Sample {
-    /// Seconds since the soak began; the lab says when.
+    /// Seconds since the start of the run. The lab sets this, not the member.
     #[serde(default)]
     pub(crate) at: f64,
     /// Resident memory, in KiB.
     pub(crate) rss: u64,
-    /// What is allocated and not freed, in KiB.
+    /// The live heap memory, in KiB.
     pub(crate) heap: u64,
-    /// In how many pieces: every task, every message that waits in a mailbox, and every buffer is at least one.
+    /// The number of live allocations. Each task, queued message and buffer accounts for at least one.
     pub(crate) allocations: u64,
-    /// `/proc/self/fd`.
+    /// The number of open file descriptors.
     pub(crate) descriptors: u64,
     pub(crate) threads: u64,
-    /// Tasks of the runtime, those of the actors included if they run in it.
+    /// The runtime's live tasks, including the actors' if they run in it.
     pub(crate) tasks: u64,
-    /// From a question to each actor to its answer, in microseconds: it waits behind all that is in their mailboxes, which have no
-    /// length that can be asked for.
+    /// The duration of a metrics request to all actors, in microseconds. It waits behind their queued messages, so it
+    /// stands in for the mailbox lengths, which cannot be read.
     pub(crate) echo: u64,
-    /// Of `buffer.memory`, in KiB.
+    /// The part of `buffer.memory` in use, in KiB.
     pub(crate) buffered: u64,
-    /// Over all partitions that the member has, in records.
+    /// The total lag of the member's partitions, in records.
     pub(crate) lag: u64,
     pub(crate) partitions: u64,
-    /// Since the member began.
+    /// The records consumed since the member started.
     pub(crate) records: u64,
     pub(crate) rebalances: u64,
 }
@@ -53,7 +53,7 @@ impl Sample {
             rss: field("VmRSS:")?,
             heap: live(counts.bytes_allocated, counts.bytes_deallocated) / 1024,
             allocations: live(counts.allocations, counts.deallocations),
-            // less the one that is open for this
+            // The descriptor that lists the directory is not counted.
             descriptors: fs::read_dir("/proc/self/fd")?.count() as u64 - 1,
             threads: field("Threads:")?,
             tasks: tokio::runtime::Handle::current()

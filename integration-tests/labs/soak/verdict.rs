@@ -1,32 +1,34 @@
-//! Whether a figure stays as it is.
+//! Checks whether a member's metrics stay flat over the run.
 
 use std::fmt;
 
 use crate::sample::Sample;
 
-/// A figure is that of a sample.
-type Figure = fn(&Sample) -> u64;
+/// Extracts one metric from a sample.
+type Metric = fn(&Sample) -> u64;
 
-/// What of a figure must not rise. The first third is left out: caches fill, pools grow.
+/// A limit on a metric. The growth rules ignore the first third of the run, in which caches and pools fill.
 enum Rule {
-    /// The straight line through the last two thirds rises by no more than so much per hour.
+    /// The least-squares line through the last two thirds rises by at most this much per hour.
     Slope(f64),
-    /// The greatest value of the last third is no more than so much above that of the middle third.
+    /// The maximum of the last third exceeds that of the middle third by at most this much.
     Maximum(u64),
-    /// The same of the least values, which do not depend on what was just under way.
+    /// The minimum of the last third exceeds that of the middle third by at most this much. Minima are unaffected by
+    /// work in progress.
     Minimum(u64),
-    /// It is never more than this.
+    /// No sample exceeds this value.
     Limit(u64),
 }
 
-/// KiB per hour. Pages that the allocator holds back come and go.
+/// The allowed memory growth, in KiB per hour. The allocator's retained pages fluctuate, so it cannot be zero.
 const MEMORY: f64 = 16.0 * 1024.0;
-/// KiB.
+/// The members' `buffer.memory`, in KiB.
 const BUFFER_MEMORY: u64 = 8 * 1024;
-/// Buffers are kept for reuse, up to `buffer.memory` with those in use; all else takes less than this. KiB.
+/// The heap allowed besides buffers, in KiB. Buffers in use and those kept for reuse together stay within
+/// `buffer.memory`.
 const BESIDE_BUFFERS: u64 = 2 * 1024;
 
-const RULES: &[(&str, Figure, Rule)] = &[
+const RULES: &[(&str, Metric, Rule)] = &[
     (
         "resident memory, KiB",
         |sample| sample.rss,
@@ -59,7 +61,7 @@ const RULES: &[(&str, Figure, Rule)] = &[
     ("lag, records", |sample| sample.lag, Rule::Minimum(2_000)),
 ];
 
-/// One figure's.
+/// The result of one rule.
 pub(crate) struct Verdict {
     pub(crate) is_flat: bool,
     what: String,
@@ -72,7 +74,7 @@ impl fmt::Display for Verdict {
     }
 }
 
-/// Judges the samples of one member, in the order of time.
+/// Applies all rules to one member's samples, which must be in chronological order.
 pub(crate) fn judge(samples: &[Sample]) -> Vec<Verdict> {
     let third = samples.len() / 3;
     if third == 0 {
@@ -85,12 +87,12 @@ pub(crate) fn judge(samples: &[Sample]) -> Vec<Verdict> {
     let middle = &rest[rest.len() - third..];
     let mut verdicts: Vec<Verdict> = RULES
         .iter()
-        .map(|(name, figure, rule)| {
-            let least = |of: &[Sample]| of.iter().map(figure).min().unwrap_or(0);
-            let most = |of: &[Sample]| of.iter().map(figure).max().unwrap_or(0);
+        .map(|(name, metric, rule)| {
+            let least = |of: &[Sample]| of.iter().map(metric).min().unwrap_or(0);
+            let most = |of: &[Sample]| of.iter().map(metric).max().unwrap_or(0);
             let (is_flat, what) = match *rule {
                 Rule::Slope(bound) => {
-                    let slope = 3_600.0 * slope(&samples[samples.len() - 2 * third..], *figure);
+                    let slope = 3_600.0 * slope(&samples[samples.len() - 2 * third..], *metric);
                     (
                         slope <= bound,
                         format!("rises by {slope:.0} per hour, at most {bound:.0}"),
@@ -123,8 +125,8 @@ pub(crate) fn judge(samples: &[Sample]) -> Vec<Verdict> {
             }
         })
         .collect();
-    let count = |of: &[Sample], figure: Figure| match of {
-        [first, .., last] => figure(last).saturating_sub(figure(first)),
+    let count = |of: &[Sample], metric: Metric| match of {
+        [first, .., last] => metric(last).saturating_sub(metric(first)),
         _ => 0,
     };
     let (records, rebalances) = (
@@ -132,18 +134,18 @@ pub(crate) fn judge(samples: &[Sample]) -> Vec<Verdict> {
         count(last, |sample| sample.rebalances),
     );
     verdicts.push(Verdict {
-        // one that does nothing is flat, too
+        // A stalled member also has flat metrics, so progress is checked too.
         is_flat: records > 0,
         what: format!("{records} records and {rebalances} rebalances in the last third"),
     });
     verdicts
 }
 
-/// Of the line with the least squares, per second.
-fn slope(samples: &[Sample], figure: Figure) -> f64 {
+/// The slope of the least-squares line, per second.
+fn slope(samples: &[Sample], metric: Metric) -> f64 {
     let count = samples.len() as f64;
     let mean = |of: &dyn Fn(&Sample) -> f64| samples.iter().map(of).sum::<f64>() / count;
-    let value = |sample: &Sample| figure(sample) as f64;
+    let value = |sample: &Sample| metric(sample) as f64;
     let (at, of) = (mean(&|sample| sample.at), mean(&value));
     let covariance = mean(&|sample| (sample.at - at) * (value(sample) - of));
     let variance = mean(&|sample| (sample.at - at).powi(2));
@@ -158,7 +160,7 @@ fn slope(samples: &[Sample], figure: Figure) -> f64 {
 mod tests {
     use super::*;
 
-    /// Half an hour of readings of a member that is busy: every figure goes up and down.
+    /// Judges half an hour of noisy samples after `change` has modified them, and returns the failed rules.
     fn soak(change: impl Fn(usize, &mut Sample)) -> Vec<String> {
         let samples: Vec<Sample> = (0..180)
             .map(|index| {
@@ -188,15 +190,15 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_busy_and_stays_as_it_is_is_flat() {
+    fn noise_and_warm_up_count_as_flat() {
         assert_eq!(soak(|_, _| ()), Vec::<String>::new());
-        // what rises in the first third is no leak
+        // Growth in the first third is warm-up, not a leak.
         let warm = soak(|index, sample| sample.rss += 500 * index.min(50) as u64);
         assert_eq!(warm, Vec::<String>::new());
     }
 
     #[test]
-    fn what_rises_is_found() {
+    fn growth_in_each_metric_is_detected() {
         type Change = fn(usize, &mut Sample);
         let leaks: [(&str, Change); 9] = [
             ("resident memory", |index, sample| {
