@@ -1,4 +1,4 @@
-// franz-go as a peer: what a peer is told and prints is documented in contract/src/lib.rs. Modes: "default"; "pools", with pools for
+// The franz-go peer. Its arguments and output are documented in contract/src/lib.rs. Modes: "default"; "pools", with pools for
 // decompressed bytes and records, which are recycled after each poll.
 package main
 
@@ -71,7 +71,7 @@ func main() {
 	}
 }
 
-// read makes one pass, with a client of its own: one client cannot be told to begin again.
+// read makes one pass. It creates a new client, because a client cannot restart from the beginning.
 func read(a arguments, index int, pools *pools) (pass, error) {
 	began, used := time.Now(), cpu()
 	offsets := map[int32]kgo.Offset{}
@@ -145,7 +145,7 @@ func read(a arguments, index int, pools *pools) (pass, error) {
 	}, nil
 }
 
-// pools keeps what franz-go would else leave to the collector.
+// pools recycles the memory that franz-go would otherwise leave to the garbage collector.
 type pools struct{ bytes, records sync.Pool }
 
 func (p *pools) GetDecompressBytes(compressed []byte, _ kgo.CompressionCodecType) []byte {

@@ -14,7 +14,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.utils.internals.AppInfoParser;
 
-/** The Java client as a peer, with its defaults: what a peer is told and prints is documented in contract/src/lib.rs. */
+/** The Java peer, with the client's defaults. Its arguments and output are documented in contract/src/lib.rs. */
 final class Peer {
     private static final Duration WAIT = Duration.ofSeconds(1);
 
@@ -52,7 +52,7 @@ final class Peer {
             case "classic" -> properties.put("group.protocol", "classic");
             case "async" -> {
                 properties.put("group.protocol", "consumer");
-                properties.put("group.id", "peers"); // without one there is no async consumer
+                properties.put("group.id", "peers"); // The async consumer requires a group id.
             }
             default -> throw new IllegalArgumentException("no mode " + arguments.get("--mode") + ": there are classic and async");
         }
@@ -114,7 +114,7 @@ final class Peer {
             AppInfoParser.getVersion(), System.getProperty("java.version"), count, keys + values, wall, used, maxRss(), checksum, polls);
     }
 
-    /** Nanoseconds of all threads, those of the compilers and the collector included. */
+    /** The CPU time of all threads in nanoseconds, including the JIT compilers and the garbage collector. */
     private static long cpu() {
         return ((com.sun.management.OperatingSystemMXBean) ManagementFactory.getOperatingSystemMXBean()).getProcessCpuTime();
     }

@@ -1,7 +1,8 @@
-//! What every peer does, whatever it is written in; here for those in Rust.
+//! The command line and output that all peer programs share, with an implementation for those written in Rust.
 //!
-//! A peer is a program that reads a whole topic, several times over, through the public API of one client, and prints a JSON line for each
-//! pass ([`Pass`]). It fails, with a word on stderr, if a pass does not bring all records in the time that it has.
+//! A peer is a program that reads a whole topic several times through one Kafka client's public API, and prints a JSON
+//! line for each pass ([`Pass`]). It fails with a message on stderr if a pass does not receive all records within the
+//! time limit.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::{TimeVal, TimeValLike};
 use serde::Serialize;
 
-/// What a peer is told.
+/// The command line of a peer.
 #[derive(Debug, clap::Parser)]
 pub struct Arguments {
     /// Address of a broker.
@@ -20,22 +21,22 @@ pub struct Arguments {
     /// The topic to read, from the beginning of each partition.
     #[arg(long)]
     pub topic: String,
-    /// How many partitions it has.
+    /// The number of partitions in the topic.
     #[arg(long)]
     pub partitions: i32,
-    /// How many records are in it: a pass ends with the last of them.
+    /// The number of records in the topic. A pass ends after the last one.
     #[arg(long)]
     pub records: u64,
-    /// How many times to read it.
+    /// How many times to read the topic.
     #[arg(long, default_value_t = 1)]
     pub passes: u32,
-    /// Which API of the client to read with, where there are several.
+    /// The client API to read with, if the client has several.
     #[arg(long, default_value = "")]
     pub mode: String,
     /// A property of the client, as KEY=VALUE.
     #[arg(long, value_parser = property)]
     pub set: Vec<(String, String)>,
-    /// Seconds that a pass may take.
+    /// The time limit of a pass, in seconds.
     #[arg(long, default_value_t = 120)]
     pub limit: u64,
     /// Connects with TLS, and trusts the CA certificate in this PEM file.
@@ -55,10 +56,10 @@ impl Arguments {
         self.group.as_ref().map(|prefix| format!("{prefix}-{pass}"))
     }
 
-    /// Refuses properties, for clients that have none by name.
+    /// Rejects `--set`, for clients that have no named properties.
     ///
     /// # Errors
-    /// If one was given: a run must not pass for one with a property that had no effect.
+    /// Fails if a property was set, because the results would otherwise be attributed to a setting that had no effect.
     pub fn without_properties(&self) -> Result<()> {
         match self.set.first() {
             Some((key, _)) => anyhow::bail!("this client has no property {key}"),
@@ -73,7 +74,7 @@ fn property(text: &str) -> Result<(String, String), String> {
         .ok_or_else(|| "give it as KEY=VALUE".to_owned())
 }
 
-/// What one pass read and took: a line of a peer's output.
+/// The measurements of one pass, printed as one line of a peer's output.
 #[derive(Debug, Serialize)]
 pub struct Pass {
     /// Name and version of the client.
@@ -84,13 +85,13 @@ pub struct Pass {
     pub bytes: u64,
     /// Seconds from the first call of the pass to the last record.
     pub wall_s: f64,
-    /// User and system time of all threads in the same time, in seconds.
+    /// The user and system CPU time of all threads during the pass, in seconds.
     pub cpu_s: f64,
-    /// The most bytes that were resident at any time since the program began.
+    /// The peak resident memory since the program started, in bytes.
     pub max_rss: u64,
-    /// See [`Tally::checksum`]; a decimal string, since readers of JSON may round a number as large.
+    /// See [`Tally::checksum`]. It is a decimal string, because JSON parsers may round large numbers.
     pub checksum: String,
-    /// Calls that asked the client for records.
+    /// The number of poll calls.
     pub polls: u64,
 }
 
@@ -114,25 +115,25 @@ impl Tally {
         self.value_bytes += value as u64;
     }
 
-    /// Counts a call that asked for records.
+    /// Counts a poll call.
     #[inline]
     pub fn polled(&mut self) {
         self.polls += 1;
     }
 
-    /// How many calls asked for records.
+    /// The number of poll calls.
     #[inline]
     pub fn polls(&self) -> u64 {
         self.polls
     }
 
-    /// How many records there were.
+    /// The number of records.
     #[inline]
     pub fn records(&self) -> u64 {
         self.records
     }
 
-    /// The sum of all offsets, 31 times all lengths of keys and 1,000,003 times all lengths of values; it wraps.
+    /// The wrapping sum of all offsets + 31 × all key lengths + 1,000,003 × all value lengths.
     pub fn checksum(&self) -> u64 {
         self.offsets
             .wrapping_add(self.key_bytes.wrapping_mul(31))
@@ -140,7 +141,7 @@ impl Tally {
     }
 }
 
-/// Measures one pass. Made when it begins.
+/// Measures the elapsed time and CPU time of one pass.
 #[derive(Debug)]
 pub struct Meter {
     began: Instant,
@@ -149,10 +150,10 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// The pass begins.
+    /// Starts measuring a pass.
     ///
     /// # Errors
-    /// If the system does not tell what the process has used.
+    /// Fails if the process's resource usage cannot be read.
     pub fn begin(arguments: &Arguments) -> Result<Self> {
         Ok(Self {
             cpu: cpu()?,
@@ -165,10 +166,10 @@ impl Meter {
         })
     }
 
-    /// Ends a pass that does not come to its end. To be asked now and then, not for each record.
+    /// Enforces the time limit of the pass. It reads the clock, so call it periodically instead of for each record.
     ///
     /// # Errors
-    /// If the pass has taken longer than it may.
+    /// Fails if the pass has exceeded its time limit.
     pub fn check(&self, tally: &Tally) -> Result<()> {
         ensure!(
             self.began.elapsed() < self.limit,
@@ -179,10 +180,10 @@ impl Meter {
         Ok(())
     }
 
-    /// The pass is over: prints its line.
+    /// Ends the pass and prints its measurements.
     ///
     /// # Errors
-    /// If the system does not tell what the process has used.
+    /// Fails if the process's resource usage cannot be read.
     pub fn end(self, client: &str, tally: &Tally) -> Result<()> {
         let wall = self.began.elapsed();
         let cpu = cpu()?.saturating_sub(self.cpu);
@@ -209,7 +210,7 @@ fn cpu() -> Result<Duration> {
     Ok(of(usage.user_time()) + of(usage.system_time()))
 }
 
-/// The peak of resident memory. Not what `getrusage` says, which begins with what the process had been before `exec`.
+/// The peak resident memory. `getrusage` is unsuitable, because its peak includes the process's memory before `exec`.
 fn max_rss() -> Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
@@ -219,10 +220,10 @@ fn max_rss() -> Result<u64> {
     Ok(kib.parse::<u64>()? * 1024)
 }
 
-/// Name and version of a client that is a crate, for [`Pass::client`]: the version is that which was built.
+/// The name of a client crate and its version in `Cargo.lock`, for [`Pass::client`].
 ///
 /// # Errors
-/// If the crate is not part of this workspace's build.
+/// Fails if the crate is not in this workspace's lock file.
 pub fn crate_version(name: &str) -> Result<String> {
     let lock = include_str!("../../Cargo.lock");
     let package = format!("name = \"{name}\"\nversion = \"");
@@ -238,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_sum_is_that_of_the_contract() {
+    fn the_checksum_follows_its_formula_and_wraps() {
         let mut tally = Tally::default();
         tally.add(7, 10, 100);
         tally.add(9, 0, 3);
@@ -249,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn work_and_memory_are_counted() -> Result<()> {
+    fn cpu_time_and_peak_memory_are_measured() -> Result<()> {
         let before = cpu()?;
         let bytes = std::hint::black_box(vec![1_u8; 64 << 20]);
         assert!(cpu()? > before);
@@ -258,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn versions_are_those_that_are_built() -> Result<()> {
+    fn crate_versions_come_from_the_lock_file() -> Result<()> {
         assert!(crate_version("krafka")?.starts_with("krafka 0."));
         assert!(crate_version("no-such-crate").is_err());
         Ok(())

@@ -1,26 +1,26 @@
-//! Record batches of magic 2: headers, checksum, decompression, a walk over the records.
+//! Reads record batches of magic 2: parses the header, checks the CRC, decompresses, and iterates over the records.
 
 use anyhow::{Context, Result, bail, ensure};
 use contract::Tally;
 use flate2::{Decompress, FlushDecompress};
 use zstd::bulk::Decompressor;
 
-/// Base offset and length, which the length does not count.
+/// The size of the base offset and length fields, which the batch length excludes.
 const PREFIX: usize = 12;
 const CRC: usize = 17;
-/// From here on the checksum covers everything.
+/// The CRC covers everything from this position on.
 const ATTRIBUTES: usize = 21;
 const LAST_OFFSET_DELTA: usize = 23;
 const COUNT: usize = 57;
 const HEADER: usize = 61;
-/// More than any batch of the topics that are read.
+/// The size of the decompression buffer, which exceeds every batch in the benchmark's topics.
 const ROOM: usize = 8 << 20;
-/// What Java's Snappy puts before its chunks: a mark and two versions.
+/// The size of the header that Java's Snappy writes before its chunks: a magic string and two versions.
 const SNAPPY_HEADER: usize = 16;
-/// The header of Java's lz4 frames, which have no content size and no checksums after it.
+/// The header size of Java's LZ4 frames, which have no content size and no block or content checksums.
 const LZ4_HEADER: usize = 7;
 
-/// The offset after the last whole batch; `None` if there is none.
+/// The offset after the last complete batch; `None` if there is none.
 pub(crate) fn next_offset(records: &[u8]) -> Result<Option<i64>> {
     let mut next = None;
     for batch in batches(records) {
@@ -30,7 +30,7 @@ pub(crate) fn next_offset(records: &[u8]) -> Result<Option<i64>> {
     Ok(next)
 }
 
-/// The whole batches. The last one may be cut, since the broker keeps to the size that it was asked for.
+/// Iterates over the complete batches. The broker may truncate the last one at the fetch's size limit.
 fn batches(mut records: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let length = i32::from_be_bytes(*records.get(8..)?.first_chunk()?);
@@ -40,7 +40,7 @@ fn batches(mut records: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Reads records, in a buffer that is used again and again.
+/// Decodes batches into one reused buffer.
 pub(crate) struct Decoder {
     gzip: Decompress,
     zstd: Decompressor<'static>,
@@ -58,7 +58,7 @@ impl Decoder {
         })
     }
 
-    /// Counts all records from an offset on.
+    /// Adds the records at and after offset `from` to the tally.
     pub(crate) fn read(&mut self, records: &[u8], from: i64, tally: &mut Tally) -> Result<()> {
         for batch in batches(records) {
             let covered = crc_fast::crc32_iscsi(&batch[ATTRIBUTES..]);
@@ -89,7 +89,8 @@ impl Decoder {
         Ok(())
     }
 
-    /// Blocks, each after its length, whose top bit marks an uncompressed one. A frame decoder would allocate per batch.
+    /// Decompresses an LZ4 frame block by block, because a frame decoder would allocate per batch. Each block follows
+    /// its length, whose top bit marks it as uncompressed.
     fn lz4(&mut self, body: &[u8]) -> Result<&[u8]> {
         let (mut at, mut filled) = (LZ4_HEADER, 0);
         loop {
@@ -109,7 +110,7 @@ impl Decoder {
         }
     }
 
-    /// Chunks, each after its length.
+    /// Decompresses Java's Snappy format, a sequence of length-prefixed chunks.
     fn snappy(&mut self, body: &[u8]) -> Result<&[u8]> {
         let mut chunks = body.get(SNAPPY_HEADER..).context("no Snappy of Java's")?;
         let mut filled = 0;

@@ -1,9 +1,9 @@
-//! The floor: the least that any client has to do to read a topic, and nothing else.
+//! The baseline, named "floor" in the results: the minimum work that any client must do to read a topic.
 //!
-//! One thread, one connection, Fetch requests without a session. The next request leaves when only the headers of the batches that came
-//! were looked at; then each batch is checked (CRC), decompressed into a buffer that is used again, and every record in it is walked. There
-//! are no groups, no errors that could be dealt with, and no API. It is a floor for this way of reading, with these decoders, not a law of
-//! nature.
+//! It uses one thread, one connection and sessionless Fetch requests. It sends the next request as soon as it has read
+//! the response's batch headers. Then it checks each batch's CRC, decompresses it into a reused buffer, and iterates
+//! over its records. It has no group membership, error recovery or API. It is a lower bound only for this approach and
+//! these decoders.
 
 mod batch;
 mod commit;
@@ -86,7 +86,7 @@ fn pass(
     meter.end("bare reader", &tally)
 }
 
-/// The offset of a section's partition.
+/// The entry of `offsets` for a section's partition.
 fn slot<'a>(offsets: &'a mut [i64], section: &Section) -> Result<&'a mut i64> {
     let index = usize::try_from(section.partition)?;
     offsets

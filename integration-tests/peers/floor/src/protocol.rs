@@ -1,4 +1,4 @@
-//! Fetch, version 11: what is sent, and where in the answer the records are. Also OffsetCommit.
+//! Encodes Fetch v11 and OffsetCommit requests, and locates the records in a Fetch response.
 
 use anyhow::{Context, Result, bail, ensure};
 use contract::Arguments;
@@ -6,15 +6,15 @@ use contract::Arguments;
 const FETCH: i16 = 1;
 const OFFSET_COMMIT: i16 = 8;
 const VERSION: i16 = 11;
-/// Those of Java: `fetch.max.wait.ms`, `fetch.min.bytes`, `fetch.max.bytes`, `max.partition.fetch.bytes`.
+/// Java's defaults of `fetch.max.wait.ms`, `fetch.min.bytes`, `fetch.max.bytes` and `max.partition.fetch.bytes`.
 const MAX_WAIT_MS: i32 = 500;
 const MIN_BYTES: i32 = 1;
 const MAX_BYTES: i32 = 52_428_800;
 const PARTITION_MAX_BYTES: i32 = 1_048_576;
-/// Outside any fetch session (KIP-227).
+/// The session id and epoch of a sessionless fetch (KIP-227).
 const NO_SESSION: (i32, i32) = (0, -1);
 
-/// What is the same in all requests.
+/// The fields that are the same in all Fetch requests.
 pub(crate) struct Request {
     topic: String,
     partition_max_bytes: i32,
@@ -36,10 +36,10 @@ impl Request {
         })
     }
 
-    /// Writes a frame that asks for each partition at its offset.
+    /// Writes a Fetch request for each partition at its offset.
     pub(crate) fn write(&self, offsets: &[i64], frame: &mut Vec<u8>) {
         begin(frame, FETCH, VERSION);
-        int(frame, -1); // no replica
+        int(frame, -1); // replica id: none
         int(frame, MAX_WAIT_MS);
         int(frame, MIN_BYTES);
         int(frame, MAX_BYTES);
@@ -53,10 +53,10 @@ impl Request {
             int(frame, partition);
             int(frame, -1); // leader epoch unknown
             frame.extend(offset.to_be_bytes());
-            frame.extend((-1_i64).to_be_bytes()); // no follower's log
+            frame.extend((-1_i64).to_be_bytes()); // log start offset: only for followers
             int(frame, self.partition_max_bytes);
         }
-        int(frame, 0); // nothing to forget
+        int(frame, 0); // no forgotten topics
         text(frame, ""); // no rack
         finish(frame);
     }
@@ -90,7 +90,7 @@ fn begin(frame: &mut Vec<u8>, api: i16, version: i16) {
     frame.extend([0; 4]);
     short(frame, api);
     short(frame, version);
-    int(frame, 0); // correlation: there is one request at a time
+    int(frame, 0); // correlation id: constant, as only one request is in flight
     text(frame, "floor");
 }
 
@@ -112,7 +112,7 @@ fn text(frame: &mut Vec<u8>, value: &str) {
     frame.extend(value.as_bytes());
 }
 
-/// Where in an answer the records of a partition are.
+/// The position of a partition's records in a Fetch response.
 pub(crate) struct Section {
     pub(crate) partition: i32,
     from: usize,
@@ -125,7 +125,7 @@ impl Section {
     }
 }
 
-/// Finds the sections of an answer.
+/// Locates each partition's records in a Fetch response.
 pub(crate) fn read(reply: &[u8], sections: &mut Vec<Section>) -> Result<()> {
     sections.clear();
     let mut reader = Reader { reply, at: 0 };

@@ -1,4 +1,5 @@
-//! krafka, without its limits on buffered records: with them it fetches a topic some twenty times over.
+//! The krafka peer. Its limits on buffered records are lifted, because with them it fetches a topic about twenty times
+//! over.
 
 use std::time::Duration;
 

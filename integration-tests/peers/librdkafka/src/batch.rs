@@ -1,4 +1,4 @@
-//! Up to 10,000 records per call, through the C API.
+//! Reads up to 10,000 records per call through the C API.
 
 #![expect(unsafe_code, reason = "the crate has no safe wrapper of the batch API")]
 
@@ -31,7 +31,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// A consumer with the queue that it gives its records to.
+/// A librdkafka consumer and the queue to which it delivers records.
 struct Consumer {
     client: *mut c::rd_kafka_t,
     queue: *mut c::rd_kafka_queue_t,
@@ -41,16 +41,16 @@ impl Consumer {
     fn new(arguments: &Arguments) -> Result<Self> {
         let mut error = [0; 512];
         let text = |error: &[c_char]| {
-            // SAFETY: librdkafka ends what it writes to the buffer with a zero, and the buffer began with zeros.
+            // SAFETY: The buffer starts zeroed, and librdkafka NUL-terminates what it writes there.
             unsafe { CStr::from_ptr(error.as_ptr()) }
                 .to_string_lossy()
                 .into_owned()
         };
-        // SAFETY: no arguments; the configuration belongs to us until `rd_kafka_new` takes it.
+        // SAFETY: The call takes no arguments. We own the configuration until `rd_kafka_new` takes it.
         let config = unsafe { c::rd_kafka_conf_new() };
         for (key, value) in crate::properties(arguments) {
             let (name, value) = (CString::new(key)?, CString::new(value)?);
-            // SAFETY: the configuration is live, the strings end with a zero, and the buffer has the length that is told.
+            // SAFETY: The configuration is live, the strings are NUL-terminated, and the length passed is the buffer's.
             let set = unsafe {
                 c::rd_kafka_conf_set(
                     config,
@@ -66,7 +66,7 @@ impl Consumer {
                 text(&error)
             );
         }
-        // SAFETY: the configuration is live and is given away here.
+        // SAFETY: The configuration is live, and this call takes ownership of it.
         let client = unsafe {
             c::rd_kafka_new(
                 c::rd_kafka_type_t::RD_KAFKA_CONSUMER,
@@ -76,7 +76,7 @@ impl Consumer {
             )
         };
         ensure!(!client.is_null(), "{}", text(&error));
-        // SAFETY: the client is live.
+        // SAFETY: The client is live.
         let queue = unsafe {
             c::rd_kafka_poll_set_consumer(client);
             c::rd_kafka_queue_get_consumer(client)
@@ -84,10 +84,11 @@ impl Consumer {
         Ok(Self { client, queue })
     }
 
-    /// Assigns the first so many partitions, from their beginnings.
+    /// Assigns the first `partitions` partitions, each from its beginning.
     fn assign(&self, topic: &str, partitions: i32) -> Result<()> {
         let topic = CString::new(topic)?;
-        // SAFETY: client and list are live, the name ends with a zero and is copied, and so is the list by `rd_kafka_assign`.
+        // SAFETY: The client and the list are live, and the name is NUL-terminated. librdkafka copies the name and the
+        // list.
         let refused = unsafe {
             let list = c::rd_kafka_topic_partition_list_new(partitions);
             for partition in 0..partitions {
@@ -106,7 +107,7 @@ impl Consumer {
         messages: &mut [*mut c::rd_kafka_message_t],
         tally: &mut Tally,
     ) -> Result<()> {
-        // SAFETY: the queue is live, and the slice has room for so many pointers.
+        // SAFETY: The queue is live, and the length passed is the slice's.
         let count = unsafe {
             c::rd_kafka_consume_batch_queue(
                 self.queue,
@@ -118,7 +119,7 @@ impl Consumer {
         let count = usize::try_from(count)?;
         let mut checked = Ok(());
         for &message in &messages[..count] {
-            // SAFETY: the first `count` pointers are messages that belong to us, each of which is destroyed once.
+            // SAFETY: The first `count` pointers are messages that we own, and each is destroyed once.
             unsafe {
                 let record = &*message;
                 match check(record.err) {
@@ -143,7 +144,7 @@ fn check(code: RDKafkaRespErr) -> Result<()> {
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        // SAFETY: both are live and not used afterwards; the queue goes before the client that it is of.
+        // SAFETY: Both are live and not used afterwards. The queue is destroyed before its client.
         unsafe {
             c::rd_kafka_queue_destroy(self.queue);
             c::rd_kafka_consumer_close(self.client);

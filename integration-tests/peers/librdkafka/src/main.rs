@@ -18,11 +18,11 @@ fn main() -> Result<()> {
     }
 }
 
-/// Its own defaults, but for what was said: it does not check CRCs.
+/// The properties that override librdkafka's defaults. By default it does not check CRCs.
 fn properties(arguments: &Arguments) -> Vec<(&str, &str)> {
     let own = [
         ("bootstrap.servers", arguments.bootstrap_server.as_str()),
-        // must be there also where there is no group
+        // librdkafka requires a group id even for manual assignment.
         ("group.id", "peers"),
         ("enable.auto.commit", "false"),
         ("auto.offset.reset", "earliest"),

@@ -1,4 +1,4 @@
-//! A record per call, through the crate's consumer.
+//! Reads one record per call through the crate's `BaseConsumer`.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use rdkafka::{ClientConfig, Message, Offset, TopicPartitionList};
 
 const WAIT: Duration = Duration::from_secs(1);
-/// The clock is looked at once in so many calls.
+/// The time limit is checked once per this many polls.
 const CHECK_EACH: u64 = 4096;
 
 pub(crate) fn run(arguments: &Arguments) -> Result<()> {

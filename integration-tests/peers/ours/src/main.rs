@@ -1,7 +1,8 @@
 //! Our consumer, with its defaults: CRC on, `max.poll.records` 500, the actors on a thread of their own.
 //!
-//! Modes: `poll`, borrowed views; `local`, the same with the actors on the application's own thread; `batches`, `poll_batches` decoded on the same thread; `backlog`, `poll` of an application that comes now
-//! and then and takes all that is there.
+//! The modes are `poll` (borrowed records), `local` (the same, with the actors on the application's thread), `batches`
+//! (`poll_batches`, decoded on the polling thread) and `backlog` (polls without waiting, and sleeps when nothing is
+//! buffered).
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use contract::{Arguments, Meter, Tally, crate_version};
 use tokio::task::LocalSet;
 
 const WAIT: Duration = Duration::from_secs(1);
-/// How long the application of `backlog` stays away.
+/// How long the mode `backlog` sleeps after an empty poll.
 const AWAY: Duration = Duration::from_millis(10);
 
 #[tokio::main(flavor = "current_thread")]

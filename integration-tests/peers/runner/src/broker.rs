@@ -1,4 +1,4 @@
-//! The broker, and what it counts.
+//! Starts the broker and reads its counters.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ pub(crate) fn start() -> Result<Cluster> {
     let ca = Authority::new("peers")?;
     let identity = ca.issue(&["127.0.0.1"], Validity::Now)?;
     let kafka = Cluster::builder()
-        // as in production: both compilers, and a heap that is no matter
+        // As in production, the broker has the optimizing JIT compiler and ample heap.
         .jvm_option("-XX:TieredStopAtLevel=4")
         .jvm_option("-Xmx1g")
         .listener(TLS_LISTENER, "SSL")
@@ -25,7 +25,7 @@ pub(crate) fn start() -> Result<Cluster> {
         .property("ssl.keystore.certificate.chain", &identity.certificate)
         .start()?;
     fs::write(tls(&kafka)?.1, ca.pem())?;
-    // Creates the offsets topic: the bare reader commits without looking for its coordinator.
+    // This creates the offsets topic, because the baseline reader commits without sending FindCoordinator.
     kafka.committed("peers")?;
     Ok(kafka)
 }
@@ -38,16 +38,16 @@ pub(crate) fn tls(kafka: &Cluster) -> Result<(String, PathBuf)> {
     Ok((address.to_string(), kafka.log(1)?.with_file_name("ca.pem")))
 }
 
-/// What the broker and the machine have done so far.
+/// The cumulative counters of the broker and the machine.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Counters {
-    /// Fetch requests, of whatever client.
+    /// Fetch requests from all clients.
     pub(crate) fetches: f64,
-    /// Bytes of records that left the broker, of one topic.
+    /// The bytes of one topic's records that the broker has sent.
     pub(crate) bytes_out: f64,
-    /// The broker's processor time, in seconds.
+    /// The broker's CPU time, in seconds.
     pub(crate) broker_cpu: f64,
-    /// That of everything on the machine.
+    /// The CPU time of the whole machine, in seconds.
     pub(crate) machine_cpu: f64,
 }
 
@@ -57,7 +57,7 @@ impl Counters {
             "kafka.network:type=RequestMetrics,name=RequestsPerSec,request=Fetch,version=*";
         let bytes =
             format!("kafka.server:type=BrokerTopicMetrics,name=BytesOutPerSec,topic={topic}");
-        // the nodes come first
+        // `pids` lists the nodes first.
         let broker = *kafka.pids().first().context("there is no broker")?;
         Ok(Self {
             fetches: kafka.metric_sum(1, fetches, "Count")?,
@@ -70,7 +70,7 @@ impl Counters {
 
 fn process_cpu(pid: u32) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).context("the broker has ended")?;
-    // the name, in brackets, may have blanks
+    // The process name, in parentheses, may contain spaces.
     let (_, fields) = stat.rsplit_once(')').context("/proc/PID/stat")?;
     let fields: Vec<&str> = fields.split_whitespace().collect();
     let ticks =
@@ -78,7 +78,7 @@ fn process_cpu(pid: u32) -> Result<f64> {
     Ok((ticks(11)? + ticks(12)?) / TICKS)
 }
 
-/// All that processes of this machine have used: idle time, waiting for disks, and what a hypervisor took are not in it.
+/// The CPU seconds used on this machine, excluding idle time, I/O wait and time stolen by a hypervisor.
 fn machine_cpu() -> Result<f64> {
     let stat = fs::read_to_string("/proc/stat")?;
     let fields = stat.lines().next().context("/proc/stat")?;

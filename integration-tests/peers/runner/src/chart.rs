@@ -7,15 +7,15 @@ use crate::peer::{FLOOR, OURS, Peer, Program};
 use crate::topic::{Topic, Workload};
 
 const PANEL: f64 = 440.0;
-/// For the names, left of the bars.
+/// The width reserved for the names, left of the bars.
 const NAMES: f64 = 120.0;
-/// For the numbers, right of the longest bar.
+/// The width reserved for the numbers, right of the longest bar.
 const NUMBERS: f64 = 60.0;
 const LINE: f64 = 20.0;
 const TITLE: f64 = 34.0;
 const COLUMNS: usize = 2;
 
-/// An SVG that is legible on light and dark pages: it has a background of its own.
+/// Draws the chart with an opaque background, so that it is legible on light and dark pages.
 pub(crate) fn svg(results: &Results<'_>) -> String {
     let topics: Vec<&Topic> = results
         .topics()
@@ -49,7 +49,7 @@ pub(crate) fn svg(results: &Results<'_>) -> String {
     svg + "</svg>\n"
 }
 
-/// Ours with its defaults through `poll`, and all others.
+/// The chart shows every peer except the non-default variants of our consumer.
 fn is_shown(peer: &Peer) -> bool {
     peer.program != Program::Ours || peer.name == OURS
 }
@@ -115,7 +115,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn bars_are_as_long_as_what_they_stand_for() {
+    fn bar_lengths_are_proportional_to_cpu_time() {
         let runs = [
             sample::run(1, "100B-none", "floor", 50.0, 1.0),
             sample::run(1, "100B-none", "ours", 100.0, 1.0),

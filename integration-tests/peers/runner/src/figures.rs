@@ -1,4 +1,4 @@
-//! What the runs come to: medians, and how far they are apart.
+//! Aggregates the runs into medians and ranges.
 
 use std::fmt;
 
@@ -8,7 +8,7 @@ use crate::topic::{TOPICS, Topic};
 
 const MIB: f64 = 1024.0 * 1024.0;
 
-/// The median; that of an even number of values lies between the two in the middle. Not a number if there are none.
+/// The median. For an even count it is the mean of the two middle values, and for no values it is NaN.
 pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -19,7 +19,7 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
-/// A figure of all runs: the median counts.
+/// The median and range of a metric over all runs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Spread {
     pub(crate) median: f64,
@@ -43,7 +43,7 @@ impl Spread {
     }
 }
 
-/// Whole numbers; tenths if a precision is given.
+/// Prints whole numbers unless the format specifies a precision.
 impl fmt::Display for Spread {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = f.precision().unwrap_or(0);
@@ -55,24 +55,24 @@ impl fmt::Display for Spread {
     }
 }
 
-/// What a peer took for a topic.
+/// The aggregated metrics of one peer on one topic.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Figures {
-    /// Processor time of the client's process per record, ns.
+    /// The client process's CPU time per record, in ns.
     pub(crate) cpu_ns: Spread,
-    /// The same per fetch request, µs.
+    /// The client process's CPU time per fetch request, in µs.
     pub(crate) cpu_us_per_fetch: Spread,
-    /// Keys and values, 10⁶ bytes per second.
+    /// The throughput of keys and values, in 10⁶ bytes per second.
     pub(crate) mb_per_s: Spread,
-    /// 10⁶ bytes.
+    /// The peak resident memory, in 10⁶ bytes.
     pub(crate) max_rss: f64,
     pub(crate) fetches: f64,
-    /// Per MiB of the log.
+    /// Fetch requests per MiB of the log.
     pub(crate) fetches_per_mib: f64,
     pub(crate) records_per_fetch: f64,
-    /// Bytes of records that left the broker per byte of its log.
+    /// The record bytes that the broker sent, per byte of its log.
     pub(crate) amplification: f64,
-    /// The broker's processor time per record, ns.
+    /// The broker's CPU time per record, in ns.
     pub(crate) broker_ns: f64,
 }
 
@@ -93,7 +93,7 @@ impl Figures {
     }
 }
 
-/// All that was measured.
+/// The aggregated metrics of every topic and peer.
 pub(crate) struct Results<'a> {
     rows: Vec<(&'static Topic, &'static Peer, Figures)>,
     runs: &'a [Run],
@@ -122,7 +122,7 @@ impl<'a> Results<'a> {
         topics
     }
 
-    /// Who read a topic.
+    /// The peers that read a topic, with their metrics.
     pub(crate) fn peers(&self, topic: &str) -> impl Iterator<Item = (&'static Peer, &Figures)> {
         self.rows
             .iter()
@@ -135,7 +135,7 @@ impl<'a> Results<'a> {
         found.map(|(_, figures)| figures)
     }
 
-    /// The other client with the least of a figure.
+    /// The other client with the lowest value of a metric.
     pub(crate) fn best_other(
         &self,
         topic: &str,
@@ -147,20 +147,20 @@ impl<'a> Results<'a> {
             .min_by(|(_, one), (_, other)| one.total_cmp(other))
     }
 
-    /// Name and version of the client that a peer is.
+    /// The name and version of a peer's client.
     pub(crate) fn client(&self, peer: &str) -> Option<&'a str> {
         let run = self.runs.iter().find(|run| run.peer == peer)?;
         run.passes.first().map(|pass| pass.client.as_str())
     }
 
-    /// Cores that were taken by what does not belong to the runs: the median and the most.
+    /// The median and the maximum background load during the runs, in cores.
     pub(crate) fn other_load(&self) -> (f64, f64) {
         let loads: Vec<&Run> = self.runs.iter().collect();
         let spread = Spread::of(&loads, |run| run.other_load);
         (spread.median, spread.most)
     }
 
-    /// The most runs that one peer made of one topic.
+    /// The number of rounds, which is the most runs of one peer on one topic.
     pub(crate) fn rounds(&self) -> usize {
         self.runs.iter().map(|run| run.round).max().unwrap_or(0)
     }
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_is_in_the_middle() {
+    fn median_handles_odd_even_and_empty_input() {
         assert_eq!(median([3.0, 1.0, 2.0].into_iter()), 2.0);
         assert_eq!(median([4.0, 1.0, 2.0, 8.0].into_iter()), 3.0);
         assert_eq!(median([5.0].into_iter()), 5.0);

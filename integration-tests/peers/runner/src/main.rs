@@ -1,6 +1,8 @@
-//! Our consumer beside other clients: every client reads the same topics from the same real broker, in turns, and is measured alike.
+//! Compares our consumer with other clients. They take turns reading the same topics from the same Apache Kafka broker,
+//! and are measured in the same way.
 //!
-//! Prints tables, and below them what is reached; fails if something is not, or if a client did not read exactly what was written.
+//! It prints tables and the targets, and fails if a target is missed or a client did not read exactly the produced
+//! records.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -29,16 +31,17 @@ use programs::Programs;
 use setup::Setup;
 use topic::{TOPICS, Topic};
 
-/// Measures consumers side by side on a real Kafka: within an hour, on a machine that has nothing else to do.
+/// Compares consumers on Apache Kafka. It takes up to an hour and needs an otherwise idle machine.
 #[derive(Debug, Parser)]
 struct Arguments {
-    /// A proof that everything runs, in a few minutes: small topics, one round, fewer passes. Its figures are worth nothing.
+    /// Runs a smoke test of a few minutes, with small topics, one round and fewer passes. Its numbers are not
+    /// meaningful.
     #[arg(long)]
     short: bool,
     /// The production suite instead of large batches: one-record batches, TLS, many partitions, commits and the log end.
     #[arg(long)]
     production: bool,
-    /// How often each client reads each topic, in turns. The medians count.
+    /// How many times each client reads each topic; the medians are reported.
     #[arg(long)]
     rounds: Option<usize>,
     /// Only these topics.
@@ -47,10 +50,11 @@ struct Arguments {
     /// Only these clients.
     #[arg(long, value_delimiter = ',', value_parser = peer)]
     peers: Vec<&'static Peer>,
-    /// Where the results go. A measurement of everything goes where the documents show it; if this is given, they stay as they are.
+    /// The folder for the results. Without this option, a complete run updates the published results and the
+    /// documentation.
     #[arg(long)]
     out: Option<PathBuf>,
-    /// Measures nothing: writes the tables and the chart of the runs that are there.
+    /// Regenerates the tables and the chart from the recorded runs, without measuring.
     #[arg(long)]
     render: bool,
     /// Compares this client with its build in another checkout, instead of with other clients.
@@ -94,7 +98,7 @@ impl Arguments {
         }
     }
 
-    /// Whether this is what the documents are to show.
+    /// Whether this is a complete run, whose results are published in the documentation.
     fn is_whole(&self) -> bool {
         !self.short && self.only.is_empty() && self.peers.is_empty() && self.out.is_none()
     }

@@ -1,4 +1,4 @@
-//! Where the results go: files, and the documents that show them.
+//! Writes the results to files and to the benchmarks page.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::setup::Setup;
 use crate::verdict::{Verdict, verdicts};
 use crate::{chart, table};
 
-/// The folder of the peers.
+/// The root of the peers workspace.
 const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 /// The page that shows the summary, relative to [`PEERS`].
 const PAGE: &str = "../../docs/benchmarks.md";
@@ -25,7 +25,7 @@ pub(crate) enum Suite {
 }
 
 impl Suite {
-    /// The folder of the results that the documents show.
+    /// The folder of the published results.
     pub(crate) fn folder(self) -> PathBuf {
         Path::new(PEERS).join(match self {
             Self::Bulk => "results",
@@ -33,7 +33,7 @@ impl Suite {
         })
     }
 
-    /// The lines of the page between which its summary stands.
+    /// The marker lines that enclose this suite's summary on the benchmarks page.
     fn marks(self) -> [String; 2] {
         let flag = match self {
             Self::Bulk => "",
@@ -44,12 +44,12 @@ impl Suite {
     }
 }
 
-/// All that a measurement has found.
+/// The raw results of a benchmark, as stored in `runs.json`.
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Measured {
     pub(crate) setup: Setup,
     pub(crate) runs: Vec<Run>,
-    /// What went wrong, in words.
+    /// The error messages of the runs that failed.
     pub(crate) failures: Vec<String>,
 }
 
@@ -60,7 +60,7 @@ impl Measured {
         Ok(serde_json::from_str(&text)?)
     }
 
-    /// Keeps the runs, so that nothing is lost if the next one does not end.
+    /// Saves the runs so far, so that they survive a later run that hangs.
     pub(crate) fn save(&self, folder: &Path) -> Result<()> {
         fs::create_dir_all(folder)?;
         fs::write(
@@ -116,7 +116,7 @@ impl Measured {
     }
 }
 
-/// The document with other words between the two marks.
+/// Returns the document with `words` replacing the text between the suite's two markers.
 fn between(document: &str, suite: Suite, words: &str) -> Result<String> {
     let [begin, end] = suite.marks();
     let (before, rest) = document
@@ -133,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_between_the_marks_changes() -> Result<()> {
+    fn only_the_text_between_the_markers_is_replaced() -> Result<()> {
         let suite = Suite::Bulk;
         let [begin, end] = suite.marks();
         let document = format!("before\n{begin}\nold\n{end}\nafter\n");

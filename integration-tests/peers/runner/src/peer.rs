@@ -1,8 +1,8 @@
-//! The peers: which client, through which of its APIs, with which properties.
+//! The benchmarked variants. A peer is a client with one of its APIs and a set of properties.
 
 use crate::topic::Workload;
 
-/// The programs that read, one per client.
+/// The peer programs, one per client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Program {
     Floor,
@@ -17,13 +17,13 @@ pub(crate) enum Program {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Passes {
     pub(crate) all: usize,
-    /// Of these, so many at the end count.
+    /// The number of final passes that are measured; the earlier ones are warm-up.
     pub(crate) counted: usize,
 }
 
 impl Program {
-    /// Java compiles for four passes or so; what came before was measured in a program that is not the one that runs later. The others
-    /// need one to have their buffers.
+    /// Java's JIT compiler needs about four passes to reach a steady state. The other clients need one pass to allocate
+    /// their buffers.
     pub(crate) fn passes(self, short: bool) -> Passes {
         let (all, counted) = match (self, short) {
             (Self::Java, false) => (8, 4),
@@ -44,9 +44,9 @@ pub(crate) struct Peer {
     pub(crate) what: &'static str,
     pub(crate) program: Program,
     pub(crate) mode: &'static str,
-    /// Its properties where batches are large; `None` if it does not read these.
+    /// Its properties for topics with large batches; `None` if it skips them.
     pub(crate) large: Option<Properties>,
-    /// Its properties where each record is a fetch; `None` if it does not read these.
+    /// Its properties for the workload with one record per fetch; `None` if it skips that.
     pub(crate) single: Option<Properties>,
 }
 
@@ -61,7 +61,7 @@ const LOCAL: &str = "ours-local";
 const FRANZ_POOLS: &str = "franz-pools";
 const KRAFKA: &str = "krafka";
 
-/// The reply then has the first batch there is, of one partition (KIP-74).
+/// With this limit, a response holds only the first batch of one partition (KIP-74).
 const ONE_BATCH: (&str, &str) = ("max.partition.fetch.bytes", "1");
 const CRC: (&str, &str) = ("check.crcs", "true");
 
@@ -188,7 +188,7 @@ impl Peer {
         takes_part.then(|| self.large.unwrap_or_default())
     }
 
-    /// Another client, which ours is measured against.
+    /// Whether this is a competing client, as opposed to our consumer or the baseline.
     pub(crate) fn is_other(&self) -> bool {
         !matches!(self.program, Program::Floor | Program::Ours)
     }

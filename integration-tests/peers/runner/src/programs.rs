@@ -1,4 +1,4 @@
-//! Building the peers, and how each is started.
+//! Builds the peer programs and their command lines.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use crate::broker;
 use crate::peer::{Peer, Program};
 use crate::topic::{Topic, Workload};
 
-/// Where the peers' sources are.
+/// The root of the peers workspace.
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
 /// The built programs.
@@ -23,7 +23,8 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// Builds what is needed, each program by itself, so that none is built with the features that another one asks of a crate.
+    /// Builds the programs that `peers` need. Each is built separately, so that Cargo does not unify their
+    /// dependencies' features.
     pub(crate) fn build(peers: &[&Peer]) -> Result<Self> {
         let programs = Self {
             target: target()?,
@@ -87,12 +88,12 @@ impl Programs {
         .with_context(|| format!("build {package}"))
     }
 
-    /// What is neither cargo's.
+    /// The output folder of the Java and Go programs.
     fn folder(&self) -> PathBuf {
         self.target.join("peers")
     }
 
-    /// How a peer reads `records` records of the topic `name`, which has the shape of `topic`.
+    /// The command with which a peer reads `records` records of the topic `name`, which has the shape of `topic`.
     pub(crate) fn command(
         &self,
         peer: &Peer,
@@ -120,7 +121,7 @@ impl Programs {
         let Some(properties) = peer.properties(topic.workload) else {
             bail!("{} does not read {}", peer.name, topic.name);
         };
-        // a backtrace of each error that is dealt with is nobody's cost
+        // Capturing a backtrace for each handled error would distort a client's CPU time.
         command.env_remove("RUST_BACKTRACE");
         command.env_remove("RUST_LIB_BACKTRACE");
         if topic.workload == Workload::Tls {
@@ -146,7 +147,7 @@ impl Programs {
     }
 }
 
-/// Seconds that a pass may take: an idle machine needs 20 for the slowest.
+/// The time limit of a pass, in seconds. The slowest takes 20 s on an idle machine.
 pub(crate) const LIMIT: u64 = 180;
 
 fn run(mut command: Command, needed: &str) -> Result<()> {
@@ -163,7 +164,7 @@ fn run(mut command: Command, needed: &str) -> Result<()> {
     }
 }
 
-/// The target folder that this program was built into, wherever that is.
+/// The Cargo target folder that contains this program.
 pub(crate) fn target() -> Result<PathBuf> {
     let program = std::env::current_exe()?;
     let target = program

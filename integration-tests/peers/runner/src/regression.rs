@@ -11,7 +11,7 @@ use crate::peer::Program;
 use crate::programs::Programs;
 use crate::{Arguments, broker, run};
 
-/// The most CPU time per record, relative to the other build.
+/// The maximum CPU time per record, relative to the other build.
 const LIMIT: f64 = 1.05;
 const DEFAULT_ROUNDS: usize = 10;
 

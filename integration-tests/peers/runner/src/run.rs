@@ -1,4 +1,4 @@
-//! One process of a peer: what it said, and what the broker counted meanwhile.
+//! Runs one peer process, and collects its output and the broker's counters.
 
 #![expect(
     clippy::disallowed_methods,
@@ -21,12 +21,12 @@ use crate::peer::{Peer, Program};
 use crate::programs::{LIMIT, Programs};
 use crate::topic::{Filled, Workload};
 
-/// The broker's counters lag behind what it does by less than this.
+/// The wait for the broker's counters, which lag slightly behind its work.
 const SETTLE: Duration = Duration::from_millis(300);
-/// Between the records at the log end.
+/// The interval between records in the log-end workload.
 const INTERVAL: Duration = Duration::from_millis(1);
 
-/// A line of a peer's output; contract/src/lib.rs says what is in it.
+/// A line of a peer's output. Its fields are documented in contract/src/lib.rs.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Pass {
     pub(crate) client: String,
@@ -39,7 +39,7 @@ pub(crate) struct Pass {
     pub(crate) polls: u64,
 }
 
-/// What is kept of a run.
+/// The stored result of one peer process.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct Run {
     pub(crate) round: usize,
@@ -49,19 +49,19 @@ pub(crate) struct Run {
     pub(crate) log: f64,
     /// All passes, in order.
     pub(crate) passes: Vec<Pass>,
-    /// So many of them, at the end, count.
+    /// The number of final passes that are measured; the earlier ones are warm-up.
     pub(crate) counted: usize,
-    /// Fetch requests that the broker got, per pass.
+    /// The fetch requests that the broker received, per pass.
     pub(crate) fetches: f64,
-    /// Bytes of records that left the broker, per pass.
+    /// The record bytes that the broker sent, per pass.
     pub(crate) bytes_out: f64,
-    /// The broker's processor time per pass, in seconds.
+    /// The broker's CPU time per pass, in seconds.
     pub(crate) broker_cpu_s: f64,
-    /// Cores that were taken by anything else: neither the passes nor the broker. The peer's own start is in it.
+    /// The cores used by anything other than the passes and the broker, including the peer's startup.
     pub(crate) other_load: f64,
 }
 
-/// Lets a peer read a topic.
+/// Runs a peer on a topic.
 pub(crate) fn run(
     kafka: &Cluster,
     programs: &Programs,
@@ -103,24 +103,24 @@ pub(crate) fn run(
     })
 }
 
-/// What to run.
+/// One peer and the topic that it is to read.
 struct Job<'a> {
     kafka: &'a Cluster,
     programs: &'a Programs,
     peer: &'a Peer,
     filled: &'a Filled,
-    /// For the peer's output.
+    /// The folder for the peer's output.
     folder: PathBuf,
-    /// Unique, for a topic or group of its own.
+    /// A unique name for the job's own topic or group.
     name: String,
 }
 
-/// The passes of a job, and the counters around them.
+/// The passes of a job, and the counters before and after them.
 struct Observed {
     passes: Vec<Pass>,
     before: Counters,
     after: Counters,
-    /// Seconds.
+    /// The elapsed time, in seconds.
     took: f64,
 }
 
@@ -249,12 +249,12 @@ impl Run {
         &self.passes[self.passes.len().saturating_sub(self.counted)..]
     }
 
-    /// The median of the passes that count.
+    /// The median of a metric over the measured passes.
     fn median(&self, figure: impl Fn(&Pass) -> f64) -> f64 {
         crate::figures::median(self.counted().iter().map(figure))
     }
 
-    /// Processor time of the process per record, in nanoseconds.
+    /// The process's CPU time per record, in nanoseconds.
     pub(crate) fn cpu_ns(&self) -> f64 {
         self.median(|pass| pass.cpu_s * 1e9 / pass.records as f64)
     }
@@ -264,12 +264,12 @@ impl Run {
         self.median(|pass| pass.bytes as f64 / 1e6 / pass.wall_s)
     }
 
-    /// Records of a pass.
+    /// The number of records per pass.
     pub(crate) fn records(&self) -> f64 {
         self.median(|pass| pass.records as f64)
     }
 
-    /// Megabytes.
+    /// The peak resident memory, in megabytes.
     pub(crate) fn max_rss(&self) -> f64 {
         self.passes
             .iter()
@@ -279,7 +279,7 @@ impl Run {
             / 1e6
     }
 
-    /// Processor time of the process per fetch request, in microseconds.
+    /// The process's CPU time per fetch request, in microseconds.
     pub(crate) fn cpu_us_per_fetch(&self) -> f64 {
         self.median(|pass| pass.cpu_s * 1e6) / self.fetches
     }

@@ -1,4 +1,4 @@
-//! When and on what machine it was measured.
+//! The date and the machine of a benchmark.
 
 use std::fs;
 

@@ -8,7 +8,7 @@ use crate::setup::Setup;
 use crate::topic::Workload;
 use crate::verdict::{Standing, Verdict};
 
-/// Everything: clients, a table per topic, what is reached.
+/// The full report: the clients, a table per topic, and the targets.
 pub(crate) fn all(
     setup: &Setup,
     results: &Results<'_>,
@@ -106,7 +106,7 @@ fn single(results: &Results<'_>, topic: &str) -> String {
     text
 }
 
-/// One table for readers who want no more: CPU per record and speed by peer and topic.
+/// The summary table: CPU time per record and throughput, by peer and topic.
 pub(crate) fn summary(setup: &Setup, results: &Results<'_>) -> String {
     let topics: Vec<&str> = results
         .topics()
@@ -193,7 +193,7 @@ mod tests {
     use crate::sample;
 
     #[test]
-    fn rows_have_what_was_measured() {
+    fn rows_show_the_median_and_range_of_the_runs() {
         let runs = [
             sample::run(1, "100B-none", "floor", 50.0, 1600.0),
             sample::run(1, "100B-none", "ours", 80.0, 1000.0),

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use integration_tests::kafka::{Cluster, Codec, Key, Partitioning, ProduceSpec, Value};
 
-/// The log's size, of all partitions of a topic.
+/// The broker's metric for the size of a partition's log.
 const LOG_SIZE: &str = "kafka.log:type=Log,name=Size";
 
 /// A topic. Its records have keys of 10 bytes and values that look like JSON.
@@ -14,28 +14,29 @@ pub(crate) struct Topic {
     value: u32,
     codec: Codec,
     records: u64,
-    /// Records of a short run.
+    /// The number of records with `--short`.
     short: u64,
     pub(crate) partitions: i32,
     /// The producer's `batch.size`; 0 makes each record a batch.
     batch_size: u32,
     pub(crate) workload: Workload,
-    /// The most CPU time per record, relative to the best other client.
+    /// The maximum CPU time per record, relative to the best other client.
     pub(crate) target: Option<f64>,
 }
 
 /// How a topic is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Workload {
-    /// A backlog in large batches, by every variant of every client. All other workloads form the production suite.
+    /// A backlog in large batches, read by every variant of every client. All other workloads form the production
+    /// suite.
     Bulk,
-    /// A backlog of another shape.
+    /// A backlog with one-record batches, many partitions or very large records.
     Backlog,
     /// A backlog over TLS.
     Tls,
-    /// A backlog, by a group member that commits after every poll.
+    /// A backlog, read by a group member that commits after every poll.
     Commits,
-    /// While it is written, at 1,000 records per second.
+    /// The topic is read while it is written, at 1,000 records per second.
     LogEnd,
     /// One record per fetch.
     Single,
@@ -119,12 +120,12 @@ pub(crate) const TOPICS: [Topic; 18] = [
 ];
 pub(crate) const SINGLE: &str = "single";
 
-/// A topic that is filled.
+/// A topic whose records have been produced.
 #[derive(Clone, Debug)]
 pub(crate) struct Filled {
     pub(crate) topic: Topic,
     pub(crate) records: u64,
-    /// Of what the broker acknowledged.
+    /// The checksum of the acknowledged records.
     pub(crate) checksum: u64,
     /// Bytes of its log.
     pub(crate) log: f64,
@@ -153,7 +154,7 @@ impl Topic {
         }
     }
 
-    /// Creates it and writes its records.
+    /// Creates the topic and produces its records.
     pub(crate) fn fill(self, kafka: &Cluster, short: bool) -> Result<Filled> {
         let records = if short { self.short } else { self.records };
         self.create(kafka, self.name)?;

@@ -1,10 +1,10 @@
-//! What ours must reach, in the same run as the other clients.
+//! Checks our consumer's targets, which are relative to the other clients in the same run.
 
 use crate::figures::{Figures, Results};
 use crate::peer::{BACKLOG, FLOOR, JAVA, LIBRDKAFKA, OURS, OURS_8_MIB, Program};
 use crate::topic::{SINGLE, Topic, Workload};
 
-/// Topic, the most that a record may cost as a multiple of the floor's, and as a share of what the best other client takes.
+/// Per topic, the maximum CPU time per record, relative to the baseline and to the best other client.
 const CPU: [(&str, f64, Option<f64>); 6] = [
     ("100B-none", 1.6, Some(0.25)),
     ("100B-lz4", 1.4, Some(0.4)),
@@ -13,16 +13,18 @@ const CPU: [(&str, f64, Option<f64>); 6] = [
     ("1KiB-lz4", 1.2, None),
     ("1KiB-zstd", 1.2, None),
 ];
-/// Where ours must be twice as fast as the best other client; elsewhere it must not be slower.
+/// The topic on which our consumer must be twice as fast as the best other client. On the others it must not be slower.
 const TWICE_AS_FAST: &str = "100B-none";
-/// The most CPU time per fetch of one record, as a multiple of the floor's.
+/// The maximum CPU time per one-record fetch, relative to the baseline.
 const SMALL_FETCHES: [(&str, f64); 2] = [(OURS, 3.0), (BACKLOG, 1.8)];
-/// A production workload within this multiple of the floor passes whatever the other clients take.
+/// A production workload passes if its CPU time is within this multiple of the baseline's, regardless of the other
+/// clients.
 const NEAR_FLOOR: f64 = 1.25;
-/// Bytes received per byte of the log. The broker cuts the last batch at the size that was asked for.
+/// The maximum bytes received per byte of the log. It exceeds 1 because the broker truncates a response's last batch,
+/// which is then fetched again.
 const AMPLIFICATION: f64 = 1.03;
 const AMPLIFICATION_8_MIB: f64 = 1.005;
-/// Fetch requests, of those of Java.
+/// The maximum number of fetch requests, relative to Java's.
 const FETCHES: f64 = 1.05;
 
 pub(crate) struct Verdict {
@@ -47,7 +49,7 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// `None` unless ours, the floor and another client have read the topic.
+    /// `None` unless our consumer, the baseline and another client have read the topic.
     pub(crate) fn of(results: &Results<'_>, topic: &Topic) -> Option<Self> {
         let cpu = |figures: &Figures| figures.cpu_ns.median;
         let ns = cpu(results.get(topic.name, OURS)?);
@@ -63,7 +65,7 @@ impl Standing {
     }
 }
 
-/// All that can be told of what was measured.
+/// Checks every target for which the results have the data.
 pub(crate) fn verdicts(results: &Results<'_>) -> Vec<Verdict> {
     let mut verdicts = Vec::new();
     for topic in results.topics() {
@@ -197,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn each_target_can_be_reached_and_missed() {
+    fn each_target_can_be_met_and_missed() {
         let topic = "100B-none";
         let runs = [
             sample::run(1, topic, FLOOR, 50.0, 1600.0),
@@ -207,7 +209,7 @@ mod tests {
             sample::run(1, topic, "franz-pools", 320.0, 400.0),
         ];
         let good = told(&runs);
-        // the same memory is not less
+        // The memory target requires strictly less, and all sample runs use the same amount.
         let missed: Vec<&String> = good
             .iter()
             .filter(|line| line.starts_with("MISSED"))
@@ -237,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_production_workload_needs_its_target_or_the_floor() {
+    fn a_production_workload_passes_at_its_target_or_near_the_baseline() {
         for (floor, other, reached) in [
             (79.0, 200.0, true),
             (80.0, 199.0, true),
@@ -254,8 +256,8 @@ mod tests {
     }
 
     #[test]
-    fn small_fetches_are_counted_by_the_fetch() {
-        // a million records in 100 requests: 100 s of processor time would be a second each
+    fn the_one_record_target_compares_cpu_time_per_fetch() {
+        // Both runs make 1,000 fetches, so the ratio per fetch is 20 to 10.
         let mut run = sample::run(1, SINGLE, BACKLOG, 20.0, 1.0);
         run.fetches = 1000.0;
         let mut floor = sample::run(1, SINGLE, FLOOR, 10.0, 1.0);
