@@ -119,8 +119,8 @@ fn granted(effect: Effect<()>) -> Option<Grant> {
 
 /// Builds responses with data for the first `count` partitions of `grant`.
 fn replies(grant: &Grant, count: usize) -> Vec<PartitionReply<()>> {
-    let asked = grant.asks.iter().take(count);
-    let reply = asked.map(|ask| PartitionReply {
+    let requested = grant.asks.iter().take(count);
+    let reply = requested.map(|ask| PartitionReply {
         partition: ask.partition,
         epoch: ask.epoch,
         error_code: 0,
@@ -143,7 +143,7 @@ fn replies(grant: &Grant, count: usize) -> Vec<PartitionReply<()>> {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "a bench needs some moment to begin with"
+    reason = "the benchmark needs a start time"
 )]
 fn now() -> Instant {
     Instant::now()

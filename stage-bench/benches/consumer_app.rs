@@ -81,8 +81,8 @@ impl World {
     }
 
     fn settle(&self) {
-        let moment = async { tokio::time::sleep(Duration::from_secs(2)).await };
-        self.local.block_on(&self.runtime, moment);
+        let wait = async { tokio::time::sleep(Duration::from_secs(2)).await };
+        self.local.block_on(&self.runtime, wait);
     }
 
     fn poll(&mut self) -> Records {
@@ -104,7 +104,7 @@ fn read(records: &Records) -> u64 {
 }
 
 /// Measures a poll that leases one completed fetch for each of many partitions, and returns their records.
-fn handing_over(stages: &mut Stages) {
+fn leasing(stages: &mut Stages) {
     let world = RefCell::new(World::new(PARTITIONS, RECORDS));
     let fetch = || world.borrow().fetch(PARTITIONS, 1, 1);
     // The budget is 960 ns per partition.
@@ -177,7 +177,7 @@ fn small_batches(stages: &mut Stages, codec: Compression) {
 
 fn main() {
     stage_bench::run("consumer-app", |stages| {
-        handing_over(stages);
+        leasing(stages);
         polling(stages);
         small_batches(stages, Compression::None);
         small_batches(stages, Compression::Lz4);

@@ -56,18 +56,18 @@ fn batch(compression: Compression, base_offset: u64) -> Bytes {
 fn decode(decoder: &mut Decoder, field: &Bytes, entry: &Entry) -> DecodedBatch {
     decoder
         .decode(field, entry, &mut FreshBuffers)
-        .expect("a sound batch")
+        .expect("a valid batch")
 }
 
 fn only_entry(field: &Bytes) -> Entry {
     entries(field)
         .next()
         .expect("an entry")
-        .expect("a sound entry")
+        .expect("a valid entry")
 }
 
 /// Reads every field of a record except its headers.
-fn look(sum: u64, record: &Record<'_>) -> u64 {
+fn accumulate(sum: u64, record: &Record<'_>) -> u64 {
     let lengths = record.key().map_or(0, <[u8]>::len) + record.value().map_or(0, <[u8]>::len);
     sum.wrapping_add(record.offset().cast_unsigned())
         .wrapping_add(record.timestamp().cast_unsigned())
@@ -112,7 +112,11 @@ fn walking(stages: &mut Stages) {
         "walk",
         Per::record(RECORDS),
         || &decoded,
-        |decoded| decoded.records().fold(0, |sum, record| look(sum, &record)),
+        |decoded| {
+            decoded
+                .records()
+                .fold(0, |sum, record| accumulate(sum, &record))
+        },
     );
 }
 

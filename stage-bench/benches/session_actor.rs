@@ -124,7 +124,7 @@ impl World {
 
 #[expect(
     clippy::disallowed_methods,
-    reason = "a bench needs some moment to begin with"
+    reason = "the benchmark needs a start time"
 )]
 fn now() -> Instant {
     Instant::now()
@@ -157,12 +157,12 @@ fn main() {
         };
         // The budget is 7.2 ns per partition.
         stages.add("diff of 10 moved, not known which", per, unknown, plan);
-        let awaited = || {
+        let in_flight = || {
             let mut world = moved();
             world.build();
             world
         };
         // The budget is 0.06 ns per partition.
-        stages.add("answer of 10", per, awaited, |world| world.receive(MOVED));
+        stages.add("answer of 10", per, in_flight, |world| world.receive(MOVED));
     });
 }

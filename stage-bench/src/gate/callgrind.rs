@@ -13,18 +13,18 @@ pub(crate) struct Callgrind {
 
 /// Valgrind's version, without its name: `3.19.0`.
 pub(crate) fn version() -> Result<String> {
-    let said = Command::new("valgrind").arg("--version").output();
-    let said = said.map_err(|error| {
+    let text = Command::new("valgrind").arg("--version").output();
+    let text = text.map_err(|error| {
         anyhow!(
             "instructions are counted by valgrind, which cannot be run here ({error}): install it, on Debian and Ubuntu with \
              `apt-get install valgrind`, or where you may not install, unpack it with `apt-get download valgrind && dpkg -x \
              valgrind_*.deb DIR`, put DIR/usr/bin into PATH and set VALGRIND_LIB=DIR/usr/libexec/valgrind"
         )
     })?;
-    let said = String::from_utf8_lossy(&said.stdout);
-    let version = said.trim().strip_prefix("valgrind-");
+    let text = String::from_utf8_lossy(&text.stdout);
+    let version = text.trim().strip_prefix("valgrind-");
     Ok(version
-        .with_context(|| format!("valgrind --version said {said:?}"))?
+        .with_context(|| format!("valgrind --version printed {text:?}"))?
         .to_owned())
 }
 
@@ -57,22 +57,22 @@ impl Callgrind {
         let done = command
             .output()
             .with_context(|| format!("run {command:?}"))?;
-        let said = String::from_utf8_lossy(&done.stderr);
+        let text = String::from_utf8_lossy(&done.stderr);
         ensure!(
             done.status.success(),
-            "{command:?}: {}\n{said}",
+            "{command:?}: {}\n{text}",
             done.status
         );
-        let count = collected(&said)
-            .with_context(|| format!("{command:?} did not say what it collected:\n{said}"))?;
+        let count = collected(&text)
+            .with_context(|| format!("{command:?} did not print an instruction count:\n{text}"))?;
         ensure!(count > 0, "{command:?} did not see the stage begin");
         Ok(count)
     }
 }
 
 /// The number in `==123== Collected : 456`.
-fn collected(said: &str) -> Option<u64> {
-    let mut lines = said.lines();
+fn collected(text: &str) -> Option<u64> {
+    let mut lines = text.lines();
     let number = lines.find_map(|line| line.split_once("Collected :"))?.1;
     number.trim().parse().ok()
 }
@@ -82,9 +82,9 @@ mod tests {
     use super::collected;
 
     #[test]
-    fn what_was_collected_is_found_among_the_rest() {
-        let said = "==7== Events    : Ir\n==7== Collected : 1234\n==7== \n";
-        assert_eq!(collected(said), Some(1234));
+    fn the_count_is_parsed_from_callgrind_output() {
+        let text = "==7== Events    : Ir\n==7== Collected : 1234\n==7== \n";
+        assert_eq!(collected(text), Some(1234));
         assert_eq!(collected("==7== Events    : Ir\n"), None);
     }
 }

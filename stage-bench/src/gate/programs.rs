@@ -28,8 +28,8 @@ struct Target {
 
 /// The compiler's version, without its name: `1.95.0 (59807616e 2026-04-14)`.
 pub(crate) fn rustc_version() -> Result<String> {
-    let said = output(Command::new("rustc").arg("--version"))?;
-    Ok(said.trim().trim_start_matches("rustc ").to_owned())
+    let text = output(Command::new("rustc").arg("--version"))?;
+    Ok(text.trim().trim_start_matches("rustc ").to_owned())
 }
 
 /// Builds this package's benchmarks with the `bench` profile, which is optimized like `release`.

@@ -158,7 +158,7 @@ mod tests {
         let over = compare(&recorded, &record("1", [("walk", 1051), ("crc", 1)]));
         assert!(
             !over.passes(),
-            "what another stage saves does not make up for it"
+            "a saving in another stage does not offset the increase"
         );
         assert!(
             over.to_string()
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn less_passes_and_is_said() {
+    fn a_lower_count_passes_and_is_reported() {
         let report = compare(
             &record("1", [("walk", 1000)]),
             &record("1", [("walk", 900)]),
@@ -181,28 +181,28 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_on_either_side_fails() {
+    fn an_unrecorded_or_removed_stage_fails() {
         let report = compare(&record("1", [("old", 1)]), &record("1", [("new", 1)]));
         assert!(!report.passes());
-        let said = report.to_string();
-        assert!(said.contains("new is not in the record"), "{said}");
+        let text = report.to_string();
+        assert!(text.contains("new is not in the record"), "{text}");
         assert!(
-            said.contains("old is in the record, and there is no such stage"),
-            "{said}"
+            text.contains("old is in the record, and there is no such stage"),
+            "{text}"
         );
     }
 
     #[test]
-    fn other_tools_are_named_and_excuse_nothing() {
+    fn a_different_toolchain_is_reported_and_still_fails() {
         let report = compare(
             &record("1.95.0", [("walk", 100)]),
             &record("1.96.0", [("walk", 200)]),
         );
         assert!(!report.passes());
-        let said = report.to_string();
+        let text = report.to_string();
         assert!(
-            said.contains("recorded with rustc 1.95.0, valgrind 3, t, counted with rustc 1.96.0"),
-            "{said}"
+            text.contains("recorded with rustc 1.95.0, valgrind 3, t, counted with rustc 1.96.0"),
+            "{text}"
         );
     }
 }
