@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use consumer_app::{Consumer, OffsetReset, PartitionBatches, TopicPartition};
+use integration_tests::lab::{Target, exit_code, median_by, print_targets};
 use record_batch::Compression;
 use test_broker::{ProducerRecord, TestBroker};
 
@@ -50,7 +51,7 @@ fn main() -> Result<ExitCode> {
             times.push(decode(batches, threads)?);
         }
     }
-    let [one, two] = times.map(median);
+    let [one, two] = times.map(|times| median_by(times, Duration::cmp));
     println!("| threads | ms | MB/s of values | times one thread |\n|--:|--:|--:|--:|");
     for (threads, time) in THREADS.into_iter().zip([one, two]) {
         println!(
@@ -61,14 +62,12 @@ fn main() -> Result<ExitCode> {
         );
     }
     let gain = one.as_secs_f64() / two.as_secs_f64();
-    let is_reached = gain >= MIN_SPEEDUP;
-    let word = if is_reached { "reached" } else { "MISSED" };
-    println!("\n- {word}: two threads, times one: {gain:.2}, at least {MIN_SPEEDUP}");
-    Ok(if is_reached {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    let target = Target {
+        description: format!("two threads, times one: {gain:.2}, at least {MIN_SPEEDUP}"),
+        is_met: gain >= MIN_SPEEDUP,
+    };
+    println!();
+    Ok(exit_code(print_targets(&[target])))
 }
 
 /// Produces values that compress about four to one, like typical JSON.
@@ -162,9 +161,4 @@ fn decode(batches: Vec<PartitionBatches>, threads: usize) -> Result<Duration> {
         .context("decoding")?;
     ensure!(count == ALL, "{count} of {ALL} records");
     Ok(time)
-}
-
-fn median(mut times: Vec<Duration>) -> Duration {
-    times.sort();
-    times[times.len() / 2]
 }

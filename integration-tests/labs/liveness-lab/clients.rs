@@ -9,6 +9,7 @@ use std::str::FromStr;
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
 use integration_tests::kafka::{Jars, Process};
+use integration_tests::lab::cpu_time_of;
 
 use crate::place::Place;
 use crate::setting::Setting;
@@ -144,17 +145,9 @@ impl Client {
 
     /// The process's CPU time so far, in seconds.
     pub(crate) fn cpu_seconds(&self) -> Result<f64> {
-        /// USER_HZ, which is 100 wherever Linux runs.
-        const TICKS: f64 = 100.0;
-        let pid = self.process.pid();
-        let stat = fs::read_to_string(format!("/proc/{pid}/stat"))
-            .with_context(|| format!("processor time of {}", self.what))?;
-        // The process name, in parentheses, may contain spaces.
-        let (_, fields) = stat.rsplit_once(')').context("/proc/PID/stat")?;
-        let fields: Vec<&str> = fields.split_whitespace().collect();
-        let ticks =
-            |at: usize| -> Result<f64> { Ok(fields.get(at).context("/proc/PID/stat")?.parse()?) };
-        Ok((ticks(11)? + ticks(12)?) / TICKS)
+        let used = cpu_time_of(self.process.pid())
+            .with_context(|| format!("CPU time of {}", self.what))?;
+        Ok(used.as_secs_f64())
     }
 
     /// The number of fetch requests so far, which the process reports once per second.

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Parser, Subcommand};
+use integration_tests::lab::{exit_code, print_targets};
 
 mod clients;
 mod measure;
@@ -87,21 +88,13 @@ fn main() -> Result<ExitCode> {
     for &setting in settings {
         place.create_topic(setting)?;
     }
-    let mut reached = true;
+    let mut all_met = true;
     for &setting in settings {
         let measured = measure::run(setting, &plan, &place)
             .with_context(|| format!("setting {}", setting.name()))?;
         println!("{}", report::table(setting, &plan, &measured));
-        for verdict in report::verdicts(setting, &measured) {
-            let word = if verdict.reached { "reached" } else { "MISSED" };
-            println!("- {word}: {}", verdict.what);
-            reached &= verdict.reached;
-        }
+        all_met &= print_targets(&report::targets(setting, &measured));
         println!();
     }
-    Ok(if reached {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(exit_code(all_met))
 }

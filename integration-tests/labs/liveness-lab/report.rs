@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use integration_tests::lab::{Target, percentile};
+
 use crate::clients::Mode;
 use crate::measure::{Measured, Plan};
 use crate::setting::Setting;
@@ -50,20 +52,7 @@ fn percentiles(sorted: &[f64]) -> String {
     shown.join(" | ")
 }
 
-/// Returns a percentile by the nearest-rank method.
-fn percentile(sorted: &[f64], share: f64) -> f64 {
-    let rank = (share * sorted.len() as f64).ceil() as usize;
-    sorted.get(rank.max(1) - 1).copied().unwrap_or(f64::NAN)
-}
-
-/// A target and whether it was met.
-#[derive(Debug)]
-pub(crate) struct Verdict {
-    pub(crate) what: String,
-    pub(crate) reached: bool,
-}
-
-pub(crate) fn verdicts(setting: Setting, measured: &Measured) -> Vec<Verdict> {
+pub(crate) fn targets(setting: Setting, measured: &Measured) -> Vec<Target> {
     let ours = measured.readers.iter().find(|one| one.mode == Mode::Ours);
     let Some(ours) = ours else {
         return Vec::new();
@@ -73,18 +62,18 @@ pub(crate) fn verdicts(setting: Setting, measured: &Measured) -> Vec<Verdict> {
     let most = MAX_DELAY_MS + setting.broker_wait().as_secs_f64() * 1e3;
     let share = 100.0 * ours.idle_share;
     vec![
-        Verdict {
-            what: format!(
+        Target {
+            description: format!(
                 "half of the records are given within {most} ms after the producer's round trip: {median:.2} ms"
             ),
-            reached: median <= most,
+            is_met: median <= most,
         },
-        Verdict {
-            what: format!(
+        Target {
+            description: format!(
                 "with no data less than {:.0} % of a core: {share:.1} %",
                 100.0 * MAX_IDLE_CPU
             ),
-            reached: ours.idle_share < MAX_IDLE_CPU,
+            is_met: ours.idle_share < MAX_IDLE_CPU,
         },
     ]
 }

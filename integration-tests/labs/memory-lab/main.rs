@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use integration_tests::lab::exit_code;
 
 mod case;
 mod measured;
@@ -84,9 +85,5 @@ fn main() -> Result<ExitCode> {
             }
         }
     }
-    Ok(if holds {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(exit_code(holds))
 }

@@ -9,7 +9,7 @@ use anyhow::{Result, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use consumer_app::{Consumer, ConsumerHandle, Error, OffsetReset, Records, TopicPartition};
-use integration_tests::rss;
+use integration_tests::lab::rss;
 
 use crate::case::{Application, IDLE, PARTITIONS};
 
@@ -125,7 +125,7 @@ impl Reader<'_> {
         match self.task.application {
             Application::Keep => {}
             Application::Stop => {
-                // One poll comes first, because a consumer may not fetch before it is polled.
+                // One poll precedes the stop, to make sure that fetching has started.
                 self.poll(consumer).await?;
                 tokio::time::sleep(Duration::from_millis(self.task.stop_ms)).await;
                 println!("stopped rss={}", rss("VmRSS")?);

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use integration_tests::kafka::{Partitioning, ProduceSpec, Value};
+use integration_tests::lab::Target;
 
 use crate::client::{Client, DEFAULT, JAVA_ASYNC, Measured, Run};
-use crate::report::{Verdict, fetch_time_per_record, median};
+use crate::report::{fetch_time_per_record, median};
 use crate::{Workload, rounds, start_with_latency};
 
 const DELAY: Duration = Duration::from_millis(50);
@@ -33,7 +34,7 @@ const TOPICS: [(&str, i32); 2] = [("one", 1), ("eight", 8)];
 const RECORDS: u64 = 50_000;
 const SKIP: u64 = 10_000;
 
-pub(crate) fn run(repeats: u32) -> Result<Vec<Verdict>> {
+pub(crate) fn run(repeats: u32) -> Result<Vec<Target>> {
     let (kafka, servers) = start_with_latency(DELAY)?;
     let mut runs = Vec::new();
     let mut working = Vec::new();
@@ -70,7 +71,7 @@ pub(crate) fn run(repeats: u32) -> Result<Vec<Verdict>> {
         DELAY.as_millis(),
     );
     println!("{}", table(&runs));
-    Ok(verdicts(&runs[0].2, &runs[2].2))
+    Ok(targets(&runs[0].2, &runs[2].2))
 }
 
 fn records_per_second(runs: &[Run], client: Client) -> f64 {
@@ -97,23 +98,23 @@ fn table(all: &[(i32, &str, Vec<Run>)]) -> String {
 }
 
 /// Checks the targets for one partition without work and for eight partitions with work.
-fn verdicts(one: &[Run], eight: &[Run]) -> Vec<Verdict> {
+fn targets(one: &[Run], eight: &[Run]) -> Vec<Target> {
     let full_response = f64::from(PARTITION_FETCH_BYTES / (RECORD_BYTES + RECORD_OVERHEAD));
     let link_use = records_per_second(one, DEFAULT) * (2 * DELAY).as_secs_f64() / full_response;
     let java = JAVA.map(|client| records_per_second(eight, client));
     let speedup = records_per_second(eight, DEFAULT) / java[0].max(java[1]);
     vec![
-        Verdict {
-            what: format!(
+        Target {
+            description: format!(
                 "one partition, of a full reply each round trip: {link_use:.2}, at least {MIN_LINK_USE}"
             ),
-            reached: link_use >= MIN_LINK_USE,
+            is_met: link_use >= MIN_LINK_USE,
         },
-        Verdict {
-            what: format!(
+        Target {
+            description: format!(
                 "eight partitions, with work, records per second, of the faster one of Java's consumers: {speedup:.2}, at least {MIN_SPEEDUP}"
             ),
-            reached: speedup >= MIN_SPEEDUP,
+            is_met: speedup >= MIN_SPEEDUP,
         },
     ]
 }
@@ -138,8 +139,8 @@ mod tests {
     #[test]
     fn throughput_is_compared_with_the_link_limit_and_the_faster_java_consumer() {
         let reached = |one, eight| -> Vec<bool> {
-            let verdicts = verdicts(&runs(one), &runs(eight));
-            verdicts.iter().map(|verdict| verdict.reached).collect()
+            let targets = targets(&runs(one), &runs(eight));
+            targets.iter().map(|target| target.is_met).collect()
         };
         assert_eq!(reached([1_000, 1, 1], [1_000, 1_600, 1_900]), [true, true]);
         assert_eq!(reached([1_100, 1, 1], [1_000, 1_600, 1_400]), [true, false]);

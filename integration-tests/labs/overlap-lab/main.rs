@@ -17,6 +17,7 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use integration_tests::Proxy;
 use integration_tests::kafka::{Cluster, Partitioning, ProduceSpec, Value};
+use integration_tests::lab::{Target, exit_code, print_targets};
 
 mod client;
 mod far;
@@ -25,7 +26,6 @@ mod ours;
 mod report;
 
 use client::{Client, Run};
-use report::Verdict;
 
 const TOPIC: &str = "overlap";
 const PARTITIONS: i32 = 8;
@@ -81,25 +81,15 @@ fn start_with_latency(delay: Duration) -> Result<(Cluster, String)> {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let verdicts = if arguments.far {
+    let targets = if arguments.far {
         far::run(arguments.rounds)?
     } else {
         overlap(&arguments)?
     };
-    let mut is_reached = true;
-    for verdict in verdicts {
-        let word = if verdict.reached { "reached" } else { "MISSED" };
-        println!("- {word}: {}", verdict.what);
-        is_reached &= verdict.reached;
-    }
-    Ok(if is_reached {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(exit_code(print_targets(&targets)))
 }
 
-fn overlap(arguments: &Arguments) -> Result<Vec<Verdict>> {
+fn overlap(arguments: &Arguments) -> Result<Vec<Target>> {
     let (kafka, servers) = start_with_latency(Duration::from_millis(arguments.delay))?;
     kafka.create_topic(TOPIC, PARTITIONS, 1, &[])?;
     kafka.produce(ProduceSpec {
@@ -134,7 +124,7 @@ fn overlap(arguments: &Arguments) -> Result<Vec<Verdict>> {
         arguments.delay, arguments.records, arguments.skip, arguments.rounds,
     );
     println!("{}", report::table(&free, &working, work));
-    Ok(vec![report::verdict(&working)])
+    Ok(vec![report::target(&working)])
 }
 
 /// Runs the clients in turn for each round, so that background load affects them equally.

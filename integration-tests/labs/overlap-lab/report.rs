@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use integration_tests::lab::{self, Target};
+
 use crate::client::{Client, DEFAULT, JAVA_ASYNC, Measured, Run};
 
 /// The minimum throughput, as a multiple of that of Java's async consumer.
@@ -9,9 +11,7 @@ const MIN_SPEEDUP: f64 = 1.7;
 
 pub(crate) fn median(runs: &[Run], client: Client, of: impl Fn(&Measured) -> f64) -> f64 {
     let own = runs.iter().filter(|run| run.client == client);
-    let mut all: Vec<f64> = own.map(|run| of(&run.measured)).collect();
-    all.sort_by(f64::total_cmp);
-    all[all.len() / 2]
+    lab::median(own.map(|run| of(&run.measured)))
 }
 
 /// The fetch time per record: the time that Java's async consumer needs when the application does no work.
@@ -58,19 +58,12 @@ pub(crate) fn table(free: &[Run], working: &[Run], work: Duration) -> String {
     text
 }
 
-/// A target and whether it was met.
-#[derive(Debug)]
-pub(crate) struct Verdict {
-    pub(crate) what: String,
-    pub(crate) reached: bool,
-}
-
-pub(crate) fn verdict(working: &[Run]) -> Verdict {
+pub(crate) fn target(working: &[Run]) -> Target {
     let rate = |client| 1.0 / median(working, client, Measured::seconds_per_record);
     let share = rate(DEFAULT) / rate(JAVA_ASYNC);
-    Verdict {
-        what: format!("records per second, of those of Java's async consumer: {share:.2}"),
-        reached: share >= MIN_SPEEDUP,
+    Target {
+        description: format!("records per second, of those of Java's async consumer: {share:.2}"),
+        is_met: share >= MIN_SPEEDUP,
     }
 }
 
@@ -95,12 +88,16 @@ mod tests {
             runs.push(run(DEFAULT, ours));
             runs.push(run(JAVA_ASYNC, java));
         }
-        let verdict = verdict(&runs);
-        assert!(verdict.reached);
-        assert!(verdict.what.ends_with(": 1.70"), "{}", verdict.what);
+        let target = target(&runs);
+        assert!(target.is_met);
+        assert!(
+            target.description.ends_with(": 1.70"),
+            "{}",
+            target.description
+        );
         assert_eq!(fetch_time_per_record(&runs), Duration::from_micros(1_700));
         runs.push(run(DEFAULT, 1_100));
         runs.push(run(DEFAULT, 1_100));
-        assert!(!super::verdict(&runs).reached);
+        assert!(!super::target(&runs).is_met);
     }
 }

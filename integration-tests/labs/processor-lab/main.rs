@@ -12,6 +12,7 @@ use clap::{Parser, ValueEnum};
 use consumer_app::processor::ProcessorError;
 use consumer_app::{Consumer, ConsumerBuilder, OffsetReset};
 use integration_tests::kafka::{Cluster, Key, ProduceSpec, Value};
+use integration_tests::lab::{exit_code, outcome_cell};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -108,7 +109,7 @@ struct Lab {
     arguments: Arguments,
     kafka: Cluster,
     topics: Vec<String>,
-    missed: u8,
+    all_met: bool,
 }
 
 impl Lab {
@@ -135,8 +136,8 @@ impl Lab {
     }
 
     fn verdict(&mut self, target: &str, is_met: bool) -> String {
-        self.missed += u8::from(!is_met);
-        format!("{target}: {}", if is_met { "met" } else { "**missed**" })
+        self.all_met &= is_met;
+        format!("{target}: {}", outcome_cell(is_met))
     }
 }
 
@@ -159,7 +160,7 @@ fn main() -> Result<ExitCode> {
         arguments,
         kafka,
         topics: Vec::new(),
-        missed: 0,
+        all_met: true,
     };
     for part in lab.arguments.parts.clone() {
         match part {
@@ -170,5 +171,5 @@ fn main() -> Result<ExitCode> {
             Part::Stuck => stuck::report(&mut lab)?,
         }
     }
-    Ok(lab.missed.min(1).into())
+    Ok(exit_code(lab.all_met))
 }

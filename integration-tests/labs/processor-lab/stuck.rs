@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use consumer_app::processor::{Delivery, ProcessorHandle};
 use integration_tests::kafka::Key;
-use integration_tests::rss;
+use integration_tests::lab::rss;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

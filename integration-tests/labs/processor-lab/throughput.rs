@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use integration_tests::kafka::Key;
+use integration_tests::lab::median_by;
 
 use crate::timed::{Measured, Task};
 use crate::{Lab, print_heading};
@@ -150,9 +151,8 @@ pub(crate) fn keys(lab: &mut Lab) -> Result<()> {
     let mut baseline = None;
     for distinct in [1_000, 10_000, 100_000, 1_000_000] {
         let task = uniform(lab, distinct, 16, 0)?;
-        let mut runs = [task.ours()?, task.ours()?, task.ours()?];
-        runs.sort_by(|a, b| a.cpu.total_cmp(&b.cpu));
-        let [_, median, _] = runs;
+        let runs = [task.ours()?, task.ours()?, task.ours()?];
+        let median = median_by(runs, |a, b| a.cpu.total_cmp(&b.cpu));
         let ratio = median.cpu / *baseline.get_or_insert(median.cpu);
         let verdict = lab.verdict(&format!("{ratio:.2}"), ratio <= 1.25);
         println!("| {distinct} | {} | {verdict} |", cells(&median));

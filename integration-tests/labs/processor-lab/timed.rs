@@ -8,8 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use consumer_app::processor::{Delivery, Order};
 use integration_tests::kafka::Jars;
-use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike;
+use integration_tests::lab::cpu_time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, sleep};
@@ -136,11 +135,10 @@ async fn sample_at(origin: Instant, records: u64, limit_ms: u64) -> Result<Sampl
     while HANDLED.load(Relaxed) < records && start.elapsed() < Duration::from_millis(limit_ms) {
         sleep(Duration::from_millis(5)).await;
     }
-    let usage = getrusage(UsageWho::RUSAGE_SELF)?;
     Ok(Sample {
         records: HANDLED.load(Relaxed),
         handler: HANDLER_NANOS.load(Relaxed) as f64 / 1e9,
         wall: origin.elapsed().as_secs_f64(),
-        cpu: (usage.user_time() + usage.system_time()).num_microseconds() as f64 / 1e6,
+        cpu: cpu_time()?.as_secs_f64(),
     })
 }

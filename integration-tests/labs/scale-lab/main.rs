@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use integration_tests::lab::{Target, exit_code, print_targets};
 
 mod case;
 mod consumer;
@@ -70,13 +71,12 @@ fn main() -> Result<ExitCode> {
             missed |= partitions >= 10_000 && measured.idle.share() >= IDLE_LIMIT;
         }
     }
-    let word = if missed { "MISSED" } else { "reached" };
-    println!("\n- {word}: less than 1 % of a core for 10,000 idle partitions");
-    Ok(if missed {
-        ExitCode::FAILURE
-    } else {
-        ExitCode::SUCCESS
-    })
+    let target = Target {
+        description: "less than 1 % of a core for 10,000 idle partitions".to_owned(),
+        is_met: !missed,
+    };
+    println!();
+    Ok(exit_code(print_targets(&[target])))
 }
 
 fn print(case: &Case, measured: &Measured) {

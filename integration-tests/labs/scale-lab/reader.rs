@@ -4,11 +4,10 @@
 use std::io::{self, BufRead, Write};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use consumer_app::{Consumer, TopicPartition};
-use nix::sys::resource::{UsageWho, getrusage};
-use nix::sys::time::TimeValLike;
+use integration_tests::lab::cpu_time;
 use tokio::time::Instant;
 
 use crate::case::TOPIC;
@@ -89,11 +88,9 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn usage(consumer: &Consumer) -> Result<Usage> {
-    let used = getrusage(UsageWho::RUSAGE_SELF)?;
-    let micros = (used.user_time() + used.system_time()).num_microseconds();
     Ok(Usage {
         at: Instant::now(),
-        cpu: Duration::from_micros(micros.try_into().context("processor time")?),
+        cpu: cpu_time()?,
         fetches: consumer.metrics().await?.fetch_requests,
     })
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use clap::Parser;
 use integration_tests::kafka::{Cluster, Jars};
+use integration_tests::lab::exit_code;
 
 mod broker;
 mod java;
@@ -88,29 +89,21 @@ impl Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let mut reached = true;
+    let mut all_met = true;
     for &setting in &arguments.settings {
         let plan = arguments.plan(setting);
         let runs = run(&plan, &arguments.modes, arguments.runs)
             .with_context(|| format!("setting {setting:?}"))?;
         println!("{}", report::table(setting, &plan, &runs::medians(&runs)));
         for (index, measured) in (1..).zip(&runs) {
-            for verdict in report::verdicts(setting, measured) {
-                println!(
-                    "- run {index}, {}: {}",
-                    if verdict.reached { "reached" } else { "MISSED" },
-                    verdict.what
-                );
-                reached &= verdict.reached;
+            for target in report::targets(setting, measured) {
+                println!("- run {index}, {target}");
+                all_met &= target.is_met;
             }
         }
         println!();
     }
-    Ok(if reached {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    Ok(exit_code(all_met))
 }
 
 /// Runs each mode `runs` times, all concurrently, and returns the measurements by run.

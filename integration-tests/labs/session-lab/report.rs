@@ -1,6 +1,7 @@
 //! Formats the results table and checks the targets.
 
 use consumer_app::Policy;
+use integration_tests::lab::Target;
 
 use crate::lane::{Measured, Plan};
 use crate::mode::{Client, Mode, Version};
@@ -65,18 +66,17 @@ pub(crate) fn table(setting: Setting, plan: &Plan, all: &[Measured]) -> String {
     text
 }
 
-/// A target for our default policy, or a control that shows that the lab can detect lost sessions.
-#[derive(Debug)]
-pub(crate) struct Verdict {
-    pub(crate) what: String,
-    pub(crate) reached: bool,
-}
-
-/// Checks every target that applies to the modes that ran.
-pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
+/// Checks the default policy's targets, and the controls that show that the lab can detect lost sessions. Each applies only if
+/// its modes ran.
+pub(crate) fn targets(setting: Setting, all: &[Measured]) -> Vec<Target> {
     let of = |mode: Mode| all.iter().find(|one| one.mode == mode);
-    let mut verdicts = Vec::new();
-    let mut verdict = |what: String, reached: bool| verdicts.push(Verdict { what, reached });
+    let mut targets = Vec::new();
+    let mut target = |description: String, is_met: bool| {
+        targets.push(Target {
+            description,
+            is_met,
+        })
+    };
     let java =
         [Client::Classic, Client::Async].map(|client| of(Mode::Java(client, Version::V4_4_0)));
     if let Some(ours) = of(DEFAULT) {
@@ -85,27 +85,27 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
         let forgotten = ours.logged.forgotten;
         match setting {
             Setting::A | Setting::B | Setting::E => {
-                verdict(format!("no eviction: {evictions}"), evictions == 0.0);
+                target(format!("no eviction: {evictions}"), evictions == 0.0);
                 let (lowest, full) = (ours.lowest_size, setting.load().full_session());
-                verdict(
+                target(
                     format!("every session has its full size throughout: lowest {lowest}"),
                     lowest == full,
                 );
-                verdict(
+                target(
                     format!("no partition is forgotten: {forgotten}"),
                     forgotten == 0,
                 );
             }
-            Setting::C => verdict(format!("no eviction by age: {by_age}"), by_age == 0),
+            Setting::C => target(format!("no eviction by age: {by_age}"), by_age == 0),
             Setting::D => {
-                verdict(format!("no eviction by age: {by_age}"), by_age == 0);
+                target(format!("no eviction by age: {by_age}"), by_age == 0);
                 let touches = ours.touches.unwrap_or_default();
-                verdict(format!("sessions are touched: {touches}"), touches > 0);
+                target(format!("sessions are touched: {touches}"), touches > 0);
             }
             Setting::F | Setting::G => {
-                verdict(format!("no eviction: {evictions}"), evictions == 0.0);
+                target(format!("no eviction: {evictions}"), evictions == 0.0);
                 let released = ours.released.unwrap_or_default();
-                verdict(
+                target(
                     format!(
                         "partitions are paused or given away, and none other is forgotten: {forgotten} of {released}"
                     ),
@@ -124,7 +124,7 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
         if let Some(most) = most {
             for java in java.into_iter().flatten() {
                 let share = ours.request_bytes / java.request_bytes;
-                verdict(
+                target(
                     format!("request bytes, of those of {}: {share:.2}", java.mode),
                     share <= most,
                 );
@@ -144,7 +144,7 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
         Setting::F | Setting::G => &[],
     };
     for control in controls.iter().filter_map(|mode| of(*mode)) {
-        verdict(
+        target(
             format!("{} loses sessions: {}", control.mode, control.evictions),
             control.evictions > 0.0,
         );
@@ -155,7 +155,7 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
         && let Some(omit) = of(Mode::Ours(Policy::OmitBuffered))
     {
         let (forgotten, released) = (omit.logged.forgotten, omit.released.unwrap_or_default());
-        verdict(
+        target(
             format!(
                 "{} forgets other partitions, too: {forgotten} of {released}",
                 omit.mode
@@ -163,7 +163,7 @@ pub(crate) fn verdicts(setting: Setting, all: &[Measured]) -> Vec<Verdict> {
             forgotten > released,
         );
     }
-    verdicts
+    targets
 }
 
 #[cfg(test)]
@@ -191,9 +191,9 @@ mod tests {
     }
 
     fn missed(setting: Setting, all: &[Measured]) -> Vec<String> {
-        let missed = verdicts(setting, all).into_iter();
-        let missed = missed.filter(|verdict| !verdict.reached);
-        missed.map(|verdict| verdict.what).collect()
+        let missed = targets(setting, all).into_iter();
+        let missed = missed.filter(|target| !target.is_met);
+        missed.map(|target| target.description).collect()
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! Combines repeated runs of a setting.
 
+use integration_tests::lab::{median, median_by};
+
 use crate::broker::Logged;
 use crate::lane::Measured;
 
@@ -15,21 +17,9 @@ pub(crate) fn medians(runs: &[Vec<Measured>]) -> Vec<Measured> {
 }
 
 fn medians_of(all: &[Measured]) -> Measured {
-    let real = |of: fn(&Measured) -> f64| {
-        let mut sorted: Vec<f64> = all.iter().map(of).collect();
-        sorted.sort_by(f64::total_cmp);
-        sorted[sorted.len() / 2]
-    };
-    let whole = |of: fn(&Measured) -> u64| {
-        let mut sorted: Vec<u64> = all.iter().map(of).collect();
-        sorted.sort_unstable();
-        sorted[sorted.len() / 2]
-    };
-    let known = |of: fn(&Measured) -> Option<u64>| {
-        let mut sorted: Vec<Option<u64>> = all.iter().map(of).collect();
-        sorted.sort_unstable();
-        sorted[sorted.len() / 2]
-    };
+    let real = |of: fn(&Measured) -> f64| median(all.iter().map(of));
+    let whole = |of: fn(&Measured) -> u64| median_by(all.iter().map(of), Ord::cmp);
+    let known = |of: fn(&Measured) -> Option<u64>| median_by(all.iter().map(of), Ord::cmp);
     Measured {
         mode: all[0].mode,
         seconds: real(|one| one.seconds),

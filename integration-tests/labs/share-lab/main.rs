@@ -9,6 +9,7 @@ use std::process::ExitCode;
 use anyhow::{Result, ensure};
 use clap::Parser;
 use integration_tests::kafka::{Cluster, Key, Partitioning, ProduceSpec};
+use integration_tests::lab::{exit_code, median, outcome_cell};
 
 use clients::{Client, Clients, Pass};
 
@@ -53,14 +54,11 @@ struct Summary {
 
 impl Summary {
     fn of(passes: &[Pass], records: u64) -> Self {
-        let ranked = |rank: usize, field: fn(&Pass) -> f64| {
-            let mut values: Vec<f64> = passes.iter().map(field).collect();
-            *values.select_nth_unstable_by(rank, f64::total_cmp).1
-        };
+        let values = |field: fn(&Pass) -> f64| passes.iter().map(field);
         Self {
-            cpu_ns: ranked(passes.len() / 2, |pass| pass.cpu_s) * 1e9 / records as f64,
-            records_per_s: records as f64 / ranked(passes.len() / 2, |pass| pass.wall_s),
-            rss_mb: ranked(passes.len() - 1, |pass| pass.max_rss as f64) / 1e6,
+            cpu_ns: median(values(|pass| pass.cpu_s)) * 1e9 / records as f64,
+            records_per_s: records as f64 / median(values(|pass| pass.wall_s)),
+            rss_mb: values(|pass| pass.max_rss as f64).fold(0.0, f64::max) / 1e6,
         }
     }
 }
@@ -89,8 +87,7 @@ fn report(mode: &str, summaries: &[Summary; Client::ALL.len()], rss_limit_mb: f6
         .map(|other| ours.records_per_s / other.records_per_s)
         .fold(f64::MAX, f64::min);
     let met = [cpu <= 0.5, rate >= 1.0, ours.rss_mb <= rss_limit_mb];
-    let [cpu_verdict, rate_verdict, rss_verdict] =
-        met.map(|is_met| if is_met { "met" } else { "**missed**" });
+    let [cpu_verdict, rate_verdict, rss_verdict] = met.map(outcome_cell);
     println!(
         "| target | {cpu:.2} of the best, at most 0.5: {cpu_verdict} | {rate:.2} of the best, at least 1: {rate_verdict} | at most {rss_limit_mb:.1}: {rss_verdict} |"
     );
@@ -155,5 +152,5 @@ fn main() -> Result<ExitCode> {
             rss_limit_mb,
         );
     }
-    Ok(u8::from(!is_met).into())
+    Ok(exit_code(is_met))
 }

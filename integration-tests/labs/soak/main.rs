@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use integration_tests::lab::exit_code;
 
 mod lab;
 mod member;
@@ -62,15 +63,15 @@ fn main() -> Result<ExitCode> {
     let mut is_flat = true;
     for (member, samples) in series {
         println!("\n{member}");
-        for verdict in verdict::judge(&samples) {
-            println!("- {verdict}");
-            is_flat &= verdict.is_flat;
+        for target in verdict::judge(&samples) {
+            println!("- {}: {}", outcome(target.is_met), target.description);
+            is_flat &= target.is_met;
         }
     }
-    println!("\n{}", if is_flat { "flat" } else { "NOT FLAT" });
-    Ok(if is_flat {
-        ExitCode::SUCCESS
-    } else {
-        ExitCode::FAILURE
-    })
+    println!("\n{}", outcome(is_flat));
+    Ok(exit_code(is_flat))
+}
+
+fn outcome(is_flat: bool) -> &'static str {
+    if is_flat { "flat" } else { "NOT FLAT" }
 }

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::fs;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use consumer_app::Metrics;
+use integration_tests::lab::process_status;
 use serde::{Deserialize, Serialize};
 
 /// One sample of a member's resource use and progress.
@@ -41,21 +42,15 @@ impl Sample {
     pub(crate) fn read(metrics: &Metrics, echo_us: u64) -> Result<Self> {
         let counts = crate::ALLOCATOR.stats();
         let live = |allocated: usize, freed: usize| allocated.saturating_sub(freed) as u64;
-        let status = fs::read_to_string("/proc/self/status").context("only Linux tells this")?;
-        let field = |name: &str| -> Result<u64> {
-            let line = status.lines().find_map(|line| line.strip_prefix(name));
-            let number = line.and_then(|line| line.split_ascii_whitespace().next());
-            Ok(number.with_context(|| name.to_owned())?.parse()?)
-        };
         let lags = metrics.partitions.values();
         Ok(Self {
             at: 0.0,
-            rss: field("VmRSS:")?,
+            rss: process_status("VmRSS")?,
             heap: live(counts.bytes_allocated, counts.bytes_deallocated) / 1024,
             allocations: live(counts.allocations, counts.deallocations),
             // The descriptor that lists the directory is not counted.
             descriptors: fs::read_dir("/proc/self/fd")?.count() as u64 - 1,
-            threads: field("Threads:")?,
+            threads: process_status("Threads")?,
             tasks: tokio::runtime::Handle::current()
                 .metrics()
                 .num_alive_tasks() as u64,

@@ -1,6 +1,6 @@
 //! Checks whether a member's metrics stay flat over the run.
 
-use std::fmt;
+use integration_tests::lab::Target;
 
 use crate::sample::Sample;
 
@@ -61,36 +61,23 @@ const RULES: &[(&str, Metric, Rule)] = &[
     ("lag, records", |sample| sample.lag, Rule::Minimum(2_000)),
 ];
 
-/// The result of one rule.
-pub(crate) struct Verdict {
-    pub(crate) is_flat: bool,
-    what: String,
-}
-
-impl fmt::Display for Verdict {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let word = if self.is_flat { "flat" } else { "NOT FLAT" };
-        write!(f, "{word}: {}", self.what)
-    }
-}
-
 /// Applies all rules to one member's samples, which must be in chronological order.
-pub(crate) fn judge(samples: &[Sample]) -> Vec<Verdict> {
+pub(crate) fn judge(samples: &[Sample]) -> Vec<Target> {
     let third = samples.len() / 3;
     if third == 0 {
-        return vec![Verdict {
-            is_flat: false,
-            what: format!("{} readings are too few", samples.len()),
+        return vec![Target {
+            is_met: false,
+            description: format!("{} readings are too few", samples.len()),
         }];
     }
     let (rest, last) = samples.split_at(samples.len() - third);
     let middle = &rest[rest.len() - third..];
-    let mut verdicts: Vec<Verdict> = RULES
+    let mut targets: Vec<Target> = RULES
         .iter()
         .map(|(name, metric, rule)| {
             let least = |of: &[Sample]| of.iter().map(metric).min().unwrap_or(0);
             let most = |of: &[Sample]| of.iter().map(metric).max().unwrap_or(0);
-            let (is_flat, what) = match *rule {
+            let (is_met, what) = match *rule {
                 Rule::Slope(bound) => {
                     let slope = 3_600.0 * slope(&samples[samples.len() - 2 * third..], *metric);
                     (
@@ -119,9 +106,9 @@ pub(crate) fn judge(samples: &[Sample]) -> Vec<Verdict> {
                     format!("at most {}, {limit} is allowed", most(samples)),
                 ),
             };
-            Verdict {
-                is_flat,
-                what: format!("{name}: {what}"),
+            Target {
+                is_met,
+                description: format!("{name}: {what}"),
             }
         })
         .collect();
@@ -133,12 +120,12 @@ pub(crate) fn judge(samples: &[Sample]) -> Vec<Verdict> {
         count(last, |sample| sample.records),
         count(last, |sample| sample.rebalances),
     );
-    verdicts.push(Verdict {
+    targets.push(Target {
         // A stalled member also has flat metrics, so progress is checked too.
-        is_flat: records > 0,
-        what: format!("{records} records and {rebalances} rebalances in the last third"),
+        is_met: records > 0,
+        description: format!("{records} records and {rebalances} rebalances in the last third"),
     });
-    verdicts
+    targets
 }
 
 /// The slope of the least-squares line, per second.
@@ -184,9 +171,9 @@ mod tests {
                 sample
             })
             .collect();
-        let verdicts = judge(&samples).into_iter();
-        let rising = verdicts.filter(|verdict| !verdict.is_flat);
-        rising.map(|verdict| verdict.what).collect()
+        let targets = judge(&samples).into_iter();
+        let rising = targets.filter(|target| !target.is_met);
+        rising.map(|target| target.description).collect()
     }
 
     #[test]
