@@ -31,7 +31,7 @@ impl Alarm {
             }
             ctx.cancel_future(handle);
         }
-        let now = tokio::time::Instant::now().into_std();
+        let now = crate::now();
         let handle = ctx.run_later(deadline.saturating_duration_since(now), ring);
         self.0 = Some((deadline, handle));
     }

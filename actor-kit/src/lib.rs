@@ -18,6 +18,12 @@ pub use inspect::Inspect;
 pub use samples::{Sampled, Samples};
 pub use vital::{ActorFailed, Vital};
 
+/// The current time on Tokio's clock, which tests can pause. Shells read it and pass it to their state machines.
+#[inline]
+pub fn now() -> std::time::Instant {
+    tokio::time::Instant::now().into_std()
+}
+
 /// Stops an actor. The consumer sends it to its actors in shutdown order.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "()")]

@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     fn start() -> Instant {
-        tokio::time::Instant::now().into_std()
+        crate::now()
     }
 
     #[test]

@@ -21,7 +21,6 @@ use crate::builder::ConsumerBuilder;
 use crate::config::ConsumerConfig;
 use crate::error::{Error, Result};
 use crate::facade::{Close, Ports, Started};
-use crate::metrics::application::clock;
 use crate::metrics::{Metrics, Sources};
 use crate::reader::{Batches, ErrorBackoff, Reader, Sink};
 use crate::records::Records;
@@ -463,9 +462,9 @@ impl ConsumerHandle {
                 None => None,
             };
             let share = share.await?;
-            let mut metrics = sources.read(clock(), &buffer, planner_messages, group);
+            let mut metrics = sources.read(actor_kit::now(), &buffer, planner_messages, group);
             if let Some(report) = share {
-                metrics.add_share(&report, clock());
+                metrics.add_share(&report, actor_kit::now());
             }
             Ok(metrics)
         }

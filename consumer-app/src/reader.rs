@@ -37,7 +37,7 @@ pub(crate) use self::limited::{Quota, Sink};
 use self::part::{Allowance, Part, Step};
 use crate::error::{Error, Result};
 use crate::group::Rebalances;
-use crate::metrics::application::{ApplicationStats, InPoll, clock};
+use crate::metrics::application::{ApplicationStats, InPoll};
 use crate::records::Records;
 use crate::status::{Mode, Status};
 
@@ -195,7 +195,7 @@ impl Reader {
     ) -> Result<Option<T>> {
         // what was called before holds for this poll, though nobody waited for it
         self.shared.commands().done().await;
-        let mut now = clock();
+        let mut now = actor_kit::now();
         let deadline = now
             .checked_add(timeout)
             .unwrap_or(now + Duration::from_secs(u64::from(u32::MAX)));
@@ -231,7 +231,7 @@ impl Reader {
             {
                 // before any record: what this poll may give is what remains
                 group.catch_up().await;
-                ongoing.goes_on(clock());
+                ongoing.goes_on(actor_kit::now());
                 continue;
             }
             // of a subscription that the application has given up meanwhile it does not hear
@@ -267,7 +267,7 @@ impl Reader {
             ongoing.waits();
             self.wait(now, deadline).await?;
             has_asked = true;
-            now = clock();
+            now = actor_kit::now();
             ongoing.goes_on(now);
         }
     }
@@ -283,7 +283,7 @@ impl Reader {
     /// Deals with what happens in the group until the coordinator has stopped.
     pub(crate) async fn finish(&mut self) {
         if let Some(group) = &mut self.rebalances {
-            let now = clock();
+            let now = actor_kit::now();
             let _polling = group.enter(now, now);
             group.finish().await;
         }
@@ -298,7 +298,7 @@ impl Reader {
             && group.notice()
         {
             // the group waits for the listener, as in any poll
-            let now = clock();
+            let now = actor_kit::now();
             let mut polling = group.enter(now, now);
             polling.waits();
             group.catch_up().await;

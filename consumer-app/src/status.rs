@@ -9,7 +9,6 @@ use kafka_types::{ErrorCode, Peer};
 use kafka_wire::WireError;
 
 use crate::error::Error;
-use crate::metrics::application::clock;
 
 /// Shared by the actors and all handles. Cheap to clone.
 #[derive(Debug, Clone, Default)]
@@ -85,7 +84,7 @@ impl Status {
             return Err(Error::MixedUse);
         }
         usage.mode = if any { Mode::Assigned } else { Mode::Idle };
-        usage.active_since = any.then(|| usage.active_since.unwrap_or_else(clock));
+        usage.active_since = any.then(|| usage.active_since.unwrap_or_else(actor_kit::now));
         Ok(tell())
     }
 
@@ -104,7 +103,7 @@ impl Status {
         }
         *usage = Usage {
             mode: Mode::Subscribed,
-            active_since: Some(usage.active_since.unwrap_or_else(clock)),
+            active_since: Some(usage.active_since.unwrap_or_else(actor_kit::now)),
             subscription: Some(subscription.clone()),
         };
         Ok(tell())

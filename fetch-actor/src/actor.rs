@@ -106,7 +106,7 @@ impl FetchActor {
         event: impl FnOnce(&mut PlannerMachine, Instant, &mut Vec<Effect>),
     ) {
         self.messages += 1;
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         let mut effects = std::mem::take(&mut self.effects);
         event(&mut self.machine, now, &mut effects);
         for effect in effects.drain(..) {

@@ -162,7 +162,7 @@ impl MetadataActor {
         ctx: &mut Context<Self>,
         event: impl FnOnce(&mut MetadataMachine, Instant, &mut Vec<Effect>),
     ) {
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         let mut effects = std::mem::take(&mut self.effects);
         event(&mut self.machine, now, &mut effects);
         for effect in effects.drain(..) {
@@ -390,7 +390,7 @@ impl MetadataActor {
         if self.logged.len() < logged {
             info!(target: LOG, peer = %link.peer(), "metadata requests succeed again");
         }
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         self.connections.keep(now, link);
     }
 

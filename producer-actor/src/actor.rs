@@ -1,10 +1,11 @@
 //! The shell: sends the machine's requests on pooled connections and completes the callers' futures.
 
 use std::collections::BTreeMap;
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::UNIX_EPOCH;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{Actor, ActorContext, AsyncContext, Context, Handler};
+use actor_kit::now;
 use actor_kit::{Alarm, Stop, Vital};
 use kafka_protocol::messages::ApiKey;
 use kafka_protocol::protocol::{Request, VersionRange};
@@ -123,10 +124,6 @@ impl ProducerActor {
             actor.advance(ctx);
         }));
     }
-}
-
-fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
 }
 
 impl Actor for ProducerActor {

@@ -198,7 +198,7 @@ impl SessionActor {
     /// Passes an event to the stall detector, and sends its report.
     fn detect_stall(&mut self, event: impl FnOnce(&mut Stalls, Instant) -> Option<FetchStalled>) {
         if let Some((stalls, recipient)) = &mut self.stalls
-            && let Some(report) = event(stalls, tokio::time::Instant::now().into_std())
+            && let Some(report) = event(stalls, actor_kit::now())
         {
             recipient.do_send(report);
         }
@@ -233,7 +233,7 @@ impl SessionActor {
         ctx: &mut Context<Self>,
         event: impl FnOnce(&mut SessionMachine, Instant, &mut Vec<Effect<FetchedRecords>>),
     ) {
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         let mut effects = std::mem::take(&mut self.effects);
         event(&mut self.machine, now, &mut effects);
         for effect in effects.drain(..) {

@@ -6,12 +6,12 @@ mod leader;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Instant;
 
 use actix::fut::{ActorFutureExt, wrap_future};
 use actix::{
     Actor, ActorContext, Addr, AsyncContext, Context, Handler, MessageResult, SpawnHandle,
 };
+use actor_kit::now;
 use actor_kit::{Alarm, Inspect, Vital};
 use buffer_actor::messages::WakeReader;
 use buffer_actor::{Memory, SharedState};
@@ -239,10 +239,6 @@ impl ShareActor {
             },
         );
     }
-}
-
-fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
 }
 
 fn complete(command: Option<Done>) {

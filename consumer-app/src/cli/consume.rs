@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::{Duration, Instant};
 
+use actor_kit::now;
 use anyhow::bail;
 use consumer_app::{Consumer, ConsumerHandle, Error, PartitionError, TopicPartition};
 use tracing::warn;
@@ -231,8 +232,4 @@ async fn heed(consumer: &Consumer, arguments: &Arguments, error: Error) -> anyho
         }
         error => Err(error.into()),
     }
-}
-
-fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::listener::Callback;
 use super::{Callbacks, RebalanceContext};
 use crate::consumer::ConsumerHandle;
-use crate::metrics::application::{Callback as Called, clock};
+use crate::metrics::application::Callback as Called;
 
 /// The reader's connection to the coordinator.
 pub(crate) struct GroupPort {
@@ -52,7 +52,7 @@ impl GroupPort {
         let (sender, events) = mpsc::unbounded_channel();
         let port = Self {
             events,
-            poll_clock: PollClock::new(clock()),
+            poll_clock: PollClock::new(actor_kit::now()),
             failure: LastingFailure::default(),
             listener: None,
         };
@@ -126,7 +126,7 @@ impl Rebalances {
     fn begin(&mut self, Rebalance { id, event, going }: Rebalance) {
         match (&self.port.listener, Called::of(&event)) {
             (Some(listener), Some(kind)) => {
-                let began = clock();
+                let began = actor_kit::now();
                 self.port.poll_clock.calls(began);
                 let context = RebalanceContext::new(self.handle.clone(), going);
                 self.running = Some(Running {
@@ -151,7 +151,7 @@ impl Rebalances {
             if poll.is_pending() {
                 self.running = Some(running);
             } else {
-                let took = clock().saturating_duration_since(running.began);
+                let took = actor_kit::now().saturating_duration_since(running.began);
                 self.handle.ports.application.called(running.kind, took);
             }
             poll

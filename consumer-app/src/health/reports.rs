@@ -15,7 +15,6 @@ use metadata_actor::MetadataReport;
 use session_actor::{LaneReport, SessionActor};
 use share_actor::ShareReport;
 
-use crate::metrics::application::clock;
 use crate::status::Mode;
 use crate::{ConsumerHandle, Result};
 
@@ -111,7 +110,7 @@ impl Reports {
         // A lane may stop at any time.
         let lanes = lanes.into_iter().filter_map(|report| report.ok()?);
         let handlers = ports.registry.handlers.get().and_then(Weak::upgrade);
-        let now = clock();
+        let now = actor_kit::now();
         let active = status
             .active_since()
             .map_or(Duration::ZERO, |since| now.saturating_duration_since(since));

@@ -68,7 +68,7 @@ impl ApplicationStats {
 
     /// A call of the listener ended.
     pub(crate) fn called(&self, kind: Callback, took: Duration) {
-        let now = clock();
+        let now = actor_kit::now();
         let mut inner = self.lock();
         let samples = match kind {
             Callback::Assigned => &mut inner.assigned,
@@ -153,16 +153,16 @@ impl InPoll {
 impl Drop for InPoll {
     fn drop(&mut self) {
         // a clock is read only if a poll was dropped while it waited
-        let end = if self.waits { clock() } else { self.at };
+        let end = if self.waits {
+            actor_kit::now()
+        } else {
+            self.at
+        };
         let took = end.saturating_duration_since(self.began);
         if let Some((_, last)) = &mut self.stats.lock().last_poll {
             *last = took;
         }
     }
-}
-
-pub(crate) fn clock() -> Instant {
-    tokio::time::Instant::now().into_std()
 }
 
 #[cfg(test)]
@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn the_idle_ratio_is_the_share_of_time_spent_in_polls() {
         let stats = ApplicationStats::default();
-        let start = clock();
+        let start = actor_kit::now();
         let at = |millis| start + Duration::from_millis(millis);
         assert_eq!(stats.polls(start).since_last, None);
         let mut polling = stats.enter(at(0), Duration::MAX);

@@ -21,7 +21,6 @@ use super::settings::LastResort;
 use super::shared::{Finish, Shared};
 use super::time_slice::TimeSlice;
 use super::{BoxError, DeadLetter, Delivery, Failure, ProcessorError, span};
-use crate::metrics::application::clock;
 
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
 pub(super) struct Attempt {
@@ -90,7 +89,7 @@ impl Attempt {
                 Some(Err(failure)) => return self.fail(failure),
                 None => return,
             }
-            let now = clock();
+            let now = actor_kit::now();
             if has_waited {
                 slice.restart(now);
             }
@@ -155,7 +154,8 @@ impl Attempt {
 
     pub(super) fn finish(mut self, how: Finish) {
         if let Some(work) = self.work.take() {
-            self.shared.with(|state| state.finish(work, how, clock()));
+            self.shared
+                .with(|state| state.finish(work, how, actor_kit::now()));
         }
     }
 
@@ -171,7 +171,10 @@ impl Attempt {
         );
         let log = |action| warn!(%partition, offset, attempt, error = summary(&failure), "handler failed; {action}");
         if failure.mark() == Some(Mark::Outage) {
-            match self.shared.with(|state| state.outage_log.failed(clock())) {
+            match self
+                .shared
+                .with(|state| state.outage_log.failed(actor_kit::now()))
+            {
                 Some(Line::Call) => log("retrying with backoff until the outage ends"),
                 Some(Line::Summary { failed_calls }) => warn!(
                     failed_calls,
@@ -219,7 +222,7 @@ impl Attempt {
         let Some(work) = self.work.take() else { return };
         self.shared.with(|state| {
             state.totals.retries += 1;
-            state.scheduler.settle(work, outcome, clock());
+            state.scheduler.settle(work, outcome, actor_kit::now());
         });
     }
 
@@ -257,7 +260,7 @@ impl Drop for Attempt {
                 Outcome::Abandoned
             };
             self.shared
-                .with(|state| state.scheduler.settle(work, outcome, clock()));
+                .with(|state| state.scheduler.settle(work, outcome, actor_kit::now()));
         }
     }
 }

@@ -20,7 +20,6 @@ use super::settings::LastResort;
 use super::shared::Shared;
 use super::stuck::StuckWatch;
 use super::{Processor, ProcessorError, commits, fence, log, share_group};
-use crate::metrics::application::clock;
 use crate::{Consumer, Error, ShareConsumer};
 
 /// The limit for the final commit after a full drain, and again for leaving the group.
@@ -193,7 +192,7 @@ async fn run_consumer_group(shared: &Shared, consumer: &mut Consumer) -> Result<
 async fn end_backoffs(shared: &Shared) -> Infallible {
     loop {
         let next = shared.with(|state| {
-            state.scheduler.end_backoffs(clock());
+            state.scheduler.end_backoffs(actor_kit::now());
             state.scheduler.next_retry()
         });
         let changed = shared.retry_changed.notified();

@@ -15,7 +15,6 @@ use super::queue::OrderKey;
 use super::scheduler::{Arrival, Oversized};
 use super::shared::{Shared, State};
 use super::tracker::Position;
-use crate::metrics::application::clock;
 use crate::reader::{Quota, Sink};
 use crate::{Consumer, Error, ErrorCode, PartitionError, Records, TopicPartition};
 
@@ -41,7 +40,7 @@ impl<'a> Intake<'a> {
         Self {
             shared,
             hasher: RandomState::new(),
-            next_review: clock(),
+            next_review: actor_kit::now(),
             has_backlog: false,
             shortage: None,
         }
@@ -82,7 +81,7 @@ impl<'a> Intake<'a> {
     }
 
     fn review(&mut self, consumer: &Consumer) {
-        let now = clock();
+        let now = actor_kit::now();
         if now < self.next_review {
             return;
         }
@@ -156,7 +155,7 @@ impl Sink for Intake<'_> {
                 .iter()
                 .map(|record| self.copy(record.inner, &assignment)),
         );
-        let (next_offsets, now) = (records.next_offsets(), clock());
+        let (next_offsets, now) = (records.next_offsets(), actor_kit::now());
         self.shared.with(|State { scheduler, .. }| {
             scheduler.admit(partition.name(), arrivals, now);
             for (name, next) in &next_offsets {
@@ -175,7 +174,7 @@ impl Sink for Intake<'_> {
         record: Record<'_>,
         bytes: u64,
     ) -> bool {
-        let (name, now) = (partition.name(), clock());
+        let (name, now) = (partition.name(), actor_kit::now());
         let verdict = self.shared.with(|State { scheduler, .. }| {
             scheduler.oversized(name, record.offset(), record.leader_epoch(), bytes, now)
         });

@@ -11,7 +11,6 @@ use tracing::{debug, error, info, warn};
 use super::ProcessorError;
 use super::shared::Shared;
 use crate::error::abridged;
-use crate::metrics::application::clock;
 use crate::share::ShareError;
 use crate::{Error, GroupError};
 
@@ -83,7 +82,7 @@ impl ErrorLog {
         if !is_connection_failure(error) {
             return false;
         }
-        let now = clock();
+        let now = actor_kit::now();
         let last = self.last_connection_failure.lock();
         let last = last.unwrap_or_else(PoisonError::into_inner).replace(now);
         let gap = shared.consumer.config().default_api_timeout() * 2;

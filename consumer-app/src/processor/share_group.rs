@@ -20,7 +20,6 @@ use super::intake::{RECORD_OVERHEAD, is_transient};
 use super::scheduler::Arrival;
 use super::shared::{Shared, State};
 use super::tracker::Tracker;
-use crate::metrics::application::clock;
 use crate::share::{Receipt, ShareRecord, ShareRecords, Unconfirmed};
 use crate::{Result, ShareConsumer, TopicPartition};
 
@@ -198,7 +197,7 @@ impl Feed<'_> {
                     .store(false, Ordering::Relaxed);
             }
             self.shared
-                .with(|state| state.scheduler.admit(partition, arrivals, clock()));
+                .with(|state| state.scheduler.admit(partition, arrivals, actor_kit::now()));
         }
         self.record_bytes = bytes.checked_div(count).unwrap_or(self.record_bytes);
         self.single_polls = if self.isolated.is_empty() {

@@ -18,7 +18,6 @@ use super::scheduler::{Limits, Outcome, Scheduler, Work};
 use super::settings::{LastResort, Settings};
 use super::time_slice::{Signal, TimeSlice};
 use super::{ProcessorError, ProcessorMetrics};
-use crate::metrics::application::clock;
 use crate::share::AcknowledgeType;
 use crate::{ConsumerHandle, Error, TopicPartition};
 
@@ -165,7 +164,7 @@ impl Shared {
                 return work;
             }
             self.work_ready.notified().await;
-            slice.restart(clock());
+            slice.restart(actor_kit::now());
         }
     }
 
@@ -227,7 +226,7 @@ impl Shared {
     pub(super) fn metrics(&self) -> ProcessorMetrics {
         self.with(|state| {
             let mut metrics = state.totals.clone();
-            state.scheduler.measure(&mut metrics, clock());
+            state.scheduler.measure(&mut metrics, actor_kit::now());
             metrics
         })
     }

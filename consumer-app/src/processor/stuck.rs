@@ -14,7 +14,6 @@ use tracing::{info, warn};
 use super::shared::Shared;
 use crate::TopicPartition;
 use crate::health::{HandlerReport, Handlers, Unfinished};
-use crate::metrics::application::clock;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -74,7 +73,7 @@ impl StuckWatch {
 
     fn log_recovery(&self) {
         let ended = self.shared.with(|state| {
-            (state.scheduler.failing_keys() == 0).then(|| state.outage_log.end(clock()))?
+            (state.scheduler.failing_keys() == 0).then(|| state.outage_log.end(actor_kit::now()))?
         });
         if let Some(failed_calls) = ended {
             info!(failed_calls, "handlers no longer report an outage");
@@ -91,7 +90,7 @@ impl StuckWatch {
 impl Handlers for StuckWatch {
     fn report(&self) -> HandlerReport {
         let records = self.shared.metrics().oldest_unfinished.into_iter();
-        let now = clock();
+        let now = actor_kit::now();
         let recently = now
             .checked_sub(SAMPLE_INTERVAL * STUCK_INTERVALS)
             .unwrap_or(now);

@@ -13,8 +13,6 @@ use std::time::{Duration, Instant};
 use futures_util::task::AtomicWaker;
 use tokio::task::{coop, yield_now};
 
-use crate::metrics::application::clock;
-
 const LENGTH: Duration = Duration::from_millis(5);
 
 /// A worker does not wait for the signal's task without limit, because the application may have stopped polling it.
@@ -29,7 +27,7 @@ pub(super) struct TimeSlice {
 impl TimeSlice {
     pub(super) fn new() -> Self {
         Self {
-            ends: clock() + LENGTH,
+            ends: actor_kit::now() + LENGTH,
         }
     }
 
@@ -44,13 +42,13 @@ impl TimeSlice {
     /// Returns the time afterwards. Cancel-safe.
     pub(super) async fn yield_if_over(&mut self, signal: &Signal) -> Instant {
         coop::consume_budget().await;
-        let mut now = clock();
+        let mut now = actor_kit::now();
         for _ in 0..MAX_YIELDS {
             if !self.is_over(now, signal) {
                 return now;
             }
             yield_now().await;
-            now = clock();
+            now = actor_kit::now();
             self.restart(now);
         }
         signal.is_woken.store(false, Ordering::Relaxed);

@@ -11,7 +11,6 @@ use record_batch::{DecodeOptions, Decoder};
 use super::part::{Allowance, Part, Undecoded};
 use super::{HeldToken, Polled};
 use crate::error::Error;
-use crate::metrics::application::clock;
 use crate::records::{PartitionRecords, Records};
 
 /// The result of [`poll_batches`](crate::Consumer::poll_batches): whole batches as stored by the broker, not decompressed.
@@ -131,7 +130,7 @@ impl PartitionBatches {
             self.part
                 .read(&mut records, &mut all, decoder, &self.memory);
         });
-        self.part.count(clock(), &records, mark, at);
+        self.part.count(actor_kit::now(), &records, mark, at);
         records.held = self.held;
         let decoded = records.into_partition(name);
         let Some(source) = self.part.error() else {

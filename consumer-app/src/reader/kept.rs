@@ -119,7 +119,7 @@ mod tests {
     fn at(millis: u64) -> Instant {
         use std::sync::OnceLock;
         static START: OnceLock<Instant> = OnceLock::new();
-        let start = *START.get_or_init(crate::metrics::application::clock);
+        let start = *START.get_or_init(actor_kit::now);
         start + Duration::from_millis(millis)
     }
 

@@ -8,7 +8,6 @@ use actor_kit::Backoff;
 use tokio::sync::oneshot;
 
 use crate::facade::WakeAt;
-use crate::metrics::application::clock;
 
 const BACKOFF: Backoff = Backoff {
     base: Duration::from_millis(100),
@@ -41,13 +40,13 @@ impl ErrorBackoff {
     /// Waits until the error may be returned again, for `timeout` at most. The first error does not wait. Cancel-safe.
     pub(crate) async fn wait(&mut self, timeout: Duration) {
         if let Some(not_before) = self.not_before {
-            let at = not_before.min(clock() + timeout.min(BACKOFF.max));
+            let at = not_before.min(actor_kit::now() + timeout.min(BACKOFF.max));
             let (wake, woken) = oneshot::channel();
             self.timer.do_send(WakeAt { at, wake });
             // A close ends the wait as well.
             let _ = woken.await;
         }
-        self.not_before = Some(clock() + BACKOFF.delay(self.errors, NO_JITTER));
+        self.not_before = Some(actor_kit::now() + BACKOFF.delay(self.errors, NO_JITTER));
         self.errors = self.errors.saturating_add(1);
     }
 }

@@ -113,7 +113,7 @@ fn b151_records_that_do_not_count_as_given_are_not_given() {
             let state = world.shared.get(&tp(0)).unwrap();
             let before = state.offsets();
             world.happens(between).await;
-            let records = world.reader.gather(clock()).unwrap().unwrap();
+            let records = world.reader.gather(actor_kit::now()).unwrap().unwrap();
             let given: Vec<_> = records
                 .iter()
                 .map(|record| (record.partition(), record.offset()))
@@ -129,7 +129,7 @@ fn b151_records_that_do_not_count_as_given_are_not_given() {
             };
             assert_eq!(state.offsets().given, given, "{between:?}");
             // and the reader does not keep them for the next poll
-            assert!(world.reader.gather(clock()).is_none());
+            assert!(world.reader.gather(actor_kit::now()).is_none());
         });
     }
 }
@@ -140,13 +140,17 @@ fn b151_batches_that_do_not_count_as_given_are_not_given() {
         run(async {
             let mut world = World::new().await;
             world.happens(between).await;
-            let batches = world.reader.gather_batches(clock()).unwrap().unwrap();
+            let batches = world
+                .reader
+                .gather_batches(actor_kit::now())
+                .unwrap()
+                .unwrap();
             let given: Vec<_> = batches
                 .into_partitions()
                 .map(|batches| batches.topic_partition().partition())
                 .collect();
             assert_eq!(given, [1], "{between:?}");
-            assert!(world.reader.gather_batches(clock()).is_none());
+            assert!(world.reader.gather_batches(actor_kit::now()).is_none());
         });
     }
 }
@@ -181,7 +185,7 @@ fn b151_a_revocation_that_is_confirmed_has_reached_the_buffer() {
 fn what_is_given_back_begins_behind_the_leader_epoch_that_was_read() {
     run(async {
         let mut world = World::new().await;
-        world.reader.gather(clock()).unwrap().unwrap();
+        world.reader.gather(actor_kit::now()).unwrap().unwrap();
         let Some(Held::Part(part)) = world.reader.parts.pop_front() else {
             panic!("three of four records were given");
         };
@@ -195,7 +199,7 @@ fn what_is_given_back_begins_behind_the_leader_epoch_that_was_read() {
 fn a_returned_lease_has_no_leader_epoch_after_a_topic_id_change() {
     run(async {
         let mut world = World::new().await;
-        world.reader.gather(clock()).unwrap().unwrap();
+        world.reader.gather(actor_kit::now()).unwrap().unwrap();
         let Some(Held::Part(part)) = world.reader.parts.pop_front() else {
             panic!("three of four records were delivered");
         };
@@ -228,7 +232,7 @@ fn partitions_take_turns_while_the_budget_allows_one_batch_per_poll() {
         );
         let _held = BatchBuffers::new(&memory, &state).copy(&vec![0; memory.limit() as usize + 1]);
         let polls = [(); 6].map(|()| {
-            let records = world.reader.gather(clock()).unwrap().unwrap();
+            let records = world.reader.gather(actor_kit::now()).unwrap().unwrap();
             let partitions = records.iter().map(|record| record.partition());
             partitions.collect::<Vec<_>>()
         });

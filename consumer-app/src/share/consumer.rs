@@ -19,7 +19,6 @@ use super::{
 };
 use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
 use crate::facade::reader_options;
-use crate::metrics::application::clock;
 use crate::reader::HeldToken;
 use crate::topics::check_subscribed_name;
 use crate::{Consumer, ConsumerHandle, Error, Result, Subscription};
@@ -145,7 +144,7 @@ impl ShareConsumer {
             self.stop_reading();
             return Err(error);
         }
-        let mut now = clock();
+        let mut now = actor_kit::now();
         let deadline = now + timeout.min(LONGEST_POLL);
         let mut in_poll = self.base.ports.application.enter(now, timeout);
         let mut has_requested = false;
@@ -175,7 +174,7 @@ impl ShareConsumer {
             ));
             in_poll.waits();
             finished.await.map_err(|_| self.base.ports.status.gone())?;
-            (now, has_requested) = (clock(), true);
+            (now, has_requested) = (actor_kit::now(), true);
             in_poll.goes_on(now);
         }
     }
@@ -193,7 +192,7 @@ impl ShareConsumer {
     /// Returns up to `count` records that are already acquired, and acquires no others.
     pub(crate) fn take_acquired(&mut self, count: usize) -> ShareRecords {
         self.receive();
-        self.read(count, clock())
+        self.read(count, actor_kit::now())
     }
 
     /// Whether acquired records are undelivered, or may arrive in a response that its poll did not wait for.

@@ -10,6 +10,6 @@ impl Handler<Inspect<MetadataReport>> for MetadataActor {
     type Result = MessageResult<Inspect<MetadataReport>>;
 
     fn handle(&mut self, _: Inspect<MetadataReport>, _: &mut Context<Self>) -> Self::Result {
-        MessageResult(self.machine.report(tokio::time::Instant::now().into_std()))
+        MessageResult(self.machine.report(actor_kit::now()))
     }
 }

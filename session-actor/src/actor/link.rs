@@ -90,7 +90,7 @@ impl SessionActor {
             writer: Some(opened.writer),
             newest,
             version: newest,
-            sent_at: tokio::time::Instant::now().into_std(),
+            sent_at: actor_kit::now(),
             next_correlation_id: opened.next_correlation_id,
             awaits_response: false,
             reading: None,
@@ -133,7 +133,7 @@ impl SessionActor {
             return Ok(());
         };
         link.awaits_response = true;
-        link.sent_at = tokio::time::Instant::now().into_std();
+        link.sent_at = actor_kit::now();
         link.version = if plan.topic_ids {
             link.newest
         } else {
@@ -314,7 +314,7 @@ impl SessionActor {
                 }
                 let fetched = response.partitions.iter();
                 let fetched = fetched.filter_map(|part| part.fetched.as_ref());
-                let now = tokio::time::Instant::now().into_std();
+                let now = actor_kit::now();
                 self.options.stats.response(
                     now,
                     ResponseFacts {

@@ -44,7 +44,7 @@ impl Handler<Inspect<Option<LaneReport>>> for SessionActor {
     type Result = MessageResult<Inspect<Option<LaneReport>>>;
 
     fn handle(&mut self, _: Inspect<Option<LaneReport>>, _: &mut Context<Self>) -> Self::Result {
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         let session = self.machine.session();
         let stalls = self.stalls.as_ref().map(|(stalls, _)| stalls);
         let failure = stalls.and_then(|stalls| stalls.failure(now));

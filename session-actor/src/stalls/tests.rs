@@ -17,7 +17,7 @@ fn stalls(lane: Lane) -> Stalls {
 /// The events are `x` for a disconnect, `e` for a retriable partition error, `o` for OFFSET_OUT_OF_RANGE, `r` for that error
 /// after an offset reset, `.` for a success, and a blank for no request.
 fn reports(lane: Lane, events: &str) -> Vec<u32> {
-    let (mut stalls, start) = (stalls(lane), tokio::time::Instant::now().into_std());
+    let (mut stalls, start) = (stalls(lane), actor_kit::now());
     let events = (0..).zip(events.chars()).filter(|(_, event)| *event != ' ');
     let reported = events.filter_map(|(second, event)| {
         let now = start + second * SECOND;
@@ -76,10 +76,7 @@ fn only_uninterrupted_failures_are_reported_and_once_per_interval() {
 
 #[test]
 fn a_long_poll_stalls_only_after_its_maximum_wait() {
-    let (mut stalls, start) = (
-        stalls(Lane::Session),
-        tokio::time::Instant::now().into_std(),
-    );
+    let (mut stalls, start) = (stalls(Lane::Session), actor_kit::now());
     stalls.waiting(start, 10 * SECOND);
     assert!(stalls.timeout(start + 10 * SECOND).is_none());
     let report = stalls.timeout(start + 11 * SECOND);

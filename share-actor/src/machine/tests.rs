@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 fn context() -> Context {
     let config = ShareConfig::new("group".into(), "member".into());
-    Context::new(Arc::new(config), tokio::time::Instant::now().into_std(), 1)
+    Context::new(Arc::new(config), actor_kit::now(), 1)
 }
 
 fn acquisition() -> Arc<Acquisition> {

@@ -282,7 +282,7 @@ fn with_probe(probe: &mut Probe, run: impl FnOnce(&mut RecordWriter<&mut Probe>)
 
 /// Some time; what counts is what passes after it.
 fn start() -> Instant {
-    tokio::time::Instant::now().into_std()
+    actor_kit::now()
 }
 
 const fn ms(ms: u64) -> Duration {

@@ -5,7 +5,6 @@ use actor_kit::{Backoff, Jitter};
 use fastrand::Rng;
 
 use crate::TopicPartition;
-use crate::metrics::application::clock;
 use crate::processor::ProcessorMetrics;
 use crate::processor::queue::OrderKey;
 use crate::processor::scheduler::{Arrival, Limits, Outcome, Oversized, Scheduler, Work};
@@ -89,7 +88,7 @@ impl Model {
             scheduler,
             logs,
             running: Vec::new(),
-            now: clock(),
+            now: actor_kit::now(),
             failures: 2,
         }
     }

@@ -6,7 +6,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// Some time; what counts is what passes after it.
 fn start() -> Instant {
-    tokio::time::Instant::now().into_std()
+    actor_kit::now()
 }
 
 fn view(partition: i32, position: Option<i64>, end: Option<i64>) -> View {
