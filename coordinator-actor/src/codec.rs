@@ -15,14 +15,14 @@ use kafka_protocol::messages::offset_fetch_request::{
 };
 use kafka_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use kafka_protocol::messages::{
-    ApiKey, ConsumerGroupHeartbeatRequest, FindCoordinatorRequest, FindCoordinatorResponse,
-    GroupId, HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest,
-    OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest, TopicName,
+    ApiKey, ConsumerGroupHeartbeatRequest, GroupId, HeartbeatRequest, JoinGroupRequest,
+    JoinGroupResponse, LeaveGroupRequest, OffsetFetchRequest, OffsetFetchResponse,
+    SyncGroupRequest, TopicName,
 };
 use kafka_protocol::protocol::{Message, StrBytes};
-use kafka_types::{Address, ErrorCode, Peer, TopicPartition};
+use kafka_types::{ErrorCode, TopicPartition};
 use kafka_wire::WireError;
-use kafka_wire::control::ControlClient;
+use kafka_wire::control::{ControlClient, find_coordinator};
 use tokio::sync::Mutex;
 use tokio::task::coop::unconstrained;
 
@@ -34,8 +34,6 @@ use crate::model::{
 
 /// The protocol type of consumer groups.
 const PROTOCOL_TYPE: &str = "consumer";
-/// The first version of FindCoordinator that takes several groups (KIP-699).
-const BATCHED_FIND: i16 = 4;
 /// The first version of JoinGroup that responds to a new dynamic member at once, with its id (KIP-394).
 const TWO_STEP_JOIN: i16 = 4;
 /// The first version of JoinGroup that carries `group.instance.id` (KIP-345).
@@ -88,48 +86,6 @@ pub(crate) async fn send(
             partitions,
         } => offset_fetch(client, identity.as_ref(), partitions, config, limit).await,
     }
-}
-
-/// Sends FindCoordinator. The inner error is the response's.
-pub async fn find_coordinator(
-    client: &ControlClient,
-    group_id: &str,
-    limit: Duration,
-) -> Result<Result<Peer, ErrorCode>, WireError> {
-    let version = client.version::<FindCoordinatorRequest>()?;
-    let key = text(group_id);
-    let request = FindCoordinatorRequest::default();
-    let request = if version < BATCHED_FIND {
-        request.with_key(key)
-    } else {
-        request.with_coordinator_keys(vec![key])
-    };
-    let response = client.call_version(version, &request, limit).await?;
-    Ok(coordinator(response, version))
-}
-
-fn coordinator(response: FindCoordinatorResponse, version: i16) -> Result<Peer, ErrorCode> {
-    let (error, node, host, port) = if version < BATCHED_FIND {
-        let FindCoordinatorResponse {
-            error_code,
-            node_id,
-            host,
-            port,
-            ..
-        } = response;
-        (error_code, node_id, host, port)
-    } else {
-        let first = response.coordinators.into_iter().next();
-        let found = first.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
-        (found.error_code, found.node_id, found.host, found.port)
-    };
-    checked(error)?;
-    // A broker that knows no coordinator returns an invalid port.
-    let port = u16::try_from(port).map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
-    Ok(Peer {
-        node: Some(node.0),
-        address: Address::new(host.as_str(), port),
-    })
 }
 
 async fn join_group(

@@ -19,13 +19,13 @@ mod stats;
 
 pub use actor::{CoordinatorActor, LinkOptions, Neighbours};
 #[doc(hidden)]
-pub use codec::find_coordinator;
-#[doc(hidden)]
 pub use commit::{BoundOffset, BoundOffsets, CommitOutcome};
 pub use config::{GroupConfig, GroupProtocol};
 pub use error::GroupError;
 #[doc(hidden)]
 pub use holdings::given;
+#[doc(hidden)]
+pub use kafka_wire::control::find_coordinator;
 #[doc(hidden)]
 pub use lasting_failure::LastingFailure;
 pub use model::{

@@ -1,6 +1,7 @@
 //! A client for all requests except fetches. It has its own connection, because a request queued after a long poll
 //! would have to wait for it.
 
+mod coordinator;
 mod offset_commit;
 mod pool;
 #[cfg(test)]
@@ -9,6 +10,7 @@ mod task;
 #[cfg(test)]
 mod tests;
 
+pub use self::coordinator::find_coordinator;
 pub use self::pool::{Link, LinkOptions, Pool};
 use super::connect::Connect;
 use super::connection::Connection;

@@ -6,8 +6,13 @@ const LAYERS: [&[&str]; 8] = [
     &["kafka-wire", "record-batch", "schema-registry"],
     &["buffer-actor", "test-broker", "kafka-auth"],
     &["metadata-actor"],
-    &["session-actor", "coordinator-actor", "producer-actor"],
-    &["fetch-actor", "share-actor"],
+    &[
+        "session-actor",
+        "coordinator-actor",
+        "producer-actor",
+        "share-actor",
+    ],
+    &["fetch-actor"],
     &["consumer-app"],
     &["integration-tests", "stage-bench"],
 ];

@@ -15,7 +15,7 @@ pub(super) async fn find_coordinator(
     link: &Link,
     config: &ShareConfig,
 ) -> Result<GroupResponse, WireError> {
-    let found = coordinator_actor::find_coordinator(
+    let found = kafka_wire::control::find_coordinator(
         link.client().await?,
         &config.group_id,
         config.request_timeout,

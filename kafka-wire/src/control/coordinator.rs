@@ -1,0 +1,57 @@
+//! The FindCoordinator request, with which consumer groups and share groups both begin.
+
+use std::time::Duration;
+
+use kafka_protocol::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+use kafka_protocol::protocol::StrBytes;
+use kafka_types::{Address, ErrorCode, Peer};
+
+use super::ControlClient;
+use crate::WireError;
+
+/// The first version of FindCoordinator that takes a list of groups (KIP-699).
+const BATCHED_FIND: i16 = 4;
+
+/// Sends FindCoordinator. The inner error is the response's.
+pub async fn find_coordinator(
+    client: &ControlClient,
+    group_id: &str,
+    limit: Duration,
+) -> Result<Result<Peer, ErrorCode>, WireError> {
+    let version = client.version::<FindCoordinatorRequest>()?;
+    let key = StrBytes::from_string(group_id.to_owned());
+    let request = FindCoordinatorRequest::default();
+    let request = if version < BATCHED_FIND {
+        request.with_key(key)
+    } else {
+        request.with_coordinator_keys(vec![key])
+    };
+    let response = client.call_version(version, &request, limit).await?;
+    Ok(coordinator(response, version))
+}
+
+fn coordinator(response: FindCoordinatorResponse, version: i16) -> Result<Peer, ErrorCode> {
+    let (error, node, host, port) = if version < BATCHED_FIND {
+        let FindCoordinatorResponse {
+            error_code,
+            node_id,
+            host,
+            port,
+            ..
+        } = response;
+        (error_code, node_id, host, port)
+    } else {
+        let first = response.coordinators.into_iter().next();
+        let found = first.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+        (found.error_code, found.node_id, found.host, found.port)
+    };
+    if error != 0 {
+        return Err(ErrorCode(error));
+    }
+    // A broker that knows no coordinator returns the port -1.
+    let port = u16::try_from(port).map_err(|_| ErrorCode::COORDINATOR_NOT_AVAILABLE)?;
+    Ok(Peer {
+        node: Some(node.0),
+        address: Address::new(host.as_str(), port),
+    })
+}
