@@ -20,7 +20,7 @@ use tracing::warn;
 use crate::config::{ConfigError, ConfigErrors, ConfigWarning, ConsumerConfig, OffsetReset};
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
-use crate::facade;
+use crate::facade::{self, Plan};
 use crate::group::{Callbacks, Membership, RebalanceListener};
 use crate::security::secured;
 
@@ -277,14 +277,6 @@ impl std::fmt::Debug for ConsumerBuilder {
             .field("config", &self.config)
             .finish_non_exhaustive()
     }
-}
-
-/// A consumer that can be started: nothing about it can fail any more.
-pub(crate) struct Plan {
-    pub(crate) config: ConsumerConfig,
-    pub(crate) policy: Policy,
-    pub(crate) connector: Arc<dyn Connect>,
-    pub(crate) membership: Membership,
 }
 
 impl Plan {

@@ -12,26 +12,35 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use actix::{Addr, AsyncContext, Context};
-use buffer_actor::{BufferActor, EndWatch, Memory, SharedState};
+use buffer_actor::{BufferActor, EndWatch, Memory, Policy, SharedState};
 use coordinator_actor::CoordinatorActor;
 use coordinator_actor::assign::AssignError;
 use fetch_actor::{FetchActor, LaneHandle};
+use kafka_wire::connect::Connect;
 use metadata_actor::MetadataActor;
 use session_actor::FetchStats;
 use share_actor::ShareActor;
 use tokio::sync::oneshot;
 
+pub(crate) use self::cluster::{GetBroker, GroupOffsets, ListGroupOffsets};
 pub(crate) use self::producer::GetProducer;
 pub(crate) use self::settings::{bootstrap, reader as reader_options, reconnect, retry};
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 use self::wiring::{Direct, Wiring};
-use crate::builder::Plan;
 use crate::config::ConsumerConfig;
-use crate::group::{GroupPort, group_config};
+use crate::group::{GroupPort, Membership, group_config};
 use crate::health::Registry;
 use crate::metrics::application::ApplicationStats;
 use crate::reader::{BufferPort, Reader};
 use crate::status::Status;
+
+/// The validated configuration and the connector, from which the actors are started.
+pub(crate) struct Plan {
+    pub(crate) config: ConsumerConfig,
+    pub(crate) policy: Policy,
+    pub(crate) connector: Arc<dyn Connect>,
+    pub(crate) membership: Membership,
+}
 
 /// The addresses and shared state of a consumer, usable from any thread.
 #[derive(Clone)]

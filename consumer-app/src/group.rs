@@ -1,10 +1,8 @@
 //! Membership of a group, as the application sees it.
 
 mod config;
-mod handle;
 mod listener;
 mod rebalances;
-mod store;
 
 pub(crate) use self::config::{Membership, group_config};
 pub(crate) use self::listener::Callbacks;

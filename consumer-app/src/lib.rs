@@ -82,21 +82,19 @@ mod decode;
 mod error;
 mod facade;
 mod group;
+mod handle;
 mod metrics;
-mod offsets;
-mod positions;
 mod producer;
 mod reader;
 mod records;
 mod security;
 mod status;
-mod topics;
 
 pub use actix_rt::ArbiterHandle;
 pub use buffer_actor::{ConsumedCounts, EpochEnd, PartitionEof, PartitionError, Portion, Sampled};
 pub use builder::ConsumerBuilder;
 pub use config::{ConsumerConfig, OffsetReset};
-pub use consumer::{Consumer, ConsumerHandle};
+pub use consumer::Consumer;
 pub use coordinator_actor::{
     GroupCounts, GroupError, GroupMetadata, LeaveOption, OffsetAndMetadata, Offsets, Subscription,
     Timing, assign,
@@ -104,6 +102,7 @@ pub use coordinator_actor::{
 pub use decode::{Field, NotDecodable};
 pub use error::{Error, Result};
 pub use group::{RebalanceContext, RebalanceListener};
+pub use handle::ConsumerHandle;
 pub use kafka_wire::{ErrorCode, WireError, connect, sasl};
 pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 #[cfg(feature = "metrics")]

@@ -5,9 +5,9 @@ mod tests;
 
 pub(crate) use producer_actor::Producer;
 
-use crate::consumer::ConsumerHandle;
 use crate::error::Result;
 use crate::facade::GetProducer;
+use crate::handle::ConsumerHandle;
 
 impl ConsumerHandle {
     /// Returns the consumer's producer, which the first call starts. It shares the consumer's thread, connector and

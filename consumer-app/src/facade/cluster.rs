@@ -1,7 +1,6 @@
 //! Queries about the whole cluster. They use the latest metadata and connections of their own, so they delay no actor.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -16,50 +15,16 @@ use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::{FacadeActor, settings};
-use crate::consumer::ConsumerHandle;
 use crate::error::Error;
 
 /// The versions that request all partitions of a single group.
 const OFFSET_FETCH: VersionRange = VersionRange { min: 2, max: 7 };
 
-type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
-
-impl ConsumerHandle {
-    /// The id of the broker that serves an assigned partition: its read replica (KIP-392), or else its leader in the cached
-    /// metadata. Sends no request.
-    ///
-    /// # Errors
-    /// [`Error::Closed`].
-    pub fn current_broker(
-        &self,
-        partition: &TopicPartition,
-    ) -> impl Future<Output = Result<Option<i32>, Error>> + Send + 'static + use<> {
-        let status = self.ports.status.clone();
-        let broker = self.ports.facade.send(GetBroker(partition.clone()));
-        async move { broker.await.map_err(|_| status.gone()) }
-    }
-
-    /// Requests the committed offsets of every group that the client may describe, by group id. Needs no `group.id`, and retries
-    /// for `default.api.timeout.ms`.
-    ///
-    /// # Errors
-    /// [`Error::Unreachable`]; [`Error::GroupsUnknown`] if any broker fails, since each knows only the groups it coordinates.
-    pub fn list_group_offsets(
-        &self,
-    ) -> impl Future<Output = Result<GroupOffsets, Error>> + Send + 'static + use<> {
-        let handle = self.clone();
-        async move {
-            // Refreshes the list of brokers.
-            handle.list_topics().await?;
-            let listed = handle.ports.facade.send(ListGroupOffsets).await;
-            listed.map_err(|_| handle.ports.status.gone())?
-        }
-    }
-}
+pub(crate) type GroupOffsets = BTreeMap<String, BTreeMap<TopicPartition, i64>>;
 
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Option<i32>")]
-struct GetBroker(TopicPartition);
+pub(crate) struct GetBroker(pub(crate) TopicPartition);
 
 impl Handler<GetBroker> for FacadeActor {
     type Result = Option<i32>;
@@ -86,7 +51,7 @@ impl Handler<GetBroker> for FacadeActor {
 /// Lists the groups, with retries. It runs on the consumer's thread, because the caller's executor may have no timers.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<GroupOffsets, Error>")]
-struct ListGroupOffsets;
+pub(crate) struct ListGroupOffsets;
 
 impl Handler<ListGroupOffsets> for FacadeActor {
     type Result = ResponseFuture<Result<GroupOffsets, Error>>;

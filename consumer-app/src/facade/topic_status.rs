@@ -11,7 +11,7 @@ use kafka_types::{ErrorCode, Peer};
 use kafka_wire::control::Link;
 
 use super::FacadeActor;
-use crate::consumer::ConsumerHandle;
+use crate::handle::ConsumerHandle;
 
 /// Older versions always create a missing topic.
 const METADATA: VersionRange = VersionRange { min: 4, max: 13 };

@@ -14,7 +14,7 @@ use producer_actor::{Producer, ProducerActor};
 use session_actor::{LaneNeighbours, LaneOptions, SessionActor};
 
 use super::{Ports, settings};
-use crate::builder::Plan;
+use crate::facade::Plan;
 use crate::group::GroupPort;
 
 /// Selects the recipient of messages addressed to an actor. Test harnesses substitute a probe.

@@ -8,8 +8,8 @@ use buffer_actor::PartitionState;
 use coordinator_actor::{OffsetAndMetadata, Offsets, RebalanceEvent};
 use kafka_types::TopicPartition;
 
-use crate::consumer::ConsumerHandle;
 use crate::error::Result;
+use crate::handle::ConsumerHandle;
 
 /// Callbacks for assignment changes; see [`ConsumerBuilder::rebalance_listener`](crate::ConsumerBuilder::rebalance_listener).
 ///

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 
 use super::listener::Callback;
 use super::{Callbacks, RebalanceContext};
-use crate::consumer::ConsumerHandle;
+use crate::handle::ConsumerHandle;
 use crate::metrics::application::Callback as Called;
 
 /// The reader's connection to the coordinator.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ::metrics::{Gauge, Key, KeyName, Label, Level, Metadata, Unit, with_recorder};
 
 use super::{MetricDefinition, MetricKind, MetricValue, Metrics, definitions};
-use crate::consumer::ConsumerHandle;
+use crate::handle::ConsumerHandle;
 
 const METADATA: Metadata<'static> =
     Metadata::new(module_path!(), Level::INFO, Some(module_path!()));

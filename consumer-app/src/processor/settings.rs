@@ -6,7 +6,7 @@ use std::time::Duration;
 use actor_kit::Backoff;
 
 use super::dead_letter::AnySink;
-use crate::topics::is_topic_name;
+use crate::handle::topics::is_topic_name;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
 pub(super) const FOREVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);

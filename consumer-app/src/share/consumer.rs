@@ -19,8 +19,8 @@ use super::{
 };
 use crate::config::{ShareAcknowledgementMode, ShareAcquireMode};
 use crate::facade::reader_options;
+use crate::handle::topics::check_subscribed_name;
 use crate::reader::HeldToken;
-use crate::topics::check_subscribed_name;
 use crate::{Consumer, ConsumerHandle, Error, Result, Subscription};
 
 /// Keeps a deadline from overflowing.

@@ -6,7 +6,7 @@ use std::future::Future;
 use kafka_types::TopicPartition;
 use metadata_actor::{ListOffsets, ListedOffset, OffsetSpec, OffsetsUnknown};
 
-use crate::consumer::ConsumerHandle;
+use super::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 
-use metadata_actor::{ListTopics, TopicInfo};
+use kafka_types::TopicPartition;
+use metadata_actor::{AskPartitions, ListTopics, PartitionsUnknown, TopicInfo};
 
-use crate::consumer::ConsumerHandle;
+use super::ConsumerHandle;
 use crate::error::{Error, Result};
 
 const MAX_NAME_BYTES: usize = 249;
@@ -30,6 +31,30 @@ pub(crate) fn check_subscribed_name(name: &str) -> Result<()> {
 }
 
 impl ConsumerHandle {
+    /// Returns the partitions of any topic. Retries a few times for an unknown topic, which may be new. With
+    /// `allow.auto.create.topics`, the broker may create it.
+    ///
+    /// # Errors
+    /// [`Error::UnknownTopic`] with the broker's error, within `default.api.timeout.ms`; [`Error::Unreachable`].
+    pub fn partitions_for(
+        &self,
+        topic: &str,
+    ) -> impl Future<Output = Result<Vec<TopicPartition>>> + Send + 'static + use<> {
+        let status = self.ports.status.clone();
+        let topic: Arc<str> = topic.into();
+        let asked = self.ports.metadata.send(AskPartitions(Arc::clone(&topic)));
+        async move {
+            match asked.await.map_err(|_| status.gone())? {
+                Ok(count) => Ok((0..count)
+                    .filter_map(|index| i32::try_from(index).ok())
+                    .map(|index| TopicPartition::new(Arc::clone(&topic), index))
+                    .collect()),
+                Err(PartitionsUnknown::Refused(error)) => Err(Error::UnknownTopic { topic, error }),
+                Err(PartitionsUnknown::Unreachable(source)) => Err(Error::Unreachable { source }),
+            }
+        }
+    }
+
     /// Requests all topics that the client may describe, within `default.api.timeout.ms`; Java's `listTopics`. Not cached.
     ///
     /// # Errors

@@ -7,8 +7,8 @@ use buffer_actor::messages::{AwaitPosition, NoPosition, Seek, SeekTo};
 use coordinator_actor::OffsetAndMetadata;
 use kafka_types::TopicPartition;
 
+use super::ConsumerHandle;
 use crate::config::IsolationLevel;
-use crate::consumer::ConsumerHandle;
 use crate::error::{Error, Result};
 
 impl ConsumerHandle {

@@ -20,11 +20,11 @@ use share_actor::ShareError;
 use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
 
+use super::ConsumerHandle;
 use crate::config::GroupProtocol;
-use crate::consumer::ConsumerHandle;
 use crate::error::{Error, Result};
+use crate::handle::topics::check_subscribed_name;
 use crate::status::Mode;
-use crate::topics::check_subscribed_name;
 
 impl ConsumerHandle {
     /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty list unsubscribes. The
@@ -206,7 +206,7 @@ impl ConsumerHandle {
     }
 
     /// The listener is done with this event, and with those before.
-    pub(super) fn confirm(&self, event: EventId) {
+    pub(crate) fn confirm(&self, event: EventId) {
         if let Some(coordinator) = &self.ports.coordinator {
             drop(self.command(coordinator, Confirm(event)));
         }

@@ -6,7 +6,7 @@ use buffer_actor::{CommittedOffset, PartitionState};
 use coordinator_actor::{GroupError, OffsetAndMetadata};
 use kafka_types::TopicPartition;
 
-use crate::consumer::ConsumerHandle;
+use super::ConsumerHandle;
 use crate::error::{Error, Result};
 use crate::records::Record;
 

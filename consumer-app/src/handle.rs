@@ -1,0 +1,134 @@
+//! The handle, through which any task controls the consumer. Each submodule adds the methods of one subject; [`health`](crate::health)
+//! and the metrics exporter add their own.
+
+mod assignment;
+mod cluster;
+mod group;
+mod offsets;
+mod positions;
+mod store;
+pub(crate) mod topics;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use actix::dev::ToEnvelope;
+use actix::{Actor, Addr, Handler, Message};
+use actor_kit::Command;
+use buffer_actor::messages::GetStatus;
+use coordinator_actor::LeaveOption;
+use coordinator_actor::messages::GetGroupCounts;
+use tokio::sync::watch;
+
+use crate::config::ConsumerConfig;
+use crate::error::Result;
+use crate::facade::{Close, Ports};
+use crate::metrics::{Metrics, Sources};
+
+/// A cheaply cloned handle for everything except polling, from any task or thread.
+///
+/// Operations start when called and take effect in call order, even if their futures are dropped. The futures do not borrow the
+/// handle. A poll waits for earlier calls to be applied.
+#[derive(Clone)]
+pub struct ConsumerHandle {
+    pub(crate) ports: Ports,
+    pub(crate) config: Arc<ConsumerConfig>,
+    pub(crate) end: watch::Receiver<()>,
+}
+
+impl std::fmt::Debug for ConsumerHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ConsumerHandle").finish_non_exhaustive()
+    }
+}
+
+impl ConsumerHandle {
+    /// The effective configuration.
+    pub fn config(&self) -> &ConsumerConfig {
+        &self.config
+    }
+
+    /// Has an actor do something when what was asked for before is done, whether or not what comes of it is waited for.
+    pub(crate) fn command<A, M>(
+        &self,
+        actor: &Addr<A>,
+        message: M,
+    ) -> impl Future<Output = Result<M::Result>> + Send + 'static + use<A, M>
+    where
+        A: Actor + Handler<Command<M>>,
+        A::Context: ToEnvelope<A, Command<M>>,
+        M: Message + Send + 'static,
+        M::Result: Send,
+    {
+        let answer = self.ports.shared.commands().send(actor, message);
+        let status = self.ports.status.clone();
+        async move { answer.await.map_err(|_| status.gone()) }
+    }
+
+    /// Returns a snapshot of the metrics. Its only cost is at most one message per actor.
+    ///
+    /// # Errors
+    /// [`Error::Closed`].
+    pub fn metrics(&self) -> impl Future<Output = Result<Metrics>> + Send + 'static + use<> {
+        let status = self.ports.status.clone();
+        let sources = Sources {
+            client_id: self.config.client_id().into(),
+            isolation: self.config.isolation_level(),
+            stats: Arc::clone(&self.ports.stats),
+            shared: self.ports.shared.clone(),
+            application: self.ports.application.clone(),
+        };
+        let buffer = self.ports.buffer.send(GetStatus);
+        let fetch = self.ports.fetch.send(fetch_actor::CountMessages);
+        let coordinator = self.ports.coordinator.as_ref();
+        let group = coordinator.map(|coordinator| coordinator.send(GetGroupCounts));
+        let share = self.share_report();
+        async move {
+            let buffer = buffer.await.map_err(|_| status.gone())?;
+            let planner_messages = fetch.await.map_err(|_| status.gone())?;
+            let group = match group {
+                Some(group) => Some(group.await.map_err(|_| status.gone())?),
+                None => None,
+            };
+            let share = share.await?;
+            let mut metrics = sources.read(actor_kit::now(), &buffer, planner_messages, group);
+            if let Some(report) = share {
+                metrics.add_share(&report, actor_kit::now());
+            }
+            Ok(metrics)
+        }
+    }
+
+    /// Like [`Consumer::close`], from any task, but does not mark the last poll's records as processed: they may still be in use.
+    /// A poll in progress calls the rebalance listener.
+    ///
+    /// # Errors
+    /// None.
+    pub fn close(
+        &self,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        self.begin_close(timeout, LeaveOption::Default);
+        let ended = self.ended();
+        async move {
+            ended.await;
+            Ok(())
+        }
+    }
+
+    /// Until the consumer is closed and its last actor has stopped.
+    pub(crate) fn ended(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        let mut end = self.end.clone();
+        async move {
+            // the sender is dropped when the last actor has stopped
+            let _ = end.changed().await;
+        }
+    }
+
+    pub(crate) fn begin_close(&self, timeout: Duration, option: LeaveOption) {
+        if self.ports.status.close() {
+            // what was called before is done before
+            drop(self.command(&self.ports.facade, Close { timeout, option }));
+        }
+    }
+}

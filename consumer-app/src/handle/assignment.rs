@@ -1,0 +1,136 @@
+//! Manual assignment, and pausing assigned partitions.
+
+use buffer_actor::Start;
+use buffer_actor::messages::{Assign, NoPosition, Pause};
+use kafka_types::TopicPartition;
+use share_actor::ShareError;
+
+use super::ConsumerHandle;
+use crate::error::{Error, Result};
+
+impl ConsumerHandle {
+    /// Replaces the manual assignment; an empty list clears it. Retained partitions keep their position, pause state and buffered
+    /// records. Unless you [`seek`](Self::seek), new ones start at the committed offset of `group.id`, or else by
+    /// `auto.offset.reset`.
+    ///
+    /// # Errors
+    /// [`Error::BlankTopic`], [`Error::Closed`], [`Error::MixedUse`] while there is a subscription.
+    pub fn assign<I>(
+        &self,
+        partitions: I,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<I>
+    where
+        I: IntoIterator,
+        I::Item: Into<TopicPartition>,
+    {
+        let partitions = partitions.into_iter().map(Into::into);
+        let start = match self.ports.coordinator {
+            Some(_) => Start::Committed,
+            None => Start::Reset,
+        };
+        self.assign_from(partitions.map(|partition| (partition, start)).collect())
+    }
+
+    /// Like [`assign`](Self::assign), with a start offset for each new partition, which saves the offset lookup.
+    ///
+    /// # Errors
+    /// As [`assign`](Self::assign), and [`Error::NegativeOffset`].
+    pub fn assign_at<I>(
+        &self,
+        partitions: I,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<I>
+    where
+        I: IntoIterator<Item = (TopicPartition, i64)>,
+    {
+        let partitions = partitions.into_iter();
+        self.assign_from(
+            partitions
+                .map(|(partition, offset)| (partition, Start::Offset(offset)))
+                .collect(),
+        )
+    }
+
+    fn assign_from(
+        &self,
+        partitions: Vec<(TopicPartition, Start)>,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
+        let refused = partitions.iter().find_map(|(partition, start)| {
+            if partition.topic().trim().is_empty() {
+                return Some(Error::BlankTopic);
+            }
+            match *start {
+                Start::Offset(offset) if offset < 0 => Some(Error::NegativeOffset {
+                    partition: partition.clone(),
+                    offset,
+                }),
+                Start::Offset(_) | Start::Committed | Start::Reset => None,
+            }
+        });
+        let sent = match refused {
+            Some(error) => Err(error),
+            None if self.ports.share.is_some() => Err(ShareError::NotApplicable.into()),
+            None => self.ports.status.assign(!partitions.is_empty(), || {
+                self.command(&self.ports.buffer, Assign(partitions))
+            }),
+        };
+        async move { sent?.await }
+    }
+
+    /// The assigned partitions, unordered.
+    pub fn assignment(&self) -> Vec<TopicPartition> {
+        let states = self.ports.shared.all();
+        states.iter().map(|state| state.name().clone()).collect()
+    }
+
+    /// Stops fetching and delivering these partitions. Their buffered records are kept while memory allows, and delivered after
+    /// [`resume`](Self::resume) without another fetch.
+    ///
+    /// # Errors
+    /// [`Error::NoPosition`] if one of them is not assigned; then none is paused.
+    pub fn pause<'a, I>(
+        &self,
+        partitions: I,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<I>
+    where
+        I: IntoIterator<Item = &'a TopicPartition>,
+    {
+        self.set_paused(partitions, true)
+    }
+
+    /// Reverses [`pause`](Self::pause). Ignores partitions that are not paused.
+    ///
+    /// # Errors
+    /// As [`pause`](Self::pause).
+    pub fn resume<'a, I>(
+        &self,
+        partitions: I,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<I>
+    where
+        I: IntoIterator<Item = &'a TopicPartition>,
+    {
+        self.set_paused(partitions, false)
+    }
+
+    fn set_paused<'a, I>(
+        &self,
+        partitions: I,
+        paused: bool,
+    ) -> impl Future<Output = Result<()>> + Send + 'static + use<I>
+    where
+        I: IntoIterator<Item = &'a TopicPartition>,
+    {
+        let pause = Pause {
+            partitions: partitions.into_iter().cloned().collect(),
+            paused,
+        };
+        let done = self.command(&self.ports.buffer, pause);
+        async move { Ok(done.await?.map_err(NoPosition::from)?) }
+    }
+
+    /// The paused partitions, unordered.
+    pub fn paused(&self) -> Vec<TopicPartition> {
+        let states = self.ports.shared.all();
+        let paused = states.iter().filter(|state| state.is_paused());
+        paused.map(|state| state.name().clone()).collect()
+    }
+}

@@ -1,0 +1,40 @@
+//! Queries about the whole cluster, which the facade serves.
+
+use kafka_types::TopicPartition;
+
+use super::ConsumerHandle;
+use crate::error::Error;
+use crate::facade::{GetBroker, GroupOffsets, ListGroupOffsets};
+
+impl ConsumerHandle {
+    /// The id of the broker that serves an assigned partition: its read replica (KIP-392), or else its leader in the cached
+    /// metadata. Sends no request.
+    ///
+    /// # Errors
+    /// [`Error::Closed`].
+    pub fn current_broker(
+        &self,
+        partition: &TopicPartition,
+    ) -> impl Future<Output = Result<Option<i32>, Error>> + Send + 'static + use<> {
+        let status = self.ports.status.clone();
+        let broker = self.ports.facade.send(GetBroker(partition.clone()));
+        async move { broker.await.map_err(|_| status.gone()) }
+    }
+
+    /// Requests the committed offsets of every group that the client may describe, by group id. Needs no `group.id`, and retries
+    /// for `default.api.timeout.ms`.
+    ///
+    /// # Errors
+    /// [`Error::Unreachable`]; [`Error::GroupsUnknown`] if any broker fails, since each knows only the groups it coordinates.
+    pub fn list_group_offsets(
+        &self,
+    ) -> impl Future<Output = Result<GroupOffsets, Error>> + Send + 'static + use<> {
+        let handle = self.clone();
+        async move {
+            // Refreshes the list of brokers.
+            handle.list_topics().await?;
+            let listed = handle.ports.facade.send(ListGroupOffsets).await;
+            listed.map_err(|_| handle.ports.status.gone())?
+        }
+    }
+}
