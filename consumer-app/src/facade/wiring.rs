@@ -13,8 +13,8 @@ use metadata_actor::MetadataActor;
 use producer_actor::{Producer, ProducerActor};
 use session_actor::{LaneNeighbours, LaneOptions, SessionActor};
 
+use super::Plan;
 use super::{Ports, settings};
-use crate::facade::Plan;
 use crate::group::GroupPort;
 
 /// Selects the recipient of messages addressed to an actor. Test harnesses substitute a probe.

@@ -16,7 +16,8 @@ use test_broker::{BatchBuilder, TestBroker};
 
 use super::messages::*;
 use super::{Probe, oneshot};
-use crate::builder::{ConsumerBuilder, Plan};
+use crate::builder::ConsumerBuilder;
+use crate::facade::Plan;
 use crate::facade::wiring::{Route, Wiring};
 use crate::facade::{bootstrap, prepare};
 use crate::group::group_config;

@@ -8,9 +8,9 @@ use consumer_app::share::AcknowledgeType;
 use tokio::time::Instant;
 
 use super::{Arguments, CLOSE, Cost, PATIENCE, POLL, Pass, measure};
-use crate::cli::connect::{self, Own};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::tally::Tally;
+use crate::connect::{self, Own};
+use crate::interrupt::Interrupt;
+use crate::tally::Tally;
 
 const JOIN_POLL: Duration = Duration::from_millis(50);
 

@@ -17,6 +17,9 @@ use super::stdout;
 use super::table::Align::{Left, Right};
 use super::table::{Table, or_dash};
 
+/// The released tracing target, which log filters depend on.
+const LOG: &str = "consumer_app::cli::lag";
+
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 
@@ -101,7 +104,7 @@ async fn show(consumer: &Consumer, arguments: &Arguments) -> anyhow::Result<()> 
         tokio::time::sleep(interval).await;
         match lags(consumer, arguments).await {
             Ok(lags) => reader = print(&lags, arguments)?,
-            Err(error) => warn!(%error, "cannot refresh the lag; retrying"),
+            Err(error) => warn!(target: LOG, %error, "cannot refresh the lag; retrying"),
         }
     }
     Ok(())

@@ -10,9 +10,9 @@ use tokio::time::sleep;
 
 use super::printer::Printer;
 use super::{Arguments, CLOSE, End, POLL, now};
-use crate::cli::interrupt::Interrupt;
-use crate::cli::output::Reader;
-use crate::cli::{connect, log, stdout};
+use crate::interrupt::Interrupt;
+use crate::output::Reader;
+use crate::{connect, log, stdout};
 
 /// How long the command may be silent before it suggests a reason.
 const FIRST_RECORD_WAIT: Duration = Duration::from_secs(5);

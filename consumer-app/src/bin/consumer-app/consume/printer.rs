@@ -11,8 +11,8 @@ use super::ends::Ends;
 #[cfg(feature = "schema-registry")]
 use super::registry::Decoder;
 use super::{Arguments, now};
-use crate::cli::output::{DecodedFields, Header, Reader, RecordView, RecordWriter, Target};
-use crate::cli::usage::WrongUsage;
+use crate::output::{DecodedFields, Header, Reader, RecordView, RecordWriter, Target};
+use crate::usage::WrongUsage;
 
 /// How long a partition's broker id is reused.
 const BROKER_TTL: Duration = Duration::from_secs(1);

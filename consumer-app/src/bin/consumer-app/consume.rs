@@ -32,6 +32,9 @@ use super::start_from::StartFrom;
 use super::throttle::Throttle;
 use super::{connect, log, stdout};
 
+/// The released tracing target, which log filters depend on.
+const LOG: &str = "consumer_app::cli::consume";
+
 /// How long a poll waits when nothing is to be written.
 const POLL: Duration = Duration::from_millis(500);
 /// How long the brokers may take to be told of the end.
@@ -202,7 +205,7 @@ async fn commit_poll(
         .printed
         .extend(within.map(|(name, next)| (name.clone(), Some(*next))));
     if let Err(error) = printer.commit(consumer).await {
-        warn!(%error, "commit failed; retrying after the next poll");
+        warn!(target: LOG, %error, "commit failed; retrying after the next poll");
     }
 }
 
@@ -210,7 +213,7 @@ async fn commit_poll(
 async fn heed(consumer: &Consumer, arguments: &Arguments, error: Error) -> anyhow::Result<()> {
     match error {
         Error::Partition(PartitionError::UnexpectedError { .. }) => {
-            warn!(%error, "cannot read the partition; retrying");
+            warn!(target: LOG, %error, "cannot read the partition; retrying");
             Ok(())
         }
         Error::Partition(PartitionError::OffsetOutOfRange { partition, offset })

@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use consumer_app::Field;
 
-use crate::cli::log;
-use crate::cli::output::{Dialect, Layout, Pack, Template};
-use crate::cli::usage::WrongUsage;
+use crate::log;
+use crate::output::{Dialect, Layout, Pack, Template};
+use crate::usage::WrongUsage;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Output")]

@@ -9,9 +9,9 @@ use test_broker::{BatchBuilder, TestBroker};
 use tokio::time::{Instant, sleep};
 
 use super::{CLOSE, POLL};
-use crate::cli::inspect::Inspect;
-use crate::cli::interrupt::Interrupt;
-use crate::cli::log;
+use crate::inspect::Inspect;
+use crate::interrupt::Interrupt;
+use crate::log;
 
 const PAYMENTS: &str = "payments";
 const REFUNDS: &str = "refunds";

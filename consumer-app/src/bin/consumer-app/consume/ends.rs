@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use consumer_app::{Consumer, Error, PartitionEof, Result, TopicPartition};
 
 use super::gap::GapCheck;
-use crate::cli::log;
+use crate::log;
 
 /// The partitions that have not been read to their ends.
 #[derive(Debug)]

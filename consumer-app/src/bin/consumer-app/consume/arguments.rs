@@ -6,11 +6,11 @@ use consumer_app::ConsumerConfig;
 use regex::Regex;
 
 use super::format::Format;
-use crate::cli::connect::{Connection, Own};
-use crate::cli::inspect::Inspect;
-use crate::cli::output::Dialect;
-use crate::cli::start_from::{Bound, StartFrom};
-use crate::cli::usage::WrongUsage;
+use crate::connect::{Connection, Own};
+use crate::inspect::Inspect;
+use crate::output::Dialect;
+use crate::start_from::{Bound, StartFrom};
+use crate::usage::WrongUsage;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, args_override_self = true)]

@@ -1,7 +1,7 @@
 //! Backslash escapes in separators and format strings.
 
 use super::Dialect;
-use crate::cli::log;
+use crate::log;
 
 const NUL_NOTE: &str = "as in kcat, a NUL ends a separator or literal; to print it, omit -C and -G";
 

@@ -8,7 +8,10 @@ use tokio::sync::Mutex;
 use tracing::warn;
 
 use super::Arguments;
-use crate::cli::start_from::StartFrom;
+use crate::start_from::StartFrom;
+
+/// The released tracing target, which log filters depend on.
+const LOG: &str = "consumer_app::cli::consume::starts";
 
 pub(super) type Starts = BTreeMap<TopicPartition, i64>;
 
@@ -109,7 +112,7 @@ impl SeekOnAssignment {
 impl RebalanceListener for SeekOnAssignment {
     async fn assigned(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
         if let Err(error) = self.seek(context, partitions).await {
-            warn!(%error, "cannot apply --from; starting at the committed offsets or by auto.offset.reset");
+            warn!(target: LOG, %error, "cannot apply --from; starting at the committed offsets or by auto.offset.reset");
         }
     }
 }

@@ -19,6 +19,9 @@ use super::interrupt::Interrupt;
 use super::stdout;
 use super::tally::Rate;
 
+/// The released tracing target, which log filters depend on.
+const LOG: &str = "consumer_app::cli::quickstart";
+
 const POLL: Duration = Duration::from_millis(500);
 /// Polls in a row without a record after which something is wrong.
 const PATIENCE: u32 = 20;
@@ -47,7 +50,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 }
 
 async fn fill_and_read(records: u64) -> anyhow::Result<()> {
-    info!(records, "producing to the embedded broker");
+    info!(target: LOG, records, "producing to the embedded broker");
     let progress = Progress::new("producing", records);
     let (broker, mut check) = Embedded::filled(records, progress).await?;
 

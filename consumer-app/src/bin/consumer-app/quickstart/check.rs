@@ -4,7 +4,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::cli::tally::Tally;
+use crate::tally::Tally;
 
 /// What was produced, and how much of it has been read.
 #[derive(Debug, Clone, Default)]

@@ -9,8 +9,11 @@ use consumer_app::{ConsumerConfig, Field, Record};
 use tracing::warn;
 
 use super::format::Format;
-use crate::cli::output::{Decoded, DecodedFields, RecordWriter, printable};
-use crate::cli::usage::WrongUsage;
+use crate::output::{Decoded, DecodedFields, RecordWriter, printable};
+use crate::usage::WrongUsage;
+
+/// The released tracing target, which log filters depend on.
+const LOG: &str = "consumer_app::cli::consume::registry";
 
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
@@ -79,7 +82,7 @@ impl Decoder {
             match self.registry.decode(record, field, to_json).await {
                 Ok(decoded) => return Ok(decoded),
                 Err(error) if error.is_retriable() && waited < self.patience => {
-                    warn!("{error}; retrying")
+                    warn!(target: LOG, "{error}; retrying")
                 }
                 Err(error) if error.kind == ErrorKind::Malformed && self.prints_errors => {
                     return Ok(Some(Decoded {

@@ -12,10 +12,10 @@ use super::ends::Ends;
 use super::silence::{Silence, Stage};
 use super::starts::{self, SeekOnAssignment};
 use super::{Arguments, now};
-use crate::cli::log;
-use crate::cli::output::Dialect;
-use crate::cli::start_from::StartFrom;
-use crate::cli::usage::WrongUsage;
+use crate::log;
+use crate::output::Dialect;
+use crate::start_from::StartFrom;
+use crate::usage::WrongUsage;
 
 const NO_STARTS: &str = "cannot look up the start offsets";
 

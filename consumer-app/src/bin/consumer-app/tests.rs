@@ -74,7 +74,7 @@ fn f076_wrong_usage_has_an_exit_code_of_its_own() {
 
 #[test]
 fn the_page_about_the_command_line_shows_commands_that_exist() {
-    let page = include_str!("../../../docs/command-line.md");
+    let page = include_str!("../../../../docs/command-line.md");
     let lines: Vec<_> = page
         .lines()
         .filter_map(|line| line.strip_prefix("$ "))

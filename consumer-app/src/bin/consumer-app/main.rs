@@ -67,7 +67,7 @@ enum Command {
     Lag(lag::Arguments),
 }
 
-pub(crate) fn main() -> ExitCode {
+fn main() -> ExitCode {
     let mut words = with_default_command(std::env::args_os().collect());
     attached::keep_equals_signs(&Arguments::command(), &mut words);
     // wrong usage ends here, with the same exit code

@@ -6,7 +6,7 @@ use std::path::Path;
 use consumer_app::ConsumerConfig;
 use consumer_app::config::read_text;
 
-use crate::cli::usage::WrongUsage;
+use crate::usage::WrongUsage;
 
 /// Reads a file or pipe: TOML or JSON by its extension, JSON also by its opening brace, and anything else as properties.
 pub(super) fn read(path: &Path) -> Result<ConsumerConfig, WrongUsage> {
