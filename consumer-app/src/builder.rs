@@ -11,18 +11,18 @@ use std::sync::Arc;
 use actix::System;
 use actix_rt::ArbiterHandle;
 use buffer_actor::Policy;
+use consumer_config::internal::{ConfigExt, add_validation_errors, secured};
 use coordinator_actor::assign::Assignor;
 use kafka_wire::connect::{Connect, TcpConnect, TcpOptions};
 use kafka_wire::sasl::TokenSource;
 use tokio::sync::{oneshot, watch};
 use tracing::warn;
 
-use crate::config::{ConfigError, ConfigErrors, ConfigWarning, ConsumerConfig, OffsetReset};
+use crate::config::{ConfigErrors, ConfigWarning, ConsumerConfig, OffsetReset};
 use crate::consumer::Consumer;
 use crate::error::{Error, Result};
 use crate::facade::{self, Plan};
 use crate::group::{Callbacks, Membership, RebalanceListener};
-use crate::security::secured;
 
 /// Configures and starts a [`Consumer`]. The method that starts it reports all configuration errors together.
 #[derive(Default)]
@@ -239,11 +239,7 @@ impl ConsumerBuilder {
         let warnings = match self.config.validate() {
             Ok(warnings) => warnings,
             Err(errors) => {
-                // a value that was refused is not missing as well
-                let is_known = |error: &ConfigError| matches!(error, ConfigError::Missing { key, .. } if self.errors.refuses(key));
-                let errors = errors.into_iter().filter(|error| !is_known(error));
-                let errors: Vec<_> = errors.collect();
-                self.errors.extend(errors);
+                add_validation_errors(&mut self.errors, errors);
                 Vec::new()
             }
         };
@@ -298,6 +294,7 @@ impl Plan {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::ConfigError;
 
     fn errors(builder: ConsumerBuilder) -> Vec<ConfigError> {
         match builder.check() {

@@ -27,6 +27,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consumer_config::internal::ConfigExt;
 use kafka_wire::connect::{Resolve, TcpConnect};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;

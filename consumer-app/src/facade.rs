@@ -24,7 +24,9 @@ use tokio::sync::oneshot;
 
 pub(crate) use self::cluster::{GetBroker, GroupOffsets, ListGroupOffsets};
 pub(crate) use self::producer::GetProducer;
-pub(crate) use self::settings::{bootstrap, reader as reader_options, reconnect, retry};
+pub(crate) use self::settings::{
+    bootstrap, read_limit, reader as reader_options, reconnect, retry,
+};
 pub(crate) use self::shutdown::{Close, FacadeActor, WakeAt};
 use self::wiring::{Direct, Wiring};
 use crate::config::ConsumerConfig;
@@ -110,7 +112,7 @@ pub(crate) fn prepare<R>(plan: Plan, route: R) -> (Wiring<R>, Contexts) {
         metadata: Context::new(),
         coordinator: Context::new(),
     };
-    let ends = || EndWatch::new(config.read_limit());
+    let ends = || EndWatch::new(read_limit(config));
     let is_share = plan.membership.share.is_some();
     let ports = Ports {
         facade: contexts.facade.address(),

@@ -87,7 +87,6 @@ mod metrics;
 mod producer;
 mod reader;
 mod records;
-mod security;
 mod status;
 
 pub use actix_rt::ArbiterHandle;

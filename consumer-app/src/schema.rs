@@ -19,10 +19,10 @@
 //! ```
 
 mod error;
-mod settings;
 
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use consumer_config::internal;
 #[cfg(feature = "avro")]
 pub use schema_registry::avro;
 #[cfg(feature = "protobuf")]
@@ -52,10 +52,7 @@ impl SchemaRegistry {
     /// # Errors
     /// The URL is missing, or a registry setting is invalid.
     pub fn from_config(config: &ConsumerConfig) -> Result<Self, ConfigError> {
-        let client = Self::builder(config)?.build();
-        client
-            .map(Self)
-            .map_err(|error| settings::unusable(settings::URL, error))
+        internal::registry_client(config).map(Self)
     }
 
     /// Like [`from_config`](Self::from_config), for changing the limits. Convert the built [`Client`] with `into`.
@@ -63,7 +60,7 @@ impl SchemaRegistry {
     /// # Errors
     /// As [`from_config`](Self::from_config).
     pub fn builder(config: &ConsumerConfig) -> Result<ClientBuilder, ConfigError> {
-        settings::builder(config)
+        internal::registry_builder(config)
     }
 
     /// Decodes the key, in any enabled format, into a serde type.

@@ -1,9 +1,9 @@
 //! Typed SASL settings.
 
+use consumer_config::internal::ConfigExt;
+
 use super::ConsumerBuilder;
 use crate::config::SaslMechanism;
-#[cfg(any(feature = "google", feature = "oidc"))]
-use crate::config::sasl::kinds::Handler;
 
 /// Each of these methods replaces the mechanism and credentials set before it, including `sasl.jaas.config`. It sets
 /// `security.protocol` to `SASL_SSL` unless that is `SASL_PLAINTEXT`. Secrets are used verbatim and need no escaping.
@@ -32,10 +32,9 @@ impl ConsumerBuilder {
     #[must_use]
     pub fn sasl_oidc(self, token_endpoint: &str, client_id: &str, client_secret: &str) -> Self {
         let mut builder = self.sasl(SaslMechanism::OauthBearer);
-        builder.config.set_login_handler(Handler::Oidc);
         builder
             .config
-            .set_oidc_client(token_endpoint, client_id, client_secret);
+            .use_oidc(token_endpoint, client_id, client_secret);
         builder
     }
 
@@ -51,7 +50,7 @@ impl ConsumerBuilder {
     #[must_use]
     pub fn sasl_google(self) -> Self {
         let mut builder = self.sasl(SaslMechanism::OauthBearer);
-        builder.config.set_login_handler(Handler::Google);
+        builder.config.use_google();
         builder
     }
 

@@ -1,6 +1,7 @@
 //! Starts a share consumer.
 
 use actix_rt::ArbiterHandle;
+use consumer_config::internal::ConfigExt;
 use share_actor::Event;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tracing::warn;

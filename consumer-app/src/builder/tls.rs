@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use consumer_config::internal::ConfigExt;
+
 use super::ConsumerBuilder;
 use crate::config::ConfigError;
 
@@ -93,7 +95,26 @@ impl ConsumerBuilder {
             return self.tls();
         }
         let reason = "the path is empty or not UTF-8".to_owned();
-        self.errors.push(ConfigError::Unusable { key, reason });
+        self.errors.extend([ConfigError::Unusable { key, reason }]);
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn typed_methods_select_no_dialect_and_replace_placeholders() {
+        let builder = crate::Consumer::builder()
+            .set("ssl.truststore.certificates", "${env:CA}")
+            .tls_trust_store("ca.pem", None)
+            .tls_revocation_list("crl.pem")
+            .client_id("a");
+        let shown = format!("{builder:?}");
+        assert!(
+            shown.contains("crl.pem")
+                && !shown.contains("isolation.level")
+                && !shown.contains("certificates"),
+            "{shown}"
+        );
     }
 }

@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::trace::{self, Progress, TracedStack};
 use super::{Finding, Step, Subject};
-use crate::config::{ConsumerConfig, GroupProtocol};
+use crate::config::{ConsumerConfig, GroupProtocol, unmapped};
 
 /// After a disconnect, the connector tries the host's next address and an older version of ApiVersions, as it does for a consumer.
 const ATTEMPTS: usize = 3;
@@ -164,6 +164,7 @@ impl Prober {
             match self.config.group_protocol() {
                 GroupProtocol::Classic => client.version::<JoinGroupRequest>()?,
                 GroupProtocol::Consumer => client.version::<ConsumerGroupHeartbeatRequest>()?,
+                other => unmapped(other),
             };
         }
         Ok(())

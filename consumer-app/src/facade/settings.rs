@@ -3,14 +3,16 @@
 use std::time::Duration;
 
 use actor_kit::Backoff;
-use buffer_actor::{BufferConfig, Policy, ResetPolicy};
+use buffer_actor::{BufferConfig, Policy, ReadLimit, ResetPolicy};
 use kafka_types::Address;
 use metadata_actor::MetadataConfig;
 use producer_actor::ProducerConfig;
 use record_batch::DecodeOptions;
 use session_actor::machine::SessionConfig;
 
-use crate::config::{ConsumerConfig, MetadataRecoveryStrategy, OffsetReset};
+use crate::config::{
+    ConsumerConfig, IsolationLevel, MetadataRecoveryStrategy, OffsetReset, unmapped,
+};
 use crate::reader::ReaderOptions;
 
 pub(crate) fn reader(config: &ConsumerConfig) -> ReaderOptions {
@@ -22,6 +24,13 @@ pub(crate) fn reader(config: &ConsumerConfig) -> ReaderOptions {
             max_decompressed_bytes: size(config.max_decompressed_batch_bytes()),
         },
         retry: retry(config),
+    }
+}
+
+pub(crate) fn read_limit(config: &ConsumerConfig) -> ReadLimit {
+    match config.isolation_level() {
+        IsolationLevel::ReadUncommitted => ReadLimit::HighWatermark,
+        IsolationLevel::ReadCommitted => ReadLimit::LastStableOffset,
     }
 }
 
@@ -49,6 +58,7 @@ pub(super) fn buffer(config: &ConsumerConfig, policy: Policy) -> BufferConfig {
             OffsetReset::Latest => ResetPolicy::Latest,
             OffsetReset::ByDuration(age) => ResetPolicy::Since(age),
             OffsetReset::None => ResetPolicy::None,
+            other => unmapped(other),
         },
         policy,
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use consumer_config::internal::ConfigExt;
 use coordinator_actor::assign::{Assignor, CooperativeSticky, Range, RoundRobin, Sticky};
 use coordinator_actor::{GroupConfig, GroupProtocol};
 use tokio::sync::mpsc::UnboundedSender;
@@ -74,6 +75,7 @@ fn protocol(config: &ConsumerConfig, membership: &Membership) -> GroupProtocol {
         config::GroupProtocol::Consumer => GroupProtocol::Consumer {
             remote_assignor: config.group_remote_assignor().map(Into::into),
         },
+        other => config::unmapped(other),
     }
 }
 
@@ -83,5 +85,6 @@ fn assignor(name: config::Assignor) -> Arc<dyn Assignor> {
         config::Assignor::RoundRobin => Arc::new(RoundRobin),
         config::Assignor::Sticky => Arc::new(Sticky),
         config::Assignor::CooperativeSticky => Arc::new(CooperativeSticky),
+        other => config::unmapped(other),
     }
 }

@@ -10,6 +10,7 @@ use kafka_types::TopicPartition;
 use super::ConsumerHandle;
 use crate::config::IsolationLevel;
 use crate::error::{Error, Result};
+use crate::facade::read_limit;
 
 impl ConsumerHandle {
     /// The next offset to deliver; `None` if the consumer does not own the partition or is looking up its position. Reads local
@@ -37,7 +38,7 @@ impl ConsumerHandle {
         self.ports
             .shared
             .get(partition)?
-            .is_at_end(self.config.read_limit())
+            .is_at_end(read_limit(&self.config))
     }
 
     /// Offsets from the position to the [`known_end`](Self::known_end); Java's `currentLag`. `None` while either is unknown.

@@ -15,6 +15,7 @@ use metadata_actor::MetadataReport;
 use session_actor::{LaneReport, SessionActor};
 use share_actor::ShareReport;
 
+use crate::facade::read_limit;
 use crate::status::Mode;
 use crate::{ConsumerHandle, Result};
 
@@ -117,7 +118,7 @@ impl Reports {
         Ok(Self {
             now,
             mode: status.mode(),
-            read_limit: handle.config.read_limit(),
+            read_limit: read_limit(&handle.config),
             poll_idle: ports
                 .application
                 .idle(now)

@@ -15,6 +15,7 @@ use super::queue::OrderKey;
 use super::scheduler::{Arrival, Oversized};
 use super::shared::{Shared, State};
 use super::tracker::Position;
+use crate::facade::read_limit;
 use crate::reader::{Quota, Sink};
 use crate::{Consumer, Error, ErrorCode, PartitionError, Records, TopicPartition};
 
@@ -86,7 +87,7 @@ impl<'a> Intake<'a> {
             return;
         }
         self.next_review = now + REVIEW_INTERVAL;
-        let (ports, read_limit) = (&consumer.ports, consumer.config().read_limit());
+        let (ports, read_limit) = (&consumer.ports, read_limit(consumer.config()));
         let previous = self.shortage;
         self.shortage = ports.memory.shortage().map(|wait| {
             let same = previous.filter(|(previous, _)| *previous == wait);

@@ -5,7 +5,7 @@ const LAYERS: [&[&str]; 8] = [
     &["kafka-types", "actor-kit"],
     &["kafka-wire", "record-batch", "schema-registry"],
     &["buffer-actor", "test-broker", "kafka-auth"],
-    &["metadata-actor"],
+    &["metadata-actor", "consumer-config"],
     &[
         "session-actor",
         "coordinator-actor",

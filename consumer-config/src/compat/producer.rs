@@ -1,0 +1,55 @@
+//! Keys of Java's producer and admin client, of older consumers and of plug-ins.
+
+use super::{NONE, PRODUCER, refused, skipped};
+use crate::key::ConfigKey;
+
+const REMOVED: &str = "removed from the Java client";
+
+pub(crate) static KEYS: &[ConfigKey] = &[
+    refused(
+        "bootstrap.controllers",
+        NONE,
+        "consumers connect to brokers; use bootstrap.servers",
+    ),
+    refused(
+        "internal.leave.group.on.close",
+        &["true"],
+        "set group.instance.id to stay in the group after closing",
+    ),
+    refused(
+        "oauth.*",
+        NONE,
+        "Strimzi's options belong inside sasl.jaas.config",
+    )
+    .typed("password"),
+    skipped("acks", PRODUCER),
+    skipped("batch.size", PRODUCER),
+    skipped("buffer.memory.allocation.strategy", PRODUCER),
+    skipped("compression.gzip.level", PRODUCER),
+    skipped("compression.lz4.level", PRODUCER),
+    skipped("compression.type", PRODUCER),
+    skipped("compression.zstd.level", PRODUCER),
+    skipped("delivery.timeout.ms", PRODUCER),
+    skipped("enable.idempotence", PRODUCER),
+    skipped("internal.auto.downgrade.txn.commit", PRODUCER),
+    skipped("key.serializer", PRODUCER),
+    skipped("linger.ms", PRODUCER),
+    skipped("max.block.ms", PRODUCER),
+    skipped("max.in.flight.requests.per.connection", PRODUCER),
+    skipped("max.request.size", PRODUCER),
+    skipped("metadata.max.idle.ms", PRODUCER),
+    skipped("partitioner.adaptive.partitioning.enable", PRODUCER),
+    skipped("partitioner.availability.timeout.ms", PRODUCER),
+    skipped("partitioner.class", PRODUCER),
+    skipped("partitioner.ignore.keys", PRODUCER),
+    skipped("partitioner.rack.aware", PRODUCER),
+    skipped("retries", PRODUCER),
+    skipped("transaction.timeout.ms", PRODUCER),
+    skipped("transaction.two.phase.commit.enable", PRODUCER),
+    skipped("transactional.id", PRODUCER),
+    skipped("value.serializer", PRODUCER),
+    skipped("auto.include.jmx.reporter", REMOVED),
+    skipped("zookeeper.connect", REMOVED),
+    skipped("zookeeper.connection.timeout.ms", REMOVED),
+    skipped("zookeeper.session.timeout.ms", REMOVED),
+];

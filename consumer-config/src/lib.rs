@@ -1,0 +1,176 @@
+//! The configuration of a Kafka consumer: the keys of the Java client and of librdkafka, and the TLS and SASL connectors that they
+//! describe. Applications use it through `consumer_app::config`.
+//!
+//! [`ConsumerConfig`] holds the settings, and `docs/configuration.md` lists every key.
+
+// Each key is declared once, in the module of its subject, or in `compat` if it can have no effect. The getters, the checks and the
+// reference page are generated from these declarations. Checks that involve several keys are in `rules`.
+
+mod bootstrap;
+mod choice;
+mod client;
+mod compat;
+mod dialect;
+mod document;
+mod environment;
+mod error;
+mod feature;
+mod fetch;
+mod file;
+mod group;
+#[doc(hidden)]
+pub mod internal;
+mod kerberos;
+mod key;
+mod kind;
+mod offset_reset;
+mod properties;
+mod providers;
+mod registry;
+mod rules;
+mod sasl;
+mod secret;
+mod section;
+mod security;
+mod share;
+mod source;
+#[cfg(test)]
+mod tests;
+mod tls;
+mod tokens;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+pub use bootstrap::{BootstrapServers, HostPort, IgnoredServer};
+pub use choice::{
+    Assignor, EndpointIdentification, GroupProtocol, MetadataRecoveryStrategy, SaslMechanism,
+    SecurityProtocol, ShareAcknowledgementMode, ShareAcquireMode, StoreType, TlsVersion,
+};
+pub use error::{ConfigError, ConfigErrors, ConfigWarning};
+pub use file::{MAX_FILE_BYTES, read_text};
+pub use kafka_wire::fetch::IsolationLevel;
+pub use key::{ConfigKey, KeyStatus};
+pub use offset_reset::OffsetReset;
+pub use secret::Secret;
+
+use key::Slot;
+
+/// A typed consumer configuration.
+///
+/// It starts from the Java client's defaults. Values come from [`set`](Self::set), from pairs, from the
+/// text of a `.properties` file, from `KAFKA_` environment variables, or through serde from a TOML or JSON table (flat
+/// dotted keys or nested tables; strings, numbers, booleans and lists). A value is checked against its key at once;
+/// conflicts between keys are checked by [`validate`](Self::validate), so the order of the keys does not matter.
+/// Sources are layered with [`overridden_by`](Self::overridden_by).
+///
+/// A key that only librdkafka has selects librdkafka's defaults `isolation.level=read_committed` and
+/// `allow.auto.create.topics=false`, except in [`from_env`](Self::from_env).
+///
+/// `Debug` and serde show only those defaults and the keys that were set, and no password or key material at all: a
+/// configuration written and read back lacks its secrets.
+///
+/// ```
+/// # use consumer_config::ConsumerConfig;
+///
+/// let config = ConsumerConfig::from_properties("bootstrap.servers=localhost:9092\nfetch.min.bytes=1024")?;
+/// assert_eq!(config.fetch_min_bytes(), 1024);
+/// assert_eq!(config.max_poll_records(), 500);
+/// assert!(config.validate()?.is_empty());
+/// # Ok::<(), consumer_config::ConfigErrors>(())
+/// ```
+#[derive(Clone, PartialEq, Default)]
+pub struct ConsumerConfig {
+    client: client::Client,
+    fetch: fetch::Fetch,
+    group: group::Group,
+    tls: tls::Tls,
+    sasl: sasl::Sasl,
+    kerberos: kerberos::Kerberos,
+    tokens: tokens::Tokens,
+    registry: registry::Registry,
+    /// The keys that were given, whatever their values: some must not be given at all beside others.
+    given: BTreeSet<&'static str>,
+    skipped: BTreeSet<String>,
+    findings: BTreeMap<&'static str, source::Finding>,
+    source: source::Source,
+}
+
+impl ConsumerConfig {
+    /// Sets a key by its Java or librdkafka name, replacing any earlier value. The value is trimmed, as in Java.
+    ///
+    /// Errors in a value with a `${provider:…}` placeholder are left to [`validate`](Self::validate), because
+    /// `config.providers` may be set later.
+    ///
+    /// # Errors
+    /// The key is unknown or unsupported, the value is invalid, or an earlier call gave an alias of the key a different value. The
+    /// configuration is then unchanged.
+    pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
+        self.insert(key, value)?;
+        self.source.is_librdkafka |= dialect::is_librdkafka_only(key);
+        self.resolve();
+        Ok(())
+    }
+
+    /// Builds a configuration from key-value pairs.
+    ///
+    /// # Errors
+    /// One error for each invalid pair, up to 1000.
+    pub fn from_pairs<K: AsRef<str>, V: AsRef<str>>(
+        pairs: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigErrors> {
+        let pairs = Vec::from_iter(pairs);
+        let mut config = Self::default();
+        config.source.is_librdkafka = pairs
+            .iter()
+            .any(|(key, _)| dialect::is_librdkafka_only(key.as_ref()));
+        let mut errors = ConfigErrors::new();
+        let rejected = pairs
+            .iter()
+            .filter_map(|(key, value)| config.insert(key.as_ref(), value.as_ref()).err());
+        errors.extend(rejected.take(error::MOST_COLLECTED));
+        config.finish(errors)
+    }
+
+    /// Checks for missing keys, conflicts between keys and unavailable features, and returns the warnings.
+    ///
+    /// # Errors
+    /// All errors found.
+    pub fn validate(&self) -> Result<Vec<ConfigWarning>, ConfigErrors> {
+        // The rules would report a value whose placeholder failed as missing.
+        let mut errors = ConfigErrors::new();
+        errors.extend(self.source_errors());
+        errors.into_result(())?;
+        let mut warnings = rules::check(self)?;
+        warnings.extend(self.source_warnings());
+        Ok(warnings)
+    }
+
+    /// All known keys, grouped by subject.
+    pub fn keys() -> impl Iterator<Item = &'static ConfigKey> {
+        key::all()
+    }
+
+    fn is_given(&self, key: &str) -> bool {
+        self.given.contains(key)
+    }
+
+    /// What was given, as texts that read back as the same; secrets hidden.
+    fn given_values(&self) -> impl Iterator<Item = (&'static ConfigKey, String)> {
+        key::all()
+            .filter(|key| self.is_given(key.name) || self.has_librdkafka_default(key.name))
+            .filter_map(|key| match &key.slot {
+                Slot::Field(field) => (field.write)(self).map(|value| (key, value)),
+                _ => None,
+            })
+    }
+}
+
+/// The keys that were given and their values, secrets hidden.
+impl fmt::Debug for ConsumerConfig {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map()
+            .entries(self.given_values().map(|(key, value)| (key.name, value)))
+            .finish()
+    }
+}

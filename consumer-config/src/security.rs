@@ -1,0 +1,72 @@
+//! What connections go through before a broker is asked anything, as the configuration has it (`security.protocol`).
+
+mod jaas;
+#[cfg(feature = "kerberos")]
+mod kerberos;
+#[cfg(feature = "schema-registry")]
+pub(crate) mod registry;
+mod sasl;
+#[cfg(feature = "tls")]
+mod store;
+#[cfg(feature = "tls")]
+mod tls;
+
+use std::sync::Arc;
+
+use kafka_wire::connect::{Adaptive, Authenticated, Connect};
+use kafka_wire::sasl::TokenSource;
+
+use crate::{ConfigError, ConfigErrors, ConsumerConfig};
+
+/// The connections of `connector`, encrypted and authenticated within the setup timeout. Reads the files that the configuration names.
+pub fn secured(
+    mut connector: Arc<dyn Connect>,
+    config: &ConsumerConfig,
+    tokens: Option<Arc<dyn TokenSource>>,
+) -> Result<Arc<dyn Connect>, ConfigErrors> {
+    let protocol = config.security_protocol();
+    let mut errors = ConfigErrors::new();
+    #[cfg(feature = "tls")]
+    if protocol.uses_tls() {
+        match tls::around(Arc::clone(&connector), config) {
+            Ok(encrypted) => connector = encrypted,
+            Err(error) => errors.push(error),
+        }
+    }
+    if protocol.uses_sasl() {
+        match authenticated(Arc::clone(&connector), config, tokens) {
+            Ok(authenticated) => connector = Arc::new(authenticated),
+            Err(error) => errors.push(error),
+        }
+    }
+    let adaptive = Adaptive::new(
+        connector,
+        config.socket_connection_setup_timeout(),
+        config.socket_connection_setup_timeout_max(),
+    );
+    connector = Arc::new(adaptive.with_request_timeout(config.request_timeout()));
+    errors.into_result(connector)
+}
+
+fn authenticated(
+    below: Arc<dyn Connect>,
+    config: &ConsumerConfig,
+    tokens: Option<Arc<dyn TokenSource>>,
+) -> Result<Authenticated, ConfigError> {
+    #[cfg(feature = "kerberos")]
+    if config.sasl_mechanism() == crate::SaslMechanism::Gssapi {
+        let provider = Arc::new(kerberos::provider(config)?);
+        return Ok(Authenticated::with_provider(below, provider));
+    }
+    Ok(Authenticated::new(
+        below,
+        sasl::credentials(config, tokens)?,
+    ))
+}
+
+fn unusable(key: &'static str, reason: impl Into<String>) -> ConfigError {
+    ConfigError::Unusable {
+        key,
+        reason: reason.into(),
+    }
+}

@@ -1,0 +1,140 @@
+//! SASL credentials from the configuration, in Java's or librdkafka's dialect.
+
+#[cfg(feature = "oidc")]
+mod assertion;
+#[cfg(any(feature = "aws-msk-iam", feature = "google"))]
+mod cloud;
+#[cfg(feature = "oidc")]
+mod oidc;
+#[cfg(any(feature = "aws-msk-iam", feature = "google", feature = "oidc"))]
+mod options;
+#[cfg(feature = "oidc")]
+mod strimzi;
+mod tokens;
+
+use std::sync::Arc;
+
+use kafka_wire::sasl::{Credentials, Login, TokenSource};
+use tracing::warn;
+
+use super::jaas::LoginModule;
+use super::unusable;
+use crate::sasl::kinds::Handler;
+use crate::{ConfigError, ConsumerConfig, SaslMechanism, Secret};
+
+/// The released tracing target, which log filters depend on.
+const LOG: &str = "consumer_app::security::sasl";
+
+const MECHANISM: &str = "sasl.mechanism";
+const JAAS: &str = "sasl.jaas.config";
+
+pub(super) fn credentials(
+    config: &ConsumerConfig,
+    tokens: Option<Arc<dyn TokenSource>>,
+) -> Result<Credentials, ConfigError> {
+    Ok(match config.sasl_mechanism() {
+        SaslMechanism::Plain => Credentials::Plain(login(config)?),
+        SaslMechanism::ScramSha256 => Credentials::ScramSha256(login(config)?),
+        SaslMechanism::ScramSha512 => Credentials::ScramSha512(login(config)?),
+        // MSK's IAM listeners offer both mechanisms.
+        SaslMechanism::OauthBearer | SaslMechanism::AwsMskIam => {
+            Credentials::OAuthBearer(tokens::source(config, tokens)?)
+        }
+        SaslMechanism::Gssapi => {
+            return Err(unusable(MECHANISM, "GSSAPI uses Kerberos credentials"));
+        }
+    })
+}
+
+fn login(config: &ConsumerConfig) -> Result<Login, ConfigError> {
+    let mechanism = config.sasl_mechanism();
+    let (key, handler) = tokens::selected(config)?;
+    if handler != Handler::Default {
+        warn!(target: LOG, "{key} has no effect, since sasl.mechanism is {mechanism}");
+    }
+    let (username, password) = (
+        config.sasl_username(),
+        config.sasl_password().map(Secret::expose),
+    );
+    let module = module(config)?;
+    match &module {
+        Some(module) => check_login_module(module, mechanism)?,
+        None if username.or(password).is_none() => {
+            return Err(ConfigError::Missing {
+                key: JAAS,
+                advice: "set it, or sasl.username and sasl.password, or call a method such as ConsumerBuilder::sasl_plain",
+            });
+        }
+        None => {}
+    }
+    let resolve = |key, value, name| match (
+        value,
+        module.as_ref().and_then(|module| module.option(name)),
+    ) {
+        // The values of keys are trimmed; quoted options are not.
+        (Some(value), Some(option)) if str::trim(value) != option.trim() => {
+            Err(ConfigError::Conflict {
+                key,
+                other: JAAS,
+                rule: format!("the {name}s differ; remove one of them"),
+            })
+        }
+        (_, Some(value)) | (Some(value), None) => Ok(value),
+        (None, None) if module.is_some() => {
+            Err(unusable(JAAS, format!("the option {name} is missing")))
+        }
+        (None, None) => Err(ConfigError::Missing {
+            key,
+            advice: "set both sasl.username and sasl.password",
+        }),
+    };
+    Login::new(
+        resolve("sasl.username", username, "username")?,
+        resolve("sasl.password", password, "password")?,
+    )
+    .ok_or_else(|| {
+        let key = if module.is_some() {
+            JAAS
+        } else {
+            "sasl.password"
+        };
+        unusable(
+            key,
+            "username and password must not contain a NUL character",
+        )
+    })
+}
+
+fn check_login_module(module: &LoginModule, mechanism: SaslMechanism) -> Result<(), ConfigError> {
+    // Both have the same options; the mechanism decides how they are used.
+    if !matches!(module.class(), "PlainLoginModule" | "ScramLoginModule") {
+        return Err(unusable(
+            JAAS,
+            format!(
+                "{} is not the login module of {mechanism}; use org.apache.kafka.common.security.plain.PlainLoginModule or \
+                 org.apache.kafka.common.security.scram.ScramLoginModule",
+                module.name
+            ),
+        ));
+    }
+    if module
+        .option("tokenauth")
+        .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    {
+        return Err(unusable(
+            JAAS,
+            "delegation tokens (tokenauth) are not supported",
+        ));
+    }
+    Ok(())
+}
+
+pub(super) fn module(config: &ConsumerConfig) -> Result<Option<LoginModule>, ConfigError> {
+    let text = config
+        .sasl_jaas_config()
+        .map(Secret::expose)
+        .filter(|text| !text.is_empty());
+    text.map(LoginModule::parse)
+        .transpose()
+        .map_err(|reason| unusable(JAAS, reason))
+}

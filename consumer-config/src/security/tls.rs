@@ -1,0 +1,156 @@
+//! Builds the TLS connector from the `ssl.*` keys.
+
+mod reload;
+mod source;
+mod stores;
+
+use std::sync::Arc;
+
+use kafka_wire::connect::Connect;
+use kafka_wire::connect::tls::{
+    TlsConnect, TlsConnectBuilder, TlsOptions, TlsOptionsError, TlsVersion,
+};
+
+use self::reload::Reloading;
+use self::source::Source;
+use self::stores::{KeyStore, TrustStore};
+use super::{store, unusable};
+use crate::{ConfigError, ConsumerConfig, EndpointIdentification};
+
+/// The released tracing target, which log filters depend on.
+const LOG: &str = "consumer_app::security::tls";
+
+pub(super) fn around(
+    below: Arc<dyn Connect>,
+    config: &ConsumerConfig,
+) -> Result<Arc<dyn Connect>, ConfigError> {
+    let obsolete = config.obsolete_tls_versions();
+    if !obsolete.is_empty() {
+        tracing::warn!(
+            target: LOG,
+            "ssl.enabled.protocols: skipping unsupported {}",
+            obsolete.join(", ")
+        );
+    }
+    let mut settings = Settings::open(config)?;
+    let connector = settings.connector(&below)?;
+    if settings
+        .sources()
+        .iter()
+        .any(|source| source.is_reloadable())
+    {
+        return Ok(Arc::new(Reloading::new(below, settings, connector)));
+    }
+    Ok(connector)
+}
+
+/// The same settings for an HTTPS client.
+#[cfg(feature = "schema-registry")]
+pub(super) fn client_config(
+    config: &ConsumerConfig,
+) -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
+    Settings::open(config)?.build(TlsConnectBuilder::client_config)
+}
+
+/// The same settings for an HTTPS client that is rebuilt for each request. Each call reads the files again, but not the pipes.
+#[cfg(feature = "oidc")]
+pub(super) fn reloading_client_config(
+    config: ConsumerConfig,
+) -> impl Fn() -> Result<kafka_wire::connect::tls::ClientConfig, ConfigError> {
+    let opened = std::sync::Mutex::new(None);
+    move || {
+        let mut opened = opened
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let settings = match &mut *opened {
+            Some(settings) => settings,
+            empty => empty.insert(Settings::open(&config)?),
+        };
+        for source in settings.sources() {
+            source.reload()?;
+        }
+        settings.build(TlsConnectBuilder::client_config)
+    }
+}
+
+/// Everything that a connector is built from, with the files' contents as last read.
+struct Settings {
+    config: ConsumerConfig,
+    trust: TrustStore,
+    keys: KeyStore,
+    crls: Option<Source>,
+}
+
+impl Settings {
+    fn open(config: &ConsumerConfig) -> Result<Self, ConfigError> {
+        Ok(Self {
+            config: config.clone(),
+            trust: TrustStore::open(config)?,
+            keys: KeyStore::open(config)?,
+            crls: Source::open("ssl.crl.location", config.ssl_crl_location())?,
+        })
+    }
+
+    fn sources(&mut self) -> Vec<&mut Source> {
+        let mut sources = match &mut self.keys {
+            KeyStore::None => Vec::new(),
+            KeyStore::Combined(store) => vec![store],
+            KeyStore::Separate { key, chain } => vec![key, chain],
+        };
+        if let TrustStore::Configured(store) = &mut self.trust {
+            sources.push(store);
+        }
+        sources.extend(&mut self.crls);
+        sources
+    }
+
+    fn connector(&self, below: &Arc<dyn Connect>) -> Result<Arc<TlsConnect>, ConfigError> {
+        self.build(|builder| builder.build(Arc::clone(below)))
+            .map(Arc::new)
+    }
+
+    /// Parses the stores, and attributes any error to its key.
+    fn build<T>(
+        &self,
+        finish: impl FnOnce(TlsConnectBuilder) -> Result<T, TlsOptionsError>,
+    ) -> Result<T, ConfigError> {
+        let config = &self.config;
+        let options = TlsOptions {
+            trusted: self.trust.certificates(config)?,
+            identity: None,
+            versions: versions(config.ssl_enabled_protocols()),
+            cipher_suites: config.ssl_cipher_suites().to_vec(),
+            checks_names: config.ssl_endpoint_identification_algorithm()
+                == EndpointIdentification::Https,
+        };
+        let mut builder = TlsConnect::builder(options).identities(self.keys.identities(config)?);
+        if let Some(crls) = &self.crls {
+            builder = builder.revocation_lists(crls.parse(store::revocation_lists)?);
+        }
+        if let Some(groups) = config.ssl_curves_list() {
+            builder = builder.key_exchange_groups(groups.split(':').map(str::trim));
+        }
+        finish(builder).map_err(|error| {
+            let key = match &error {
+                TlsOptionsError::NothingTrusted => self.trust.key(),
+                TlsOptionsError::Identity(_) => self.keys.key(),
+                TlsOptionsError::RevocationList(_) => "ssl.crl.location",
+                TlsOptionsError::KeyExchangeGroup(_) => "ssl.curves.list",
+                _ => "ssl.cipher.suites",
+            };
+            unusable(key, error.to_string())
+        })
+    }
+}
+
+/// As in Java, an empty list enables the defaults.
+fn versions(enabled: &[crate::TlsVersion]) -> Vec<TlsVersion> {
+    [
+        (crate::TlsVersion::Tls12, TlsVersion::Tls12),
+        (crate::TlsVersion::Tls13, TlsVersion::Tls13),
+    ]
+    .into_iter()
+    .filter(|(version, _)| enabled.is_empty() || enabled.contains(version))
+    .map(|(_, version)| version)
+    .collect()
+}

@@ -1,0 +1,100 @@
+//! A store's content, with the key and the file that it came from.
+
+use std::path::PathBuf;
+
+use crate::security::{store, unusable};
+use crate::{ConfigError, Secret};
+
+pub(super) struct Source {
+    pub(super) key: &'static str,
+    origin: Origin,
+    bytes: Vec<u8>,
+}
+
+enum Origin {
+    Inline,
+    /// A file or directory. Symbolic links are resolved at each read, since Kubernetes renews a secret by replacing one.
+    File(PathBuf),
+    /// Can be read only once.
+    Pipe,
+}
+
+impl Source {
+    pub(super) fn inline(key: &'static str, text: Option<&Secret>) -> Option<Self> {
+        Some(Self {
+            key,
+            origin: Origin::Inline,
+            bytes: text?.expose().into(),
+        })
+    }
+
+    pub(super) fn open(key: &'static str, path: Option<&str>) -> Result<Option<Self>, ConfigError> {
+        let Some(path) = path else {
+            return Ok(None);
+        };
+        // The errors below quote the path, which would expose a private key.
+        if store::is_content(path) {
+            return Err(unusable(
+                key,
+                "expected a path; PEM text belongs in ssl.ca.pem, ssl.certificate.pem or ssl.key.pem",
+            ));
+        }
+        let bytes =
+            store::read(path).map_err(|reason| unusable(key, format!("{path}: {reason}")))?;
+        let origin = match std::path::absolute(path) {
+            Ok(path) if path.is_file() || path.is_dir() => Origin::File(path),
+            _ => Origin::Pipe,
+        };
+        Ok(Some(Self { key, origin, bytes }))
+    }
+
+    /// The first of several keys for the same store. Those that are set must have the same content.
+    pub(super) fn one_of(
+        alternatives: impl IntoIterator<Item = Option<Self>>,
+    ) -> Result<Option<Self>, ConfigError> {
+        let mut given = alternatives.into_iter().flatten();
+        let first = given.next();
+        if let Some(first) = &first {
+            given.try_for_each(|other| first.check_agrees_with(&other))?;
+        }
+        Ok(first)
+    }
+
+    pub(super) fn check_agrees_with(&self, other: &Self) -> Result<(), ConfigError> {
+        if self.bytes.trim_ascii() == other.bytes.trim_ascii() {
+            return Ok(());
+        }
+        Err(ConfigError::Conflict {
+            key: self.key,
+            other: other.key,
+            rule: "their contents differ; set only one".to_owned(),
+        })
+    }
+
+    pub(super) const fn is_reloadable(&self) -> bool {
+        matches!(self.origin, Origin::File(_))
+    }
+
+    /// Reads the file again, and returns whether its content changed.
+    pub(super) fn reload(&mut self) -> Result<bool, ConfigError> {
+        let Origin::File(path) = &self.origin else {
+            return Ok(false);
+        };
+        let bytes = store::read(path).map_err(|reason| self.error(&reason))?;
+        Ok(std::mem::replace(&mut self.bytes, bytes) != self.bytes)
+    }
+
+    pub(super) fn parse<T>(
+        &self,
+        parse: impl FnOnce(&[u8]) -> Result<T, String>,
+    ) -> Result<T, ConfigError> {
+        parse(&self.bytes).map_err(|reason| self.error(&reason))
+    }
+
+    fn error(&self, reason: &str) -> ConfigError {
+        match &self.origin {
+            Origin::File(path) => unusable(self.key, format!("{}: {reason}", path.display())),
+            Origin::Inline | Origin::Pipe => unusable(self.key, reason),
+        }
+    }
+}
