@@ -6,6 +6,7 @@ mod command;
 mod derived;
 mod inspect;
 mod samples;
+mod streak;
 #[cfg(any(test, feature = "test-util"))]
 pub mod testing;
 mod vital;
@@ -16,6 +17,7 @@ pub use command::{Command, Commands};
 pub use derived::Derived;
 pub use inspect::Inspect;
 pub use samples::{Sampled, Samples};
+pub use streak::Streak;
 pub use vital::{ActorFailed, Vital};
 
 /// The current time on Tokio's clock, which tests can pause. Shells read it and pass it to their state machines.

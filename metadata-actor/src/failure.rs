@@ -1,6 +1,6 @@
 //! Why a request failed, and when `poll` reports a failure that lasts.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
@@ -23,44 +23,10 @@ impl Failure {
     }
 }
 
-/// Schedules the reports of a failure that retries do not resolve.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Stall {
-    next_report: Instant,
-    interval: Duration,
-}
-
 /// Returns how long a failure may last before it is reported. The cause must reach the application within
 /// `default.api.timeout.ms`, and a tenth of that is left for the time it took to notice the failure.
 pub fn report_interval(api_timeout: Duration) -> Duration {
     /// Bounds the error rate when the timeout is close to zero.
     const MIN_INTERVAL: Duration = Duration::from_millis(100);
     (api_timeout - api_timeout / 10).max(MIN_INTERVAL)
-}
-
-impl Stall {
-    pub(super) fn begin(now: Instant, api_timeout: Duration) -> Self {
-        let interval = report_interval(api_timeout);
-        Self {
-            next_report: now + interval,
-            interval,
-        }
-    }
-
-    pub(super) const fn interval(&self) -> Duration {
-        self.interval
-    }
-
-    pub(super) const fn next_report(&self) -> Instant {
-        self.next_report
-    }
-
-    /// Returns whether a report is due, and if so schedules the next one.
-    pub(super) fn take_due(&mut self, now: Instant) -> bool {
-        let is_due = self.next_report <= now;
-        if is_due {
-            self.next_report = now + self.interval;
-        }
-        is_due
-    }
 }

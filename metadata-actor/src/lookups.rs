@@ -4,13 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use actor_kit::Streak;
 use actor_kit::{Backoff, Jitter};
 use buffer_actor::{FetchEpoch, Lookup, PartitionId, ResetTo, Sought};
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ClusterSnapshot, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 
-use super::failure::{Failure, Stall};
+use super::failure::{Failure, report_interval};
 use super::queries::QueryId;
 use crate::model::OffsetSpec;
 
@@ -35,7 +36,7 @@ struct Pending {
     phase: Phase,
     last_failure: Option<Failure>,
     /// Only position lookups are reported as stalled, because a call has its own deadline.
-    stall: Option<Stall>,
+    stall: Option<Streak<()>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,9 +148,10 @@ impl Lookups {
         let (stall, last_failure) =
             match (self.pending.remove(&requested.key()), requested.requester) {
                 (Some(former), _) => (former.stall, former.last_failure),
-                (None, Requester::Position(..)) => {
-                    (Some(Stall::begin(now, self.api_timeout)), None)
-                }
+                (None, Requester::Position(..)) => (
+                    Some(Streak::new((), now, report_interval(self.api_timeout))),
+                    None,
+                ),
                 (None, Requester::Query(_)) => (None, None),
             };
         let pending = Pending {
@@ -281,7 +283,7 @@ impl Lookups {
             let no_response = WireError::NoResponse {
                 peer: leader_peer(snapshot, &pending.requested.name)?,
                 api: pending.requested.wanted.api().key(),
-                after: stall.interval(),
+                after: stall.period(),
                 limit: "90 % of default.api.timeout.ms",
             };
             let failure = pending
@@ -329,7 +331,7 @@ impl Lookups {
                 Phase::BackingOff(until) => Some(until),
                 Phase::Due | Phase::InFlight => None,
             })
-            .chain(stalls.map(Stall::next_report))
+            .chain(stalls.map(Streak::next_report))
             .min()
     }
 

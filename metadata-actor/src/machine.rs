@@ -33,13 +33,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use actor_kit::Backoff;
+use actor_kit::Streak;
 use buffer_actor::messages::IdChange;
 use buffer_actor::{EpochAnswer, FetchEpoch, Lookup, PartitionError, PartitionId};
 use kafka_types::{Address, ClusterSnapshot, ErrorCode, NodeId, Peer, TopicPartition};
 use kafka_wire::WireError;
 
 pub use self::report::MetadataReport;
-use super::failure::Stall;
 use super::listing::{ListingResult, Listings};
 use super::lookups::{Api, Lookups, PartitionLookup, Requester, Wanted};
 use super::partition_counts::{PartitionCounts, PartitionsUnknown};
@@ -144,7 +144,7 @@ pub(super) struct MetadataMachine {
     topic_ids: TopicIds,
     watch: Watch,
     /// The report timer of each kind of request whose topic errors keep a subscribed topic from being assigned.
-    subscription_stalls: BTreeMap<Kind, Stall>,
+    subscription_stalls: BTreeMap<Kind, Streak<()>>,
     requests: RequestQueue,
     refresh: Refresh,
     lookups: Lookups,

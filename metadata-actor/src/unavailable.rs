@@ -4,24 +4,33 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use actor_kit::Streak;
 use buffer_actor::PartitionError;
 use kafka_types::{ClusterSnapshot, ErrorCode, TopicPartition};
 
-use super::failure::Stall;
 use super::machine::Effect;
 use super::view::missing_error;
 
 /// A partition that is missing from metadata is reported to the application after this time, and then at this interval.
 pub(super) const REPORT_AFTER: Duration = Duration::from_secs(4);
 
+/// How long a new error must last before its first report.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ReportDelays {
+    /// For a partition that is missing from metadata.
+    pub(super) missing: Duration,
+    /// For all other errors.
+    pub(super) other: Duration,
+}
+
 #[derive(Debug, Clone, Copy)]
 struct Entry {
-    error: ErrorCode,
+    /// The error, with the slower report timer for those that usually resolve, such as a leader election.
+    streak: Streak<ErrorCode>,
     /// Whether the error concerns the whole topic rather than this partition alone.
     of_topic: bool,
+    /// When a missing partition is reported next.
     next_report: Instant,
-    /// The slower report timer for errors that usually resolve, such as a leader election.
-    stall: Stall,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -35,7 +44,7 @@ impl UnavailablePartitions {
     pub(super) fn errors(&self) -> impl Iterator<Item = (TopicPartition, ErrorCode)> {
         self.0
             .iter()
-            .map(|(name, entry)| (name.clone(), entry.error))
+            .map(|(name, entry)| (name.clone(), *entry.streak.cause()))
     }
 
     /// Stops tracking a partition that was unassigned.
@@ -47,16 +56,15 @@ impl UnavailablePartitions {
     pub(super) fn next_report(&self) -> Option<Instant> {
         self.0
             .values()
-            .map(|entry| entry.next_report.min(entry.stall.next_report()))
+            .map(|entry| entry.next_report.min(entry.streak.next_report()))
             .min()
     }
 
-    /// Records the errors of the assigned partitions in a Metadata response. A new error is reported at `first_report` if it
-    /// lasts.
+    /// Records the errors of the assigned partitions in a Metadata response.
     pub(super) fn record_errors<'a>(
         &mut self,
-        first_report: Instant,
-        stall: Stall,
+        now: Instant,
+        delays: ReportDelays,
         assigned: impl IntoIterator<Item = &'a TopicPartition>,
         errors: &BTreeMap<Arc<str>, ErrorCode>,
         snapshot: &ClusterSnapshot,
@@ -72,7 +80,7 @@ impl UnavailablePartitions {
             let of_topic = of_topic.is_some();
             match self.0.get_mut(name) {
                 Some(entry) => {
-                    entry.error = error;
+                    entry.streak.record(error, now);
                     entry.of_topic = of_topic;
                 }
                 None => {
@@ -81,10 +89,9 @@ impl UnavailablePartitions {
                         effects.push(Effect::Missing(name.topic().into(), error));
                     }
                     let entry = Entry {
-                        error,
+                        streak: Streak::new(error, now, delays.other),
                         of_topic,
-                        next_report: first_report,
-                        stall,
+                        next_report: now + delays.missing,
                     };
                     self.0.insert(name.clone(), entry);
                 }
@@ -103,15 +110,16 @@ impl UnavailablePartitions {
     ) -> Vec<Arc<str>> {
         let mut unknown = Vec::new();
         for (name, entry) in &mut self.0 {
+            let code = *entry.streak.cause();
             // A partition whose leader is still cached is fetched despite a topic error.
-            if entry.stall.take_due(now)
-                && missing_error(name, entry.error).is_none()
+            if entry.streak.take_due(now)
+                && missing_error(name, code).is_none()
                 && partition_error(name, snapshot).is_some()
             {
                 let error = PartitionError::LeaderUnavailable {
                     partition: name.clone(),
-                    error_code: entry.error.0,
-                    cause: entry.error.to_string(),
+                    error_code: code.0,
+                    cause: code.to_string(),
                 };
                 effects.push(Effect::Report(name.clone(), error));
             }
@@ -119,7 +127,7 @@ impl UnavailablePartitions {
                 continue;
             }
             entry.next_report = now + REPORT_AFTER;
-            let Some(error) = missing_error(name, entry.error) else {
+            let Some(error) = missing_error(name, code) else {
                 continue;
             };
             let is_unknown = matches!(error, PartitionError::UnknownPartition { .. });

@@ -6,6 +6,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use actor_kit::Streak;
 use buffer_actor::{FetchEpoch, Lane, PartitionId, PartitionReply};
 use kafka_protocol::messages::ApiKey;
 use kafka_types::{ErrorCode, Peer};
@@ -14,15 +15,6 @@ use metadata_actor::messages::FetchStalled;
 
 /// The time that a healthy broker may need to connect, or to respond after its maximum wait.
 const GRACE: Duration = Duration::from_secs(1);
-
-/// A series of failures without a success between them.
-#[derive(Debug)]
-struct Streak<T> {
-    /// The time of the first failure, or of the last report.
-    since: Instant,
-    last_failure: Instant,
-    detail: T,
-}
 
 /// A connection or response that the lane is waiting for.
 #[derive(Debug, Clone, Copy)]
@@ -44,8 +36,6 @@ pub(crate) struct Stalls {
     /// The last response was throttled, so the partitions that it omits may still fail.
     pub(crate) is_throttled: bool,
     broker: Option<Streak<WireError>>,
-    /// When the latest streak of the broker began.
-    broker_began: Option<Instant>,
     partitions: BTreeMap<PartitionId, Streak<(FetchEpoch, ErrorCode)>>,
 }
 
@@ -65,7 +55,6 @@ impl Stalls {
             last_attempt: None,
             is_throttled: false,
             broker: None,
-            broker_began: None,
             partitions: BTreeMap::new(),
         }
     }
@@ -77,7 +66,7 @@ impl Stalls {
             // A retry may have to wait for memory or for a quota.
             let max_gap = max_gap.max(self.interval);
             self.partitions
-                .retain(|_, streak| now - streak.last_failure <= max_gap);
+                .retain(|_, streak| now - streak.last_failure() <= max_gap);
         }
     }
 
@@ -105,26 +94,19 @@ impl Stalls {
         if self.lane == Lane::Quick {
             return None;
         }
-        let since = match (&self.broker, attempt, &cause) {
-            (Some(streak), ..) => streak.since,
-            (None, Some(attempt), _) if attempt.late_at <= now => attempt.began,
+        let began = match (attempt, &cause) {
+            (Some(attempt), _) if attempt.late_at <= now => attempt.began,
             // The body of a response stopped arriving.
-            (None, None, WireError::Timeout { after, .. }) => {
-                now.checked_sub(*after).unwrap_or(now)
-            }
-            (None, ..) => now,
+            (None, WireError::Timeout { after, .. }) => now.checked_sub(*after).unwrap_or(now),
+            _ => now,
         };
-        if self.broker.is_none() {
-            self.broker_began = Some(since);
-        }
-        let streak = self.broker.insert(Streak {
-            since,
-            last_failure: now,
-            detail: cause,
-        });
+        let streak = self
+            .broker
+            .get_or_insert_with(|| Streak::new(cause.clone(), began, self.interval));
+        streak.record(cause, now);
         streak
-            .take_due(now, self.interval)
-            .then(|| FetchStalled::Broker(streak.detail.clone()))
+            .take_due(now)
+            .then(|| FetchStalled::Broker(streak.cause().clone()))
     }
 
     /// Records an accepted response, which ends the broker's streak.
@@ -154,18 +136,16 @@ impl Stalls {
             }
             // OFFSET_OUT_OF_RANGE is a stall only if it persists across offset resets, which change the fetch epoch.
             let earlier = before.remove(&reply.partition).filter(|streak| {
-                if streak.detail.0 == reply.epoch {
+                if streak.cause().0 == reply.epoch {
                     code != ErrorCode::OFFSET_OUT_OF_RANGE
                 } else {
-                    retried_at - streak.last_failure <= self.max_gap
+                    retried_at - streak.last_failure() <= self.max_gap
                 }
             });
-            let mut streak = Streak {
-                since: earlier.map_or(now, |streak| streak.since),
-                last_failure: now,
-                detail: (reply.epoch, code),
-            };
-            if streak.take_due(now, self.interval) {
+            let cause = (reply.epoch, code);
+            let mut streak = earlier.unwrap_or_else(|| Streak::new(cause, now, self.interval));
+            streak.record(cause, now);
+            if streak.take_due(now) {
                 stalled.push((reply.partition, code));
             }
             self.partitions.insert(reply.partition, streak);
@@ -180,7 +160,7 @@ impl Stalls {
     /// Returns why the broker fails, and for how long it has. An overdue response counts even before its timeout.
     pub(crate) fn failure(&self, now: Instant) -> Option<(WireError, Duration)> {
         if let Some(streak) = &self.broker {
-            return Some((streak.detail.clone(), now - self.broker_began?));
+            return Some((streak.cause().clone(), now - streak.began()));
         }
         let attempt = self.attempt.filter(|attempt| attempt.late_at <= now)?;
         let cause = WireError::NoResponse {
@@ -196,7 +176,7 @@ impl Stalls {
     pub(crate) fn partition_errors(&self) -> BTreeMap<PartitionId, (Instant, ErrorCode)> {
         let streaks = self.partitions.iter();
         streaks
-            .map(|(id, streak)| (*id, (streak.last_failure, streak.detail.1)))
+            .map(|(id, streak)| (*id, (streak.last_failure(), streak.cause().1)))
             .collect()
     }
 
@@ -205,44 +185,38 @@ impl Stalls {
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let Some(Attempt { began, late_at }) = self.attempt.filter(|_| self.lane == Lane::Session)
         else {
-            return self.broker.as_ref()?.last_failure.checked_add(self.max_gap);
+            return self
+                .broker
+                .as_ref()?
+                .last_failure()
+                .checked_add(self.max_gap);
         };
-        let since = self.broker.as_ref().map_or(began, |streak| streak.since);
-        Some(since.checked_add(self.interval)?.max(late_at))
+        let due = match &self.broker {
+            Some(streak) => streak.next_report(),
+            None => began.checked_add(self.interval)?,
+        };
+        Some(due.max(late_at))
     }
 
     pub(crate) fn timeout(&mut self, now: Instant) -> Option<FetchStalled> {
         self.poll_timeout().filter(|due| *due <= now)?;
-        if self.attempt.is_none() {
+        let Some(attempt) = self.attempt else {
             // The lane has stopped fetching from this broker, so the streak ends.
             return self.succeeded();
-        }
-        if self.broker.is_none() {
-            self.broker_began = self.attempt.map(|attempt| attempt.began);
-        }
-        let streak = self.broker.get_or_insert_with(|| Streak {
-            since: now,
-            last_failure: now,
-            detail: WireError::NoResponse {
+        };
+        let streak = self.broker.get_or_insert_with(|| {
+            let cause = WireError::NoResponse {
                 peer: self.peer.clone(),
                 api: ApiKey::Fetch,
                 after: self.interval,
                 limit: "default.api.timeout.ms",
-            },
+            };
+            let mut streak = Streak::new(cause.clone(), attempt.began, self.interval);
+            streak.record(cause, now);
+            streak
         });
-        streak.since = now;
-        Some(FetchStalled::Broker(streak.detail.clone()))
-    }
-}
-
-impl<T> Streak<T> {
-    /// Returns whether a report is due, and if so starts the next interval.
-    fn take_due(&mut self, now: Instant, interval: Duration) -> bool {
-        let is_due = now - self.since >= interval;
-        if is_due {
-            self.since = now;
-        }
-        is_due
+        streak.reported(now);
+        Some(FetchStalled::Broker(streak.cause().clone()))
     }
 }
 

@@ -4,12 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+use actor_kit::Streak;
 use buffer_actor::PartitionError;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
-use super::super::failure::{Failure, Stall};
+use super::super::failure::{Failure, report_interval};
 use super::super::queries::QueryId;
 use super::super::request_queue::Kind;
 use super::super::unavailable::partition_error;
@@ -186,7 +187,8 @@ impl MetadataMachine {
         };
         self.requests.want(kind);
         let stall = self.subscription_stalls.entry(kind);
-        let stall = stall.or_insert_with(|| Stall::begin(now, self.config.api_timeout));
+        let period = report_interval(self.config.api_timeout);
+        let stall = stall.or_insert_with(|| Streak::new((), now, period));
         // The pattern may not match the failing topic, so a consumer that has partitions is not interrupted.
         if stall.take_due(now) && (kind != Kind::All || self.assigned.is_empty()) {
             effects.push(Effect::SubscriptionStalled(Arc::clone(name), error));

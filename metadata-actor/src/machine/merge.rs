@@ -8,10 +8,11 @@ use buffer_actor::PartitionId;
 use buffer_actor::messages::IdChange;
 use kafka_types::{ClusterSnapshot, ErrorCode};
 
-use super::super::failure::Stall;
+use super::super::failure::report_interval;
 use super::super::listing::list;
 use super::super::request_queue::Kind;
 use super::super::topic_ids::TopicId;
+use super::super::unavailable::ReportDelays;
 use super::super::unavailable::partition_error;
 use super::super::view::{TopicView, View, merge_topic};
 use super::{Effect, MetadataMachine};
@@ -114,8 +115,11 @@ impl MetadataMachine {
         self.partition_counts
             .refreshed(&self.snapshot, &errors, now + report_after, effects);
         self.unavailable.record_errors(
-            now + report_after,
-            Stall::begin(now, self.config.api_timeout),
+            now,
+            ReportDelays {
+                missing: report_after,
+                other: report_interval(self.config.api_timeout),
+            },
             self.assigned.values(),
             &errors,
             &self.snapshot,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use actor_kit::Backoff;
+use actor_kit::{Backoff, Streak};
 use metadata_actor::report_interval;
 
 use super::context::{Context, Effect};
@@ -20,10 +20,7 @@ pub(super) struct Retry {
 
 #[derive(Debug)]
 struct Outage {
-    error: ShareError,
-    since: Instant,
-    lasted: Duration,
-    next_report: Instant,
+    streak: Streak<ShareError>,
     is_reportable: bool,
 }
 
@@ -40,10 +37,7 @@ impl Retry {
         let outage = self.outage.get_or_insert_with(|| {
             cx.effects.push(Effect::Retrying(error.clone()));
             Outage {
-                error: error.clone(),
-                since: started,
-                lasted: Duration::ZERO,
-                next_report: started + interval,
+                streak: Streak::new(error.clone(), started, interval),
                 is_reportable: false,
             }
         });
@@ -51,12 +45,11 @@ impl Retry {
         if !error.is_retriable() {
             delay = delay.max(REJECTED_BACKOFF);
         }
-        if !error.is_retriable() || outage.next_report <= cx.now {
+        if !error.is_retriable() || outage.streak.next_report() <= cx.now {
             outage.is_reportable = true;
-            outage.next_report = cx.now + interval;
+            outage.streak.reported(cx.now);
         }
-        outage.error = error;
-        outage.lasted = cx.now - outage.since;
+        outage.streak.record(error, cx.now);
         self.failures = self.failures.saturating_add(1);
         self.not_before = Some(cx.now + delay.max(Duration::from_millis(1)));
     }
@@ -80,12 +73,12 @@ impl Retry {
 
     pub(super) fn take_report(&mut self) -> Option<ShareError> {
         let outage = self.outage.as_mut()?;
-        std::mem::take(&mut outage.is_reportable).then(|| outage.error.clone())
+        std::mem::take(&mut outage.is_reportable).then(|| outage.streak.cause().clone())
     }
 
     pub(super) fn failure(&self) -> Option<(ShareError, Duration)> {
         self.outage
             .as_ref()
-            .map(|outage| (outage.error.clone(), outage.lasted))
+            .map(|outage| (outage.streak.cause().clone(), outage.streak.lasted()))
     }
 }
