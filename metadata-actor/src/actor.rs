@@ -1,48 +1,38 @@
 //! The shell around [`MetadataMachine`]. It owns the control connections, runs one future per request and passes each result to
 //! the machine.
 
+mod calls;
 mod report;
+mod requests;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::mem::{Discriminant, discriminant};
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use actix::fut::{ActorFutureExt, wrap_future};
-use actix::{Actor, ActorContext, AsyncContext, Context, Handler, Recipient, ResponseFuture};
+use actix::{Actor, ActorContext, Context, Handler, Recipient};
 use actor_kit::{Alarm, Vital};
-use buffer_actor::EpochAnswer;
 use buffer_actor::messages::{
     AssignmentChanged, EpochsEnd, LookUp, MetadataStale, PositionsFound, ReportError,
     TopicIdChanged, WakeReader,
 };
-use kafka_protocol::messages::{
-    ApiKey, ListOffsetsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
-};
-use kafka_types::{Address, ErrorCode, Peer, TopicPartition};
+use kafka_types::{Address, ErrorCode, Peer};
 use kafka_wire::WireError;
 use kafka_wire::connect::Connect;
-use kafka_wire::control::{Link, LinkOptions, Pool};
+use kafka_wire::control::{LinkOptions, Pool};
 use kafka_wire::fetch::IsolationLevel;
 use tokio::sync::oneshot;
-use tracing::{debug, info, warn};
+use tracing::{debug, warn};
 
-use super::codec;
-use super::listing::{ListingResult, TopicList};
-use super::lookups::PartitionLookup;
+pub use self::calls::{AskPartitions, ListOffsets, ListTopics};
+use super::listing::ListingResult;
 use super::machine::{Effect, MetadataConfig, MetadataMachine};
 use super::partition_counts::PartitionsUnknown;
 use super::queries::{Listed, OffsetsUnknown, QueryId};
-use super::request_queue::Topics;
-use super::view::View;
 use crate::messages::{
     FetchStalled, LeaderUnknown, LeadersTold, NodeReached, RefreshMetadata, SnapshotChanged,
     WatchTopics,
 };
-use crate::model::OffsetSpec;
-
-/// A request that cannot fail over to another broker is logged after this time.
-const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 
 /// The tracing target, which log filters on `consumer_app` must match.
 const LOG: &str = "consumer_app::metadata::actor";
@@ -249,149 +239,10 @@ impl MetadataActor {
         }
     }
 
-    fn send_metadata(
-        &mut self,
-        peer: Peer,
-        topics: Topics,
-        may_create: bool,
-        limit: Duration,
-        ctx: &mut Context<Self>,
-    ) {
-        let link = self.connections.link(peer.clone(), &self.link_options);
-        let options = self.options.clone();
-        let creates = options.auto_create && may_create;
-        let exchange = async move {
-            let request = request_metadata(link, &options, peer.clone(), &topics, creates);
-            if limit >= options.request_timeout {
-                tokio::pin!(request);
-                if let Ok(response) = tokio::time::timeout(SLOW_RESPONSE, &mut request).await {
-                    return response;
-                }
-                warn!(target: LOG, %peer, "no Metadata response yet; waiting for request.timeout.ms");
-                return request.await;
-            }
-            // The failover timeout is not passed to the connection, because that would abort the lookups that share it.
-            let response = tokio::time::timeout(limit, request).await;
-            response.map_err(|_| WireError::NoResponse {
-                peer,
-                api: ApiKey::Metadata,
-                after: limit,
-                limit: "the failover timeout, which doubles with each attempt",
-            })?
-        };
-        ctx.spawn(wrap_future::<_, Self>(exchange).map(|outcome, actor, ctx| {
-            let result = outcome.map(|(link, view)| {
-                actor.keep_connection(link);
-                view
-            });
-            if let Err(WireError::NoResponse { peer, .. }) = &result {
-                actor.connections.retain(|address| *address != peer.address);
-            }
-            if let Err(error) = &result {
-                actor.log_failure(error);
-            }
-            actor.run(ctx, |machine, now, effects| {
-                machine.refreshed(now, result, effects);
-            });
-        }));
-    }
-
-    fn send_offsets(
-        &mut self,
-        peer: Peer,
-        requested: Vec<PartitionLookup>,
-        ctx: &mut Context<Self>,
-    ) {
-        let requested: Arc<[PartitionLookup]> = requested.into();
-        let link = self.connections.link(peer, &self.link_options);
-        let options = self.options.clone();
-        let wanted = Arc::clone(&requested);
-        let exchange = async move {
-            let limit = options.request_timeout;
-            let client = link.client().await?;
-            let version = client.version::<ListOffsetsRequest>()?;
-            let isolation = options.isolation_level;
-            let request = codec::offsets_request(&wanted, isolation, version, wall_clock(), limit);
-            let response = client.call_version(version, &request, limit).await?;
-            let offsets = codec::offsets(&response, &wanted, version);
-            Ok((link, offsets))
-        };
-        ctx.spawn(
-            wrap_future::<_, Self>(exchange).map(move |outcome, actor, ctx| {
-                let result = outcome.map(|(link, offsets)| {
-                    actor.keep_connection(link);
-                    offsets
-                });
-                if let Err(error) = &result {
-                    actor.log_failure(error);
-                }
-                actor.run(ctx, |machine, now, effects| {
-                    machine.offsets(now, &requested, result, effects);
-                });
-            }),
-        );
-    }
-
-    fn new_query(&mut self) -> QueryId {
-        let next = QueryId(self.next_query.0.wrapping_add(1));
-        std::mem::replace(&mut self.next_query, next)
-    }
-
-    fn send_epochs(
-        &mut self,
-        peer: Peer,
-        requested: Vec<PartitionLookup>,
-        ctx: &mut Context<Self>,
-    ) {
-        let request = codec::epochs_request(&requested);
-        let link = self.connections.link(peer, &self.link_options);
-        let options = self.options.clone();
-        let exchange = async move {
-            let limit = options.request_timeout;
-            let client = link.client().await?;
-            let is_new = |version: &i16| *version >= codec::EPOCHS_FOR_CONSUMERS;
-            let version = client.version::<OffsetForLeaderEpochRequest>();
-            let response = match version.ok().filter(is_new) {
-                Some(version) => Some(client.call_version(version, &request, limit).await?),
-                None => None,
-            };
-            Ok((link, response))
-        };
-        ctx.spawn(
-            wrap_future::<_, Self>(exchange).map(move |outcome, actor, ctx| {
-                let result = outcome.map(|(link, response)| {
-                    actor.keep_connection(link);
-                    match response {
-                        Some(response) => codec::epochs(&response, &requested),
-                        None => vec![Ok(EpochAnswer::Unsupported); requested.len()],
-                    }
-                });
-                if let Err(error) = &result {
-                    actor.log_failure(error);
-                }
-                actor.run(ctx, |machine, now, effects| {
-                    machine.epochs(now, &requested, result, effects);
-                });
-            }),
-        );
-    }
-
     /// Passes a failure that concerns no single partition to [`Status`], and wakes `poll` to return it.
     fn report_to_poll(&self, report: impl FnOnce(&dyn Status)) {
         report(&*self.status);
         self.neighbours.wake_reader.do_send(WakeReader);
-    }
-
-    /// Pools a connection that delivered a response, and ends the log suppression for its address.
-    fn keep_connection(&mut self, link: Link) {
-        let logged = self.logged.len();
-        let address = Some(&link.peer().address);
-        self.logged.retain(|(of, _), _| of.as_ref() != address);
-        if self.logged.len() < logged {
-            info!(target: LOG, peer = %link.peer(), "metadata requests succeed again");
-        }
-        let now = actor_kit::now();
-        self.connections.keep(now, link);
     }
 
     /// Logs a failure. Only the first of each kind per address is a warning, until that address responds again.
@@ -407,36 +258,6 @@ impl MetadataActor {
             debug!(target: LOG, %error, "broker request failed again");
         }
     }
-}
-
-/// Returns the Unix time in milliseconds.
-fn wall_clock() -> i64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
-    since.map_or(0, |since| {
-        i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
-    })
-}
-
-async fn request_metadata(
-    link: Link,
-    options: &Options,
-    peer: Peer,
-    topics: &Topics,
-    auto_create: bool,
-) -> Result<(Link, View), WireError> {
-    let client = link.client().await?;
-    let version = client.version::<MetadataRequest>()?;
-    let request = codec::metadata_request(topics, auto_create, version);
-    let response = client
-        .call_version(version, &request, options.request_timeout)
-        .await?;
-    let api = ApiKey::Metadata;
-    let view = codec::view(response, topics, version).map_err(|code| WireError::Rejected {
-        peer,
-        api,
-        code,
-    })?;
-    Ok((link, view))
 }
 
 impl Actor for MetadataActor {
@@ -543,72 +364,6 @@ impl Handler<NodeReached> for MetadataActor {
         self.run(ctx, |machine, now, effects| {
             machine.node_reached(now, failure, failures, effects);
         });
-    }
-}
-
-/// Handle -> Metadata: requests the partition count of a topic.
-#[doc(alias = "partitions_for")]
-#[derive(Debug, actix::Message)]
-#[rtype(result = "Result<usize, PartitionsUnknown>")]
-pub struct AskPartitions(pub Arc<str>);
-
-impl Handler<AskPartitions> for MetadataActor {
-    type Result = ResponseFuture<Result<usize, PartitionsUnknown>>;
-
-    fn handle(&mut self, message: AskPartitions, ctx: &mut Context<Self>) -> Self::Result {
-        let (sender, receiver) = oneshot::channel();
-        let query = self.new_query();
-        self.partition_counts.insert(query, sender);
-        self.run(ctx, |machine, now, effects| {
-            machine.count_partitions(now, query, message.0, effects);
-        });
-        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
-        let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);
-        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
-    }
-}
-
-/// Handle -> Metadata: requests the offsets of one or more partitions.
-#[derive(Debug, actix::Message)]
-#[rtype(result = "Result<Listed, OffsetsUnknown>")]
-pub struct ListOffsets(pub BTreeMap<TopicPartition, OffsetSpec>);
-
-impl Handler<ListOffsets> for MetadataActor {
-    type Result = ResponseFuture<Result<Listed, OffsetsUnknown>>;
-
-    fn handle(&mut self, message: ListOffsets, ctx: &mut Context<Self>) -> Self::Result {
-        let (sender, receiver) = oneshot::channel();
-        let query = self.new_query();
-        self.queries.insert(query, sender);
-        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
-        let partitions = message.0.keys().cloned().collect();
-        let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
-        self.run(ctx, |machine, now, effects| {
-            machine.list_offsets(now, query, message.0, effects);
-        });
-        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
-    }
-}
-
-/// Handle -> Metadata: requests the list of all topics.
-#[derive(Debug, actix::Message)]
-#[rtype(result = "Result<TopicList, Option<WireError>>")]
-pub struct ListTopics;
-
-impl Handler<ListTopics> for MetadataActor {
-    type Result = ResponseFuture<Result<TopicList, Option<WireError>>>;
-
-    fn handle(&mut self, _: ListTopics, ctx: &mut Context<Self>) -> Self::Result {
-        let (sender, receiver) = oneshot::channel();
-        let query = self.new_query();
-        self.listings.insert(query, sender);
-        self.run(ctx, |machine, now, effects| {
-            machine.list_topics(now, query, effects)
-        });
-        Box::pin(async move {
-            let list = receiver.await.unwrap_or(Err(None))?;
-            Ok(Arc::unwrap_or_clone(list))
-        })
     }
 }
 

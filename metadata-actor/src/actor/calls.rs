@@ -1,0 +1,88 @@
+//! The application's calls, whose callers wait for a result.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use actix::{Context, Handler, ResponseFuture};
+use kafka_types::{ErrorCode, TopicPartition};
+use kafka_wire::WireError;
+use tokio::sync::oneshot;
+
+use super::MetadataActor;
+use crate::listing::TopicList;
+use crate::model::OffsetSpec;
+use crate::partition_counts::PartitionsUnknown;
+use crate::queries::{Listed, OffsetsUnknown, QueryId};
+
+impl MetadataActor {
+    fn new_query(&mut self) -> QueryId {
+        let next = QueryId(self.next_query.0.wrapping_add(1));
+        std::mem::replace(&mut self.next_query, next)
+    }
+}
+
+/// Handle -> Metadata: requests the partition count of a topic.
+#[doc(alias = "partitions_for")]
+#[derive(Debug, actix::Message)]
+#[rtype(result = "Result<usize, PartitionsUnknown>")]
+pub struct AskPartitions(pub Arc<str>);
+
+impl Handler<AskPartitions> for MetadataActor {
+    type Result = ResponseFuture<Result<usize, PartitionsUnknown>>;
+
+    fn handle(&mut self, message: AskPartitions, ctx: &mut Context<Self>) -> Self::Result {
+        let (sender, receiver) = oneshot::channel();
+        let query = self.new_query();
+        self.partition_counts.insert(query, sender);
+        self.run(ctx, |machine, now, effects| {
+            machine.count_partitions(now, query, message.0, effects);
+        });
+        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
+        let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
+    }
+}
+
+/// Handle -> Metadata: requests the offsets of one or more partitions.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "Result<Listed, OffsetsUnknown>")]
+pub struct ListOffsets(pub BTreeMap<TopicPartition, OffsetSpec>);
+
+impl Handler<ListOffsets> for MetadataActor {
+    type Result = ResponseFuture<Result<Listed, OffsetsUnknown>>;
+
+    fn handle(&mut self, message: ListOffsets, ctx: &mut Context<Self>) -> Self::Result {
+        let (sender, receiver) = oneshot::channel();
+        let query = self.new_query();
+        self.queries.insert(query, sender);
+        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
+        let partitions = message.0.keys().cloned().collect();
+        let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
+        self.run(ctx, |machine, now, effects| {
+            machine.list_offsets(now, query, message.0, effects);
+        });
+        Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
+    }
+}
+
+/// Handle -> Metadata: requests the list of all topics.
+#[derive(Debug, actix::Message)]
+#[rtype(result = "Result<TopicList, Option<WireError>>")]
+pub struct ListTopics;
+
+impl Handler<ListTopics> for MetadataActor {
+    type Result = ResponseFuture<Result<TopicList, Option<WireError>>>;
+
+    fn handle(&mut self, _: ListTopics, ctx: &mut Context<Self>) -> Self::Result {
+        let (sender, receiver) = oneshot::channel();
+        let query = self.new_query();
+        self.listings.insert(query, sender);
+        self.run(ctx, |machine, now, effects| {
+            machine.list_topics(now, query, effects)
+        });
+        Box::pin(async move {
+            let list = receiver.await.unwrap_or(Err(None))?;
+            Ok(Arc::unwrap_or_clone(list))
+        })
+    }
+}
