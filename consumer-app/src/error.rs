@@ -219,7 +219,41 @@ const fn offsets_advice(error: ErrorCode) -> &'static str {
 }
 
 impl Error {
-    /// Whether retrying the call may succeed without intervention.
+    /// Whether the error persists until someone intervenes, for example by correcting a password, granting an ACL, seeking past a
+    /// corrupt batch or fixing the calling code. A service should stop or alert on these errors, and log and retry the others.
+    ///
+    /// This is the rule that the [processor](crate::processor) applies to a poll. It is stricter than
+    /// [`is_retriable`](Self::is_retriable) about credentials and ACLs. It is false for [`GroupError::CommitFailed`]: that commit cannot
+    /// be retried, but the consumer rejoins its group by itself.
+    ///
+    /// ```
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// match consumer.poll(std::time::Duration::from_secs(1)).await {
+    ///     Ok(records) => println!("{} records", records.len()),
+    ///     Err(error) if error.needs_operator() => return Err(error),
+    ///     Err(error) => eprintln!("retrying: {error}"),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn needs_operator(&self) -> bool {
+        match self {
+            Self::Unreachable { source } => !source.is_retriable(),
+            Self::Partition(
+                PartitionError::TopicAuthorizationFailed { .. }
+                | PartitionError::CorruptMessage { .. }
+                | PartitionError::RecordTooLarge { .. }
+                | PartitionError::NoProgress { .. },
+            ) => true,
+            Self::Partition(PartitionError::LookupRefused { error_code, .. }) => {
+                !ErrorCode(*error_code).is_retriable()
+            }
+            Self::Group(error) if matches!(**error, GroupError::CommitFailed { .. }) => false,
+            _ => !self.is_retriable(),
+        }
+    }
+
+    /// Whether the same call may succeed later. That includes failures that end only when an operator corrects a password or an ACL;
+    /// [`needs_operator`](Self::needs_operator) identifies those.
     pub fn is_retriable(&self) -> bool {
         match self {
             Self::Unreachable { .. } | Self::MemoryHeld { .. } | Self::Unconfirmed(_) => true,

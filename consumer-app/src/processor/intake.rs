@@ -72,7 +72,7 @@ impl<'a> Intake<'a> {
             };
             match polled {
                 Ok(()) => {}
-                Err(error) if is_transient(&error) => shared.tolerate(error),
+                Err(error) if !error.needs_operator() => shared.tolerate(error),
                 // The first error is the result; this one repeats until the close.
                 Err(_) if shared.with(|state| state.is_halted) => sleep(REVIEW_INTERVAL).await,
                 Err(error) => shared.fail(error.into()),
@@ -216,21 +216,4 @@ fn follow_jump(state: &mut State, partition: &PartitionState) -> bool {
 pub(super) fn synchronise(shared: &Shared, name: &TopicPartition) -> bool {
     let partition = shared.consumer.ports.shared.owned(name);
     partition.is_some_and(|partition| shared.with(|state| follow_jump(state, &partition)))
-}
-
-/// Whether the consumer can recover without an operator. Nobody would notice an endless retry with a wrong password or ACL.
-pub(super) fn is_transient(error: &Error) -> bool {
-    match error {
-        Error::Unreachable { source } => source.is_retriable(),
-        Error::Partition(
-            PartitionError::TopicAuthorizationFailed { .. }
-            | PartitionError::CorruptMessage { .. }
-            | PartitionError::RecordTooLarge { .. }
-            | PartitionError::NoProgress { .. },
-        ) => false,
-        Error::Partition(PartitionError::LookupRefused { error_code, .. }) => {
-            ErrorCode(*error_code).is_retriable()
-        }
-        _ => error.is_retriable(),
-    }
 }

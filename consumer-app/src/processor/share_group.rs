@@ -16,7 +16,7 @@ use tracing::warn;
 use super::delivery::{Assignment, Received};
 use super::driver::CLOSE_TIMEOUT;
 use super::handover::{self, CANCEL_TIMEOUT, DRAIN_CHECK_INTERVAL};
-use super::intake::{RECORD_OVERHEAD, is_transient};
+use super::intake::RECORD_OVERHEAD;
 use super::scheduler::Arrival;
 use super::shared::{Shared, State};
 use super::tracker::Tracker;
@@ -116,7 +116,7 @@ impl Feed<'_> {
             };
             match self.consumer.poll_at_most(count, timeout).await {
                 Ok(records) => self.admit(&records),
-                Err(error) if is_transient(&error) => shared.tolerate(error),
+                Err(error) if !error.needs_operator() => shared.tolerate(error),
                 Err(error) => shared.fail(error.into()),
             }
             polled_at = Instant::now();
