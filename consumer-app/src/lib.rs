@@ -64,6 +64,7 @@
 //! | `opentelemetry` | off | links from the processor's spans to `traceparent` |
 //! | `test-util` | off | the module `testing` |
 
+pub mod auth;
 pub mod check;
 pub mod config;
 pub mod health;
@@ -90,6 +91,7 @@ mod records;
 mod status;
 
 pub use actix_rt::ArbiterHandle;
+pub use buffer_actor::messages::NoPosition;
 pub use buffer_actor::{ConsumedCounts, EpochEnd, PartitionEof, PartitionError, Portion, Sampled};
 pub use builder::ConsumerBuilder;
 pub use config::{ConsumerConfig, OffsetReset};
@@ -102,7 +104,7 @@ pub use decode::{Field, NotDecodable};
 pub use error::{Error, Result};
 pub use group::{RebalanceContext, RebalanceListener};
 pub use handle::ConsumerHandle;
-pub use kafka_wire::{ErrorCode, WireError, connect, sasl};
+pub use kafka_wire::{Address, ApiVersionsMap, ErrorCode, Peer, WireError, connect, sasl};
 pub use metadata_actor::{ListedOffset, OffsetSpec, PartitionInfo, TopicInfo};
 #[cfg(feature = "metrics")]
 pub use metrics::MetricsExporter;

@@ -17,7 +17,7 @@ use super::shared::{Shared, State};
 use super::tracker::Position;
 use crate::facade::read_limit;
 use crate::reader::{Quota, Sink};
-use crate::{Consumer, Error, ErrorCode, PartitionError, Records, TopicPartition};
+use crate::{Consumer, Records, TopicPartition};
 
 /// The memory that an unfinished record takes besides its data: its allocations, and entries in half-full B-tree nodes.
 pub(super) const RECORD_OVERHEAD: u64 = 480;

@@ -12,8 +12,7 @@ use super::super::failure::report_interval;
 use super::super::listing::list;
 use super::super::request_queue::Kind;
 use super::super::topic_ids::TopicId;
-use super::super::unavailable::ReportDelays;
-use super::super::unavailable::partition_error;
+use super::super::unavailable::{ReportDelays, partition_error};
 use super::super::view::{TopicView, View, merge_topic};
 use super::{Effect, MetadataMachine};
 

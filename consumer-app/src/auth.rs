@@ -1,0 +1,7 @@
+//! A cache for custom SASL/OAUTHBEARER tokens.
+//!
+//! Implement [`Provider`] to fetch one token, and pass a [`TokenCache`] to
+//! [`ConsumerBuilder::token_source`](crate::ConsumerBuilder::token_source). The cache shares the token between connections and
+//! refreshes it before it expires.
+
+pub use kafka_auth::{FetchError, FetchFuture, Issued, Provider, RefreshPolicy, TokenCache};
