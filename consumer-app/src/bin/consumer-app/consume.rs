@@ -14,7 +14,7 @@ mod starts;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use actor_kit::now;
 use anyhow::bail;
