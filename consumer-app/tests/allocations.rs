@@ -1,5 +1,6 @@
-//! Allocations, counted: how often a poll and the reading of what it gives allocate does not depend on how many records that are, and
-//! what seeks leave allocated does not depend on how many they were. A target of its own, since it replaces the allocator.
+//! Counts allocations. Polling and reading records allocates equally often for any number of records, and the memory
+//! left allocated does not grow with the number of seeks. This is a separate test target because it replaces the
+//! allocator.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -16,7 +17,7 @@ mod allocations {
     mod seeks;
 }
 
-/// A poll that finds its records in hand.
+/// Polls once, expecting the reader to hold fetched records already.
 fn poll_ready(consumer: &mut Consumer) -> Records {
     let mut context = Context::from_waker(Waker::noop());
     match pin!(consumer.poll(Duration::from_secs(1))).poll(&mut context) {
@@ -25,7 +26,7 @@ fn poll_ready(consumer: &mut Consumer) -> Records {
     }
 }
 
-/// Reads all of every record.
+/// Reads every field of every record, and returns the number of bytes read.
 fn read(records: &Records) -> usize {
     let mut read = 0;
     for record in records {
@@ -41,13 +42,13 @@ fn read(records: &Records) -> usize {
     read
 }
 
-/// Hears of nothing while nothing changes.
-struct Deaf;
+/// A listener that does nothing.
+struct NoopListener;
 
-impl RebalanceListener for Deaf {}
+impl RebalanceListener for NoopListener {}
 
-/// Allocations of a poll of so many records out of a lease, and of reading them: as a member of a group that commits by itself and
-/// has a listener, or with partitions assigned by hand.
+/// Counts the allocations of polling and reading `max_poll_records` prefetched records. With a `protocol`, the consumer
+/// is a group member with auto-commit and a listener. Without one, it uses manual assignment.
 async fn allocations(codec: Compression, max_poll_records: usize, protocol: Option<&str>) -> u64 {
     let broker = testing::broker("t", 1);
     let records = (0..21_000).map(|n| {
@@ -63,7 +64,7 @@ async fn allocations(codec: Compression, max_poll_records: usize, protocol: Opti
         Some(protocol) => builder
             .group_id("g")
             .set("group.protocol", protocol)
-            .rebalance_listener(Deaf),
+            .rebalance_listener(NoopListener),
     }
     .spawn_local()
     .unwrap();
@@ -74,7 +75,7 @@ async fn allocations(codec: Compression, max_poll_records: usize, protocol: Opti
     .unwrap();
     let first = consumer.poll(Duration::from_secs(5)).await.unwrap();
     assert_eq!(first.len(), max_poll_records);
-    // what follows is asked for, and everybody else waits
+    // Once the next Fetch is in flight, the actors are idle and allocate nothing.
     let fetched = |requests: &[test_broker::RequestRecord]| {
         requests
             .iter()
@@ -94,7 +95,7 @@ async fn allocations(codec: Compression, max_poll_records: usize, protocol: Opti
 }
 
 #[test]
-fn polls_and_iteration_allocate_no_more_for_more_records() {
+fn allocations_of_a_poll_do_not_grow_with_its_records() {
     let none = Compression::None;
     for (codec, protocol) in [
         (none, None),
@@ -115,9 +116,10 @@ fn polls_and_iteration_allocate_no_more_for_more_records() {
     }
 }
 
-/// A pooled buffer is also the only cause of a lock or a message while decoding, and sealing one allocates.
+/// This also rules out a lock or a message per batch: only a pooled buffer causes those during decoding, and sealing
+/// such a buffer allocates.
 #[test]
-fn batches_of_one_record_allocate_nothing_each() {
+fn single_record_batches_cause_no_allocation_per_batch() {
     for codec in (0..5).filter_map(Compression::from_id) {
         let count = |records: usize| {
             testing::run(async {

@@ -1,4 +1,4 @@
-//! Seeks leave no piece of memory allocated, whatever it belongs to.
+//! Seeks leak no memory in any component.
 
 use std::time::Duration;
 
@@ -7,14 +7,15 @@ use consumer_app::{Consumer, TopicPartition, testing};
 use test_broker::TestBroker;
 use tokio::task::LocalSet;
 
-/// Batches of one record in each partition.
+/// The number of single-record batches in each partition.
 const RECORDS: i64 = 300;
 
 fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-/// So many seeks forth, back and far, with polls between them; then all is read, and nothing under way.
+/// Seeks `times` times, near and far in both directions, with polls in between. Then it moves to the end of the log, so
+/// that no records remain buffered.
 async fn seek(consumer: &mut Consumer, broker: &TestBroker, times: i64) {
     for time in 0..times {
         let partition = tp((time % 2) as i32);
@@ -27,7 +28,7 @@ async fn seek(consumer: &mut Consumer, broker: &TestBroker, times: i64) {
         if time % 4 > 0 {
             consumer.poll(Duration::from_secs(5)).await.unwrap();
         }
-        // the broker keeps a list of them
+        // The broker's request log would otherwise count as a leak.
         broker.clear_requests();
     }
     for partition in 0..2 {
@@ -68,7 +69,7 @@ fn f068_ten_thousand_seeks_leave_no_more_allocated_than_a_hundred() {
         });
         (counted.count_current, counted.bytes_current)
     };
-    // whatever is made once, and pools that fill
+    // A warm-up run makes the one-time allocations and fills the pools.
     left_by(2_000);
     let few = left_by(100);
     let many = left_by(10_000);

@@ -12,11 +12,11 @@ use test_broker::{
 use crate::broker::Broker;
 use crate::process::{Ended, Program, run};
 
-/// The timestamps that ListOffsets gives for the ends of a log.
+/// The ListOffsets timestamps that select the end and the start of a log.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// Runs `consume --exit-at-end --output json` and gives the offsets of each partition in the order in which they came.
+/// Runs `consume --exit-at-end --output json`, and returns each partition's offsets in the order printed.
 fn offsets(broker: &Broker, more: &[&str]) -> BTreeMap<i64, Vec<i64>> {
     let words = [
         "consume",
@@ -45,14 +45,14 @@ fn by_partition(ended: &Ended) -> BTreeMap<i64, Vec<i64>> {
 }
 
 #[test]
-fn f073_exits_with_a_producer_running_and_prints_all_that_was_there() {
+fn f073_prints_all_existing_records_and_exits_while_a_producer_runs() {
     let broker = Broker::start(TestBroker::builder().nodes(2).topic("t", 4));
     broker.fill("t", 0, 1000);
     broker.fill("t", 1, 2000);
     broker.fill("t", 3, 3000);
     let is_over = AtomicBool::new(false);
     let printed = thread::scope(|scope| {
-        // partition 0 grows as fast as can be, and 2 is empty
+        // Partition 0 grows as fast as possible, and partition 2 stays empty.
         scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 broker.fill("t", 0, 10);
@@ -75,12 +75,12 @@ fn f073_exits_with_a_producer_running_and_prints_all_that_was_there() {
 }
 
 #[test]
-fn f073_what_is_produced_after_the_start_is_not_printed() {
+fn f073_records_produced_after_the_start_are_not_printed() {
     let broker = Broker::with_records("t", 1, 10);
     broker.inject(Fault::delay(Duration::from_secs(2)).on(ApiKey::Fetch));
     let words = ["consume", "-b", &broker.address, "-t", "t", "-e"];
     let program = Program::start(&words);
-    // it knows the end when it asks for the beginning with the next request of the same connection
+    // The program has the end offset once it requests the earliest offset on the same connection.
     broker.wait_for_requests(|requests| {
         let looked_up = |request: &RequestRecord, wanted| match &request.summary {
             RequestSummary::ListOffsets { partitions, .. } => {
@@ -103,7 +103,7 @@ fn f073_what_is_produced_after_the_start_is_not_printed() {
 }
 
 #[test]
-fn f073_exits_where_there_is_nothing() {
+fn f073_exits_when_the_partitions_are_empty() {
     let broker = Broker::with_topic("t", 3);
     assert_eq!(offsets(&broker, &[]), BTreeMap::new());
     broker.fill("t", 1, 10);
@@ -114,26 +114,26 @@ fn f073_exits_where_there_is_nothing() {
 }
 
 #[test]
-fn f073_exits_at_a_tail_without_records() {
+fn f073_exits_when_the_last_offsets_have_no_records() {
     let broker = Broker::with_topic("t", 5);
     for partition in 0..5 {
         broker
             .produce("t", partition, [("a", "1"), ("b", "2"), ("a", "3")])
             .unwrap();
     }
-    // the last record of a batch is gone, as compaction leaves it
+    // Compaction has removed the last records of this batch.
     let gap = BatchBuilder::new()
         .base_offset(3)
         .record("4")
         .last_offset_delta(9);
     broker.append_raw("t", 0, &gap.build()).unwrap();
-    // a batch without any
+    // This batch has no records left.
     let emptied = BatchBuilder::new()
         .base_offset(3)
         .last_offset_delta(4)
         .record_count(0);
     broker.append_raw("t", 1, &emptied.build()).unwrap();
-    // a marker of a transaction
+    // This log ends with a transaction marker.
     broker
         .append_raw(
             "t",
@@ -143,7 +143,7 @@ fn f073_exits_at_a_tail_without_records() {
                 .build(),
         )
         .unwrap();
-    // whole batches are gone, so that the log ends before its end offset
+    // Whole batches are removed, so the last record lies well before the end offset.
     for partition in [3, 4] {
         broker.produce("t", partition, ["4", "5"]).unwrap();
         broker.produce("t", partition, ["6"]).unwrap();
@@ -180,7 +180,7 @@ fn f073_exits_at_the_last_stable_offset() {
 }
 
 #[test]
-fn f073_begins_where_it_is_told() {
+fn f073_from_and_auto_offset_reset_select_the_start_offset() {
     let broker = Broker::with_topic("t", 2);
     broker.fill("t", 0, 10);
     broker.fill("t", 1, 5);
@@ -192,7 +192,7 @@ fn f073_begins_where_it_is_told() {
     );
     assert_eq!(from("latest"), BTreeMap::new());
     assert_eq!(from("beginning").values().map(Vec::len).sum::<usize>(), 15);
-    // what the file or a property says holds where nothing else is said
+    // Without `--from`, `auto.offset.reset` from a file or a property applies.
     assert_eq!(
         offsets(&broker, &["-X", "auto.offset.reset=latest"]),
         BTreeMap::new()
@@ -209,7 +209,7 @@ fn f073_begins_where_it_is_told() {
         .len(),
         2
     );
-    // offsets below the first are those of the first
+    // An offset below the log start offset selects the log start offset.
     broker.delete_records("t", 0, 6).unwrap();
     assert_eq!(
         from("3"),
@@ -218,7 +218,7 @@ fn f073_begins_where_it_is_told() {
 }
 
 #[test]
-fn f073_a_partition_that_is_read_to_its_end_is_not_fetched_on() {
+fn f073_a_partition_is_no_longer_fetched_after_its_end() {
     let broker = Broker::start(TestBroker::builder().nodes(2).topic("t", 2));
     broker.fill("t", 0, 10);
     broker.fill("t", 1, 10);
@@ -227,19 +227,19 @@ fn f073_a_partition_that_is_read_to_its_end_is_not_fetched_on() {
     broker.inject(Fault::silence().on(ApiKey::Fetch).node(hang));
     let program = Program::start(&words);
     assert_eq!(program.wait_for_lines(10).len(), 10);
-    // what comes now ends the fetch that waits for it, and no other one follows
+    // This record completes the pending long poll, and no further Fetch may include the partition.
     broker
         .produce("t", 0, [ProducerRecord::new("late")])
         .unwrap();
-    let waits = program.wait_for_word("waiting: ");
+    let waits = program.wait_for_stderr("waiting: ");
     assert!(waits.contains("t-1") && !waits.contains("t-0"), "{waits}");
-    let fetched_on = broker.requests().into_iter().any(|request| {
+    let fetched_past_end = broker.requests().into_iter().any(|request| {
         let fetch = request.fetch().cloned();
         let partitions = fetch.into_iter().flat_map(|fetch| fetch.partitions);
-        let mut of_it = partitions.filter(|asked| asked.partition.partition() == 0);
-        of_it.any(|asked| asked.fetch_offset > 10)
+        let mut partition_0 = partitions.filter(|entry| entry.partition.partition() == 0);
+        partition_0.any(|entry| entry.fetch_offset > 10)
     });
-    assert!(!fetched_on, "{:?}", broker.requests());
+    assert!(!fetched_past_end, "{:?}", broker.requests());
 }
 
 #[test]
@@ -249,7 +249,7 @@ fn responses_without_records_do_not_end_a_partition() {
             Fault::throttle(Duration::from_millis(200)),
             "the broker throttles this client",
         ),
-        // as after a read from tiered storage that timed out
+        // A broker responds like this when a read from tiered storage times out.
         (Fault::records(Vec::new()), "records exist"),
     ];
     let running = cases.map(|(fault, note)| {
@@ -266,7 +266,7 @@ fn responses_without_records_do_not_end_a_partition() {
         (broker, program, note)
     });
     for (broker, program, note) in running {
-        program.wait_for_word(note);
+        program.wait_for_stderr(note);
         broker.clear_faults();
         let ended = program.ended();
         assert_eq!((ended.code, ended.lines().len()), (Some(0), 4), "{ended:?}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use test_broker::{Builder, NodeCounters, RequestRecord, TestBroker};
 use tokio::runtime::{Builder as RuntimeBuilder, Runtime};
 
-/// Longer than anything takes that is not broken.
+/// A wait that exceeds this limit fails the test.
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// A broker and the threads it runs on.
@@ -24,7 +24,7 @@ impl Broker {
         broker
     }
 
-    /// One node, with this topic.
+    /// Starts one node with this topic.
     pub(crate) fn with_topic(name: &str, partitions: i32) -> Self {
         Self::start(TestBroker::builder().topic(name, partitions))
     }
@@ -43,14 +43,14 @@ impl Broker {
         }
     }
 
-    /// Waits until one of the requests is what is waited for.
-    pub(crate) fn wait_for_request(&self, is_it: impl Fn(&RequestRecord) -> bool) {
-        self.wait_for_requests(|requests| requests.iter().any(&is_it));
+    /// Waits until the broker has received a request that matches the predicate.
+    pub(crate) fn wait_for_request(&self, predicate: impl Fn(&RequestRecord) -> bool) {
+        self.wait_for_requests(|requests| requests.iter().any(&predicate));
     }
 
-    /// Waits until the requests, oldest first, are what is waited for.
-    pub(crate) fn wait_for_requests(&self, are_they: impl FnMut(&[RequestRecord]) -> bool) {
-        let waiting = self.broker.wait_for_requests(are_they);
+    /// Waits until the broker's request log, oldest first, matches the predicate.
+    pub(crate) fn wait_for_requests(&self, predicate: impl FnMut(&[RequestRecord]) -> bool) {
+        let waiting = self.broker.wait_for_requests(predicate);
         let waited = self
             .runtime
             .block_on(async { tokio::time::timeout(LIMIT, waiting).await });
@@ -67,9 +67,9 @@ impl Broker {
         self.wait_for_counters(|counters| counters.connections_open == 0);
     }
 
-    fn wait_for_counters(&self, are_they: impl Fn(&NodeCounters) -> bool) {
+    fn wait_for_counters(&self, predicate: impl Fn(&NodeCounters) -> bool) {
         let waiting = async {
-            while !are_they(&self.broker.counters()) {
+            while !predicate(&self.broker.counters()) {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
@@ -79,7 +79,7 @@ impl Broker {
         assert!(waited.is_ok(), "{:?}", self.broker.counters());
     }
 
-    /// Appends so many records with values `0`, `1` and so on.
+    /// Appends `count` records with the values `0`, `1` and so on.
     pub(crate) fn fill(&self, topic: &str, partition: i32, count: usize) {
         let values: Vec<_> = (0..count).map(|value| value.to_string()).collect();
         for batch in values.chunks(10_000) {

@@ -1,4 +1,4 @@
-//! `broker`.
+//! The `broker` subcommand.
 
 use std::net::TcpListener;
 
@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 use crate::process::{Program, run};
 
 #[test]
-fn serves_clients_until_it_is_told_to_end() {
+fn serves_clients_until_sigint_or_sigterm() {
     for signal in [Signal::SIGINT, Signal::SIGTERM] {
         let broker = Program::start(&[
             "broker", "--port", "0", "--nodes", "2", "--topic", "orders:3", "--topic", "plain",
@@ -17,14 +17,14 @@ fn serves_clients_until_it_is_told_to_end() {
             .strip_prefix("listening on ")
             .expect("where it listens");
         assert_eq!(servers.split(',').count(), 2);
-        broker.wait_for_word("memory");
+        broker.wait_for_stderr("memory");
         for (topic, part) in [("orders", "2"), ("plain", "0")] {
             let ended = run(&["consume", "-b", servers, "-t", topic, "-p", part, "-e"]);
             assert_eq!(ended.quiet(), b"");
         }
-        // a client that stays does not hold it up
+        // A client that stays connected does not delay the shutdown.
         let client = Program::start(&["consume", "-b", servers, "-t", "orders"]);
-        client.wait_for_word("waiting at the end");
+        client.wait_for_stderr("waiting at the end");
         broker.signal(signal);
         let ended = broker.ended();
         assert_eq!(ended.code, Some(0), "{}", ended.stderr);
@@ -33,7 +33,7 @@ fn serves_clients_until_it_is_told_to_end() {
 }
 
 #[test]
-fn a_port_that_is_taken_is_a_failure_that_says_so() {
+fn a_port_in_use_fails_with_an_error_that_names_it() {
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let ended = run(&["broker", "--port", &port]);
@@ -47,7 +47,7 @@ fn a_port_that_is_taken_is_a_failure_that_says_so() {
 }
 
 #[test]
-fn f076_what_makes_no_sense_is_wrong_usage() {
+fn f076_invalid_broker_options_exit_with_code_2() {
     for words in [
         ["broker", "--topic", "no/name:1"],
         ["broker", "--nodes", "0"],

@@ -7,7 +7,7 @@ use crate::broker::Broker;
 use crate::process::{Program, run};
 
 #[test]
-fn f078_servers_are_read_as_people_write_them() {
+fn f078_bootstrap_servers_accept_common_spellings() {
     let broker = Broker::with_records("t", 1, 1);
     let (_, port) = broker.address.rsplit_once(':').unwrap();
     for servers in [
@@ -20,7 +20,7 @@ fn f078_servers_are_read_as_people_write_them() {
         let ended = run(&["consume", "--bootstrap-server", &servers, "-t", "t", "-e"]);
         assert_eq!(ended.quiet(), b"0\n", "{servers}");
     }
-    // one that is bad is a warning
+    // One invalid server among valid ones causes only a warning.
     for (servers, part) in [
         (
             format!("{}, broker:port", broker.address),
@@ -67,7 +67,7 @@ fn settings_come_from_a_file_too() {
         .quiet(),
         b"10\n"
     );
-    // the command line is stronger
+    // Command-line options override the file.
     let ended = run(&[
         "consume",
         "--config",
@@ -84,7 +84,7 @@ fn settings_come_from_a_file_too() {
 }
 
 #[test]
-fn f076_wrong_usage_is_told_before_anything_is_done() {
+fn f076_usage_errors_are_explained_and_exit_with_code_2() {
     for (words, part) in [
         (vec!["consume", "-t", "t"], "bootstrap.servers: missing"),
         (vec!["consume", "-b", "a:1"], "--topic"),

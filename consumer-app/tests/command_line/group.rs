@@ -30,7 +30,7 @@ fn consume<'a>(broker: &'a Broker, count: &'a str) -> [&'a str; 11] {
 }
 
 #[test]
-fn what_was_printed_is_committed_and_no_more() {
+fn exactly_the_printed_records_are_committed() {
     let broker = filled();
     let first = run(&consume(&broker, "2"));
     assert_eq!(
@@ -50,7 +50,7 @@ fn what_was_printed_is_committed_and_no_more() {
 }
 
 #[test]
-fn a_group_that_committed_nothing_has_no_lag() {
+fn lag_fails_for_a_group_without_committed_offsets() {
     let broker = filled();
     let lag = run(&["lag", "-b", &broker.address, "--group", "g"]);
     assert_eq!(lag.code, Some(1));
@@ -62,7 +62,7 @@ fn a_group_that_committed_nothing_has_no_lag() {
 }
 
 #[test]
-fn a_group_is_measured_again_and_again_without_being_moved() {
+fn each_perf_pass_in_a_group_reads_the_same_records() {
     let broker = filled();
     let words = [
         "perf",
@@ -88,7 +88,7 @@ fn a_group_is_measured_again_and_again_without_being_moved() {
 }
 
 #[test]
-fn an_offset_is_no_place_to_begin_for_a_group() {
+fn a_numeric_from_with_a_group_is_a_usage_error() {
     let words = [
         "consume",
         "-b",
@@ -106,7 +106,7 @@ fn an_offset_is_no_place_to_begin_for_a_group() {
 }
 
 #[test]
-fn the_group_in_a_services_settings_is_neither_used_nor_moved() {
+fn a_group_id_in_the_settings_causes_no_join_or_commit() {
     let broker = filled();
     assert_eq!(run(&consume(&broker, "2")).code, Some(0));
     let directory = tempfile::tempdir().unwrap();

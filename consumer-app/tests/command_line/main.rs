@@ -1,6 +1,7 @@
-//! The command line as its users meet it: as a process, against the embedded broker over TCP. `fNNN` names a field report.
+//! Runs the command line as a process, against the embedded broker over TCP. A test name's prefix `fNNN` refers to a
+//! field report in `docs/coverage.md`.
 //!
-//! Nothing here is decided by a timing: what is waited for has a limit that no machine in order comes near.
+//! No test depends on timing: every wait has a limit far above what a healthy machine needs.
 
 #![cfg(unix)]
 

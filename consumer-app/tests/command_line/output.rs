@@ -1,4 +1,4 @@
-//! What is printed of records, to whom, and when.
+//! The output formats of `consume`, and when it writes to stdout and stderr.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -13,7 +13,7 @@ use test_broker::{ApiKey, BatchBuilder, ProducerRecord, TestBroker};
 use crate::broker::Broker;
 use crate::process::{Program, run};
 
-/// The words of `consume` for topic `t` from its beginning.
+/// Returns the arguments that consume topic `t` from its beginning.
 fn consume<'a>(broker: &'a Broker, more: &[&'a str]) -> Vec<&'a str> {
     let words = [
         "consume",
@@ -40,7 +40,7 @@ fn bytes_of(value: &Value) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn f074_each_record_is_printed_before_the_next_one_is_there() {
+fn f074_each_record_is_printed_without_waiting_for_the_next() {
     let broker = Broker::with_topic("t", 1);
     let program = Program::start(&consume(&broker, &[]));
     for record in 0..5 {
@@ -53,9 +53,9 @@ fn f074_each_record_is_printed_before_the_next_one_is_there() {
 }
 
 #[test]
-fn f074_ends_quietly_when_its_reader_has_enough() {
+fn f074_exits_quietly_when_stdout_is_closed() {
     let broker = Broker::with_records("t", 1, 1);
-    // first with nothing more to print ever, then with a lot
+    // In the first round the program has nothing more to print, and in the second it has a backlog.
     for more in [0, 200_000] {
         if more > 0 {
             broker.fill("t", 0, more);
@@ -76,7 +76,7 @@ fn f074_ends_quietly_when_its_reader_has_enough() {
 }
 
 #[test]
-fn f074_a_pipe_of_a_shell_ends_with_its_last_program() {
+fn f074_exits_successfully_when_piped_into_head() {
     let broker = Broker::with_records("t", 1, 3);
     let program = env!("CARGO_BIN_EXE_consumer-app");
     let words = consume(&broker, &[]).join(" ");
@@ -87,12 +87,12 @@ fn f074_a_pipe_of_a_shell_ends_with_its_last_program() {
 }
 
 #[test]
-fn f074_an_interrupt_loses_nothing_that_was_taken() {
+fn f074_an_interrupt_leaves_complete_lines_without_gaps() {
     let broker = Broker::with_topic("t", 1);
     let program = Program::start(&consume(&broker, &[]));
     for batch in 0..20 {
         broker.fill("t", 0, 1000);
-        // it has asked for what follows: the records are there
+        // A Fetch at the next offset proves that the program has received this batch.
         let next = (batch + 1) * 1000;
         broker.wait_for_request(|request| {
             let fetch = request.fetch().filter(|_| request.api_key == ApiKey::Fetch);
@@ -109,7 +109,7 @@ fn f074_an_interrupt_loses_nothing_that_was_taken() {
 }
 
 #[test]
-fn f075_whatever_is_in_a_record_is_a_line_of_json_that_reads_back() {
+fn f075_json_output_round_trips_arbitrary_bytes() {
     let broker = Broker::start(TestBroker::builder());
     let large = vec![b'x'; 1 << 20];
     broker
@@ -154,7 +154,7 @@ fn f075_whatever_is_in_a_record_is_a_line_of_json_that_reads_back() {
 }
 
 #[test]
-fn f053_headers_are_printed_in_order_with_their_repetitions_nulls_and_empties() {
+fn f053_repeated_null_and_empty_headers_are_printed_in_order() {
     let broker = Broker::with_topic("t", 1);
     let record = ProducerRecord::new("")
         .null_header("h")
@@ -171,7 +171,7 @@ fn f053_headers_are_printed_in_order_with_their_repetitions_nulls_and_empties() 
 }
 
 #[test]
-fn f071_a_record_without_a_time_has_none_in_the_output() {
+fn f071_a_missing_timestamp_is_printed_as_null() {
     let broker = Broker::with_topic("t", 1);
     for (offset, time) in [(0, -1), (1, 0), (2, i64::MAX)] {
         let batch = BatchBuilder::new()
@@ -190,7 +190,7 @@ fn f071_a_record_without_a_time_has_none_in_the_output() {
 }
 
 #[test]
-fn f075_text_has_separators_to_choose() {
+fn f075_text_output_uses_the_configured_separators() {
     let broker = Broker::with_topic("t", 1);
     broker.produce("t", 0, [("k", "a\nb")]).unwrap();
     broker
@@ -202,7 +202,7 @@ fn f075_text_has_separators_to_choose() {
 }
 
 #[test]
-fn f076_stdout_is_the_records_and_nothing_else_however_much_is_logged() {
+fn f076_stdout_has_only_records_at_any_log_level() {
     let broker = Broker::with_topic("t", 1);
     let values: [&[u8]; 4] = [b"one", b"\xff\x00", b"", b"two\nlines"];
     for value in values {
@@ -260,16 +260,16 @@ fn f076_an_output_that_cannot_be_written_is_a_failure() {
             .stderr(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut said = String::new();
+        let mut stderr = String::new();
         child
             .stderr
             .take()
             .unwrap()
-            .read_to_string(&mut said)
+            .read_to_string(&mut stderr)
             .unwrap();
         assert_eq!(child.wait().unwrap().code(), Some(1));
-        assert!(said.contains("No space left"), "{said}");
-        // a group reads on where the printing ended
+        assert!(stderr.contains("No space left"), "{stderr}");
+        // Records that could not be printed must not be committed.
         let committed = broker.committed("g", "t", 0);
         assert_eq!(committed.map_or(0, |at| at.offset), 0, "{more:?}");
     }

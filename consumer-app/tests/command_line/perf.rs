@@ -1,4 +1,4 @@
-//! `perf`.
+//! The `perf` subcommand.
 
 use std::collections::BTreeSet;
 
@@ -9,9 +9,9 @@ use crate::broker::Broker;
 use crate::process::{Program, run};
 
 #[test]
-fn a_pass_is_a_line_of_json_with_exactly_these_numbers() {
+fn each_pass_prints_one_json_line_with_a_fixed_set_of_fields() {
     let broker = Broker::with_topic("t", 2);
-    // by hand: offsets 0, 1 and 0; keys of 3, 0 and 1 bytes; values of 2, 4 and 0
+    // The checksum covers the offsets (0, 1 and 0), the key sizes (3, 0 and 1) and the value sizes (2, 4 and 0).
     broker
         .produce(
             "t",
@@ -69,7 +69,7 @@ fn a_pass_is_a_line_of_json_with_exactly_these_numbers() {
         assert!(pass["bytes_received"].as_u64().unwrap() > 10);
     }
     broker.wait_for_no_session();
-    // a line of text for people
+    // Without `--json`, each pass prints one line of text.
     let ended = run(&words[..words.len() - 1]);
     assert_eq!(ended.lines().len(), 2);
     assert!(
@@ -82,7 +82,7 @@ fn a_pass_is_a_line_of_json_with_exactly_these_numbers() {
 }
 
 #[test]
-fn a_pass_ends_with_the_record_that_was_asked_for() {
+fn a_pass_stops_at_the_requested_number_of_records() {
     let broker = Broker::with_records("t", 1, 10);
     let ended = run(&[
         "perf",

@@ -1,4 +1,4 @@
-//! The program as a process: what it prints, and how it ends.
+//! Runs the program as a child process, and captures its output and exit code.
 
 use std::io::Read;
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -12,42 +12,42 @@ use serde_json::Value;
 
 use crate::broker::Broker;
 
-/// Longer than anything takes that is not broken.
+/// A wait that exceeds this limit fails the test.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// How a program ended.
+/// The exit code and output of a finished program.
 #[derive(Debug)]
 pub(crate) struct Ended {
-    /// `None`: by a signal.
+    /// The exit code, or `None` if a signal killed the program.
     pub(crate) code: Option<i32>,
     pub(crate) stdout: Vec<u8>,
-    /// Without the notes about waiting: they come with time, on a machine that is busy.
+    /// The text on stderr without the "waiting" notes, which appear only on a busy machine.
     pub(crate) stderr: String,
 }
 
 impl Ended {
-    /// What it printed, after it was done without a failure or a word.
+    /// Asserts exit code 0 and an empty stderr, and returns stdout.
     pub(crate) fn quiet(self) -> Vec<u8> {
         assert_eq!((self.code, self.stderr.as_str()), (Some(0), ""));
         self.stdout
     }
 
-    /// What it printed.
+    /// Returns stdout as text.
     pub(crate) fn text(&self) -> &str {
         std::str::from_utf8(&self.stdout).expect("text")
     }
 
-    /// The lines that it printed.
+    /// Returns the lines of stdout, and asserts that the last one is complete.
     pub(crate) fn lines(&self) -> Vec<&str> {
         let text = self.text();
         assert!(
             text.is_empty() || text.ends_with('\n'),
-            "a line is not whole: {text:?}"
+            "the last line is incomplete: {text:?}"
         );
         text.lines().collect()
     }
 
-    /// The lines as JSON.
+    /// Parses each line of stdout as JSON.
     pub(crate) fn json(&self) -> Vec<Value> {
         let parse = |line: &&str| serde_json::from_str(line).expect("JSON");
         self.lines().iter().map(parse).collect()
@@ -71,14 +71,14 @@ impl Program {
         Self::start_with(arguments, &[])
     }
 
-    /// With variables of the environment.
+    /// Starts the program with additional environment variables.
     pub(crate) fn start_with(arguments: &[&str], environment: &[(&str, &str)]) -> Self {
         let (mut program, stdout) = Self::start_unread(arguments, environment);
         program.stdout = Stream::read(stdout);
         program
     }
 
-    /// With a stdout that nobody reads until the caller does.
+    /// Starts the program, and leaves reading its stdout to the caller.
     pub(crate) fn start_unread(
         arguments: &[&str],
         environment: &[(&str, &str)],
@@ -102,15 +102,15 @@ impl Program {
         (program, stdout)
     }
 
-    /// Waits until so many whole lines have been printed, and gives them.
+    /// Waits until stdout has at least `count` complete lines, and returns all lines so far.
     pub(crate) fn wait_for_lines(&self, count: usize) -> Vec<String> {
-        let is_there = |bytes: &[u8]| bytes.iter().filter(|&&byte| byte == b'\n').count() >= count;
-        let text = self.stdout.wait_until(is_there, || self.said());
+        let is_done = |bytes: &[u8]| bytes.iter().filter(|&&byte| byte == b'\n').count() >= count;
+        let text = self.stdout.wait_until(is_done, || self.stderr_text());
         text.lines().map(str::to_owned).collect()
     }
 
-    /// Waits until something is on stderr, and gives the line.
-    pub(crate) fn wait_for_word(&self, part: &str) -> String {
+    /// Waits until a line on stderr contains `part`, and returns that line.
+    pub(crate) fn wait_for_stderr(&self, part: &str) -> String {
         let line_of = |text: &str| {
             let mut lines = text.split_inclusive('\n');
             let line = lines.find(|line| line.contains(part) && line.ends_with('\n'));
@@ -118,12 +118,12 @@ impl Program {
         };
         let text = self.stderr.wait_until(
             |bytes| line_of(&String::from_utf8_lossy(bytes)).is_some(),
-            || format!("{part:?} is not in it"),
+            || format!("{part:?} is not on stderr"),
         );
         line_of(&text).expect("waited for")
     }
 
-    fn said(&self) -> String {
+    fn stderr_text(&self) -> String {
         String::from_utf8_lossy(&self.stderr.shared.state().bytes).into_owned()
     }
 
@@ -132,7 +132,7 @@ impl Program {
         kill(Pid::from_raw(pid), signal).expect("it runs");
     }
 
-    /// Waits for its end.
+    /// Waits for the program to exit.
     pub(crate) fn ended(mut self) -> Ended {
         let stderr = self.stderr.whole();
         let stdout = self.stdout.whole();
@@ -151,7 +151,7 @@ impl Program {
 
 impl Drop for Program {
     fn drop(&mut self) {
-        // it has ended, or the test has failed
+        // Killing fails harmlessly if the program has already exited.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -178,7 +178,7 @@ struct State {
 
 impl Shared {
     fn state(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().expect("no thread of a test fails here")
+        self.state.lock().expect("the mutex is not poisoned")
     }
 }
 
@@ -203,26 +203,26 @@ impl Stream {
         Self { shared }
     }
 
-    /// Waits for what is to come.
-    fn wait_until(&self, is_there: impl Fn(&[u8]) -> bool, context: impl Fn() -> String) -> String {
-        let waits = |state: &mut State| !is_there(&state.bytes) && !state.has_ended;
+    /// Waits until the bytes read so far match the predicate, and returns them as text.
+    fn wait_until(&self, is_done: impl Fn(&[u8]) -> bool, context: impl Fn() -> String) -> String {
+        let waits = |state: &mut State| !is_done(&state.bytes) && !state.has_ended;
         let (state, _) = self
             .shared
             .changed
             .wait_timeout_while(self.shared.state(), LIMIT, waits)
-            .expect("no thread of a test fails here");
+            .expect("the mutex is not poisoned");
         let text = String::from_utf8_lossy(&state.bytes).into_owned();
-        let is_there = is_there(&state.bytes);
+        let is_done = is_done(&state.bytes);
         drop(state);
         assert!(
-            is_there,
-            "what is waited for did not come: {}\n{text}",
+            is_done,
+            "the expected output did not arrive: {}\n{text}",
             context()
         );
         text
     }
 
-    /// All of it.
+    /// Waits for the end of the pipe, and returns all bytes read.
     fn whole(&self) -> Vec<u8> {
         if !self.shared.state().is_read {
             return Vec::new();
@@ -231,10 +231,10 @@ impl Stream {
             .shared
             .changed
             .wait_timeout_while(self.shared.state(), LIMIT, |state| !state.has_ended)
-            .expect("no thread of a test fails here");
+            .expect("the mutex is not poisoned");
         assert!(
             state.has_ended,
-            "the program does not end: {}",
+            "the program did not exit: {}",
             String::from_utf8_lossy(&state.bytes)
         );
         std::mem::take(&mut state.bytes)

@@ -1,11 +1,11 @@
-//! `quickstart`.
+//! The `quickstart` subcommand.
 
 use nix::sys::signal::Signal;
 
 use crate::process::{Program, run};
 
 #[test]
-fn reads_what_it_produces_and_says_where_to_go_next() {
+fn reads_back_its_records_and_suggests_next_commands() {
     for records in [1, 499, 12_345] {
         let ended = run(&["quickstart", "--records", &records.to_string()]);
         assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
@@ -20,7 +20,7 @@ fn reads_what_it_produces_and_says_where_to_go_next() {
         assert_eq!(words[3][0], "seconds");
         assert!(words[3][1].parse::<f64>().unwrap() > 0.0);
         assert_eq!(lines[4], "checksum ok");
-        // what it says next can be typed as it stands
+        // The suggested commands include the program's path, so they can be run as printed.
         let program = env!("CARGO_BIN_EXE_consumer-app");
         for command in ["broker", "consume"] {
             assert!(
@@ -34,7 +34,7 @@ fn reads_what_it_produces_and_says_where_to_go_next() {
 }
 
 #[test]
-fn f074_nobody_need_read_all_of_it() {
+fn f074_a_closed_stdout_is_not_an_error() {
     let (program, stdout) = Program::start_unread(&["quickstart", "--records", "1000"], &[]);
     drop(stdout);
     let ended = program.ended();
@@ -42,11 +42,11 @@ fn f074_nobody_need_read_all_of_it() {
 }
 
 #[test]
-fn an_interrupt_is_a_failure_since_nothing_was_checked() {
-    // it takes seconds to produce so many
+fn an_interrupt_before_the_checksum_is_verified_is_a_failure() {
+    // Producing this many records takes seconds, so the signal arrives before the end.
     let words = ["quickstart", "--records", "20000000"];
     let program = Program::start_with(&words, &[("RUST_LOG", "info")]);
-    program.wait_for_word("producing");
+    program.wait_for_stderr("producing");
     program.signal(Signal::SIGINT);
     let ended = program.ended();
     assert_eq!(ended.code, Some(1));

@@ -1,4 +1,4 @@
-//! Why nothing is printed, or the program failed.
+//! The messages that explain why the program prints no records, or why it failed.
 
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -11,18 +11,19 @@ use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use crate::broker::Broker;
 use crate::process::{Program, run};
 
-/// A server that is no broker: answers the first bytes of each connection with these, or not at all.
-fn server(answer: &'static [u8]) -> String {
+/// Starts a server that is not a Kafka broker, and returns its address. It sends `response` after the first bytes of
+/// each connection, or stays silent if `response` is empty.
+fn server(response: &'static [u8]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("bound").to_string();
     thread::spawn(move || {
-        // kept open: whoever calls waits
+        // These connections stay open, so that the client keeps waiting.
         let mut silent: Vec<TcpStream> = Vec::new();
         for stream in listener.incoming().map_while(Result::ok) {
             let mut stream = stream;
             let mut request = [0; 1024];
-            if !answer.is_empty() && stream.read(&mut request).is_ok() {
-                let _ = stream.write_all(answer);
+            if !response.is_empty() && stream.read(&mut request).is_ok() {
+                let _ = stream.write_all(response);
             } else {
                 silent.push(stream);
             }
@@ -32,7 +33,7 @@ fn server(answer: &'static [u8]) -> String {
 }
 
 const HTTP: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n";
-/// A fatal alert: what was read is no handshake.
+/// The fatal alert with which a TLS server rejects bytes that are not a handshake.
 const TLS_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 22];
 
 fn closed_port() -> String {
@@ -41,7 +42,7 @@ fn closed_port() -> String {
 }
 
 #[test]
-fn f077_each_reason_for_silence_has_its_own_line_while_it_still_tries() {
+fn f077_each_cause_of_waiting_has_a_distinct_message() {
     let broker = Broker::start(
         TestBroker::builder()
             .nodes(2)
@@ -50,10 +51,10 @@ fn f077_each_reason_for_silence_has_its_own_line_while_it_still_tries() {
             .topic("t", 2),
     );
     broker.remove_leader("leaderless", 0).unwrap();
-    // node 2 leads partition 1 and answers nothing any more
+    // The leader of partition 1 is frozen, and the other node serves as the bootstrap server.
     let led = broker.leader("t", 1).unwrap().0.unwrap();
     let other = 3 - led;
-    let sound = broker
+    let healthy = broker
         .address
         .split(',')
         .nth(usize::try_from(other - 1).unwrap())
@@ -67,12 +68,12 @@ fn f077_each_reason_for_silence_has_its_own_line_while_it_still_tries() {
         (&mute, "t", "did not complete"),
         ("no-such-host.invalid:9092", "t", "does not resolve"),
         (
-            &sound,
+            &healthy,
             "empty",
             "waiting at the end: no new records in empty-0 at offset 0",
         ),
-        (&sound, "leaderless", "LEADER_NOT_AVAILABLE"),
-        (&sound, "t", "waiting: no position yet for t-1"),
+        (&healthy, "leaderless", "LEADER_NOT_AVAILABLE"),
+        (&healthy, "t", "waiting: no position yet for t-1"),
     ];
     let programs: Vec<_> = cases
         .iter()
@@ -83,19 +84,19 @@ fn f077_each_reason_for_silence_has_its_own_line_while_it_still_tries() {
         .collect();
     let mut lines = BTreeSet::new();
     for (program, part) in programs {
-        lines.insert(program.wait_for_word(part));
-        // and it goes on: no end was asked for
+        lines.insert(program.wait_for_stderr(part));
+        // Without `--exit-at-end`, the program keeps retrying until it is interrupted.
         program.signal(Signal::SIGINT);
         let ended = program.ended();
         assert!(ended.stdout.is_empty());
-        // a line or two, not one for each attempt
+        // The program logs each cause once, not once per attempt.
         assert!(ended.stderr.lines().count() <= 4, "{}", ended.stderr);
     }
     assert_eq!(lines.len(), cases.len(), "{lines:#?}");
 }
 
 #[test]
-fn f077_what_waiting_does_not_help_ends_it_with_the_reason() {
+fn f077_a_permanent_error_exits_with_its_cause() {
     let broker = Broker::start(
         TestBroker::builder()
             .topic("secret", 1)
@@ -141,12 +142,12 @@ fn f077_what_waiting_does_not_help_ends_it_with_the_reason() {
         );
         assert!(ended.stdout.is_empty());
     }
-    // the broker creates topics, and a mistyped name is none
+    // A mistyped name does not create a topic, although the broker allows auto-creation.
     assert!(broker.offsets("nowhere", 0).is_err());
 }
 
 #[test]
-fn f076_no_connection_is_a_failure_when_the_limit_has_passed() {
+fn f076_an_unreachable_cluster_fails_after_the_api_timeout() {
     let ended = run(&[
         "consume",
         "-b",
@@ -166,7 +167,7 @@ fn f076_no_connection_is_a_failure_when_the_limit_has_passed() {
 }
 
 #[test]
-fn f077_many_servers_that_are_not_there_are_told_once_each() {
+fn f077_each_unreachable_server_is_reported_once() {
     let servers = [closed_port(), closed_port(), closed_port()].join(",");
     let words = [
         "consume",
@@ -187,7 +188,7 @@ fn f077_many_servers_that_are_not_there_are_told_once_each() {
 }
 
 #[test]
-fn a_partition_that_is_not_there_is_told_with_those_that_are() {
+fn an_unknown_partition_is_reported_with_the_valid_range() {
     let broker = Broker::with_topic("t", 3);
     let ended = run(&["consume", "-b", &broker.address, "-t", "t", "-p", "3"]);
     assert_eq!(ended.code, Some(1));
@@ -198,7 +199,7 @@ fn a_partition_that_is_not_there_is_told_with_those_that_are() {
 }
 
 #[test]
-fn an_offset_that_is_not_in_the_log_is_told_and_the_nearest_taken() {
+fn an_out_of_range_offset_is_reported_and_replaced_by_the_nearest() {
     let broker = Broker::with_topic("t", 2);
     broker.fill("t", 0, 10);
     broker.fill("t", 1, 10);
@@ -206,7 +207,7 @@ fn an_offset_that_is_not_in_the_log_is_told_and_the_nearest_taken() {
     let words = ["consume", "-b", &broker.address, "-t", "t"];
     let program = Program::start(&[words.as_slice(), &["--from", "5"]].concat());
     assert_eq!(
-        program.wait_for_word("offset 5"),
+        program.wait_for_stderr("offset 5"),
         "consumer-app: t-0: offset 5 no longer exists; reading from its beginning, 7"
     );
     let mut lines = program.wait_for_lines(8);
@@ -215,7 +216,7 @@ fn an_offset_that_is_not_in_the_log_is_told_and_the_nearest_taken() {
 
     let program = Program::start(&[words.as_slice(), &["-p", "1", "--from", "1000"]].concat());
     assert_eq!(
-        program.wait_for_word("offset 1000"),
+        program.wait_for_stderr("offset 1000"),
         "consumer-app: t-1: offset 1000 does not exist yet; reading from its end, 10"
     );
     broker.produce("t", 1, ["new"]).unwrap();
@@ -223,11 +224,11 @@ fn an_offset_that_is_not_in_the_log_is_told_and_the_nearest_taken() {
 }
 
 #[test]
-fn a_batch_that_cannot_be_read_is_told_after_the_records_before_it() {
+fn a_corrupt_batch_fails_with_its_partition_and_offset() {
     let broker = Broker::with_topic("t", 1);
     broker.fill("t", 0, 3);
     broker.fill("t", 0, 3);
-    // a byte of the records of the second batch, which is fetched alone
+    // Reading from offset 3 fetches only the second batch, so the fault corrupts one of its records.
     broker.inject(Fault::flip_records(70, 0xff));
     let words = ["consume", "-b", &broker.address, "-t", "t", "--from", "3"];
     let ended = run(&words);

@@ -52,7 +52,7 @@ fn exactly_the_printed_records_are_accepted() {
 }
 
 #[test]
-fn a_signal_accepts_what_was_printed() {
+fn a_signal_accepts_the_printed_records() {
     let broker = filled(TestBroker::builder(), 3);
     let program = Program::start(&words(&broker, "consume -t t --share-group g"));
     program.wait_for_lines(3);
@@ -118,7 +118,7 @@ fn a_throttled_fetch_is_a_warning() {
     let broker = filled(TestBroker::builder(), 3);
     broker.inject(Fault::throttle(Duration::from_millis(10)).on(ApiKey::ShareFetch));
     let program = Program::start(&words(&broker, "consume -t t --share-group g"));
-    program.wait_for_word("throttled a ShareFetch");
+    program.wait_for_stderr("throttled a ShareFetch");
     program.signal(Signal::SIGTERM);
     assert_eq!(program.ended().code, Some(0));
 }

@@ -8,7 +8,8 @@ use test_broker::{ApiKey, RequestRecord, TestBroker};
 use crate::broker::Broker;
 use crate::process::Program;
 
-/// Long polls are short, so that a request to end a session does not wait behind one for longer than a client waits for it.
+/// Returns the arguments for `consume`. The long poll is short because the request that closes a fetch session queues
+/// behind it, and the client waits only briefly for that request.
 fn consume(broker: &Broker) -> Vec<&str> {
     let words = ["consume", "-b", &broker.address, "-t", "t", "--from"];
     [
@@ -19,7 +20,7 @@ fn consume(broker: &Broker) -> Vec<&str> {
 }
 
 #[test]
-fn f064_a_signal_ends_sessions_and_a_new_start_reads_at_once() {
+fn f064_a_signal_closes_the_fetch_sessions_and_a_restart_reads_again() {
     let broker = Broker::start(TestBroker::builder().nodes(2).topic("t", 4));
     for partition in 0..4 {
         broker.fill("t", partition, 10);
@@ -38,9 +39,9 @@ fn f064_a_signal_ends_sessions_and_a_new_start_reads_at_once() {
 }
 
 #[test]
-fn f064_a_signal_ends_it_in_whatever_it_does() {
-    type Is = fn(&RequestRecord) -> bool;
-    let moments: [Is; 4] = [
+fn f064_a_signal_exits_cleanly_in_every_startup_phase() {
+    type Predicate = fn(&RequestRecord) -> bool;
+    let moments: [Predicate; 4] = [
         |_| true,
         |request| request.api_key == ApiKey::Metadata,
         |request| request.api_key == ApiKey::ListOffsets,
@@ -55,22 +56,22 @@ fn f064_a_signal_ends_it_in_whatever_it_does() {
             program.signal(Signal::SIGINT);
             let ended = program.ended();
             assert_eq!((ended.code, ended.stderr.as_str()), (Some(0), ""));
-            // a session that the broker had not told of yet cannot be ended
+            // Only connections are checked, because the client cannot close a session whose id it has not received yet.
             broker.wait_for_no_connection();
         }
     }
 }
 
 #[test]
-fn f064_a_signal_ends_it_while_no_broker_answers() {
+fn f064_a_signal_exits_cleanly_while_no_broker_is_reachable() {
     let program = Program::start(&["consume", "-b", "127.0.0.1:1", "-t", "t"]);
-    program.wait_for_word("cannot connect");
+    program.wait_for_stderr("cannot connect");
     program.signal(Signal::SIGTERM);
     assert_eq!(program.ended().code, Some(0));
 }
 
 #[test]
-fn f064_a_broker_that_hangs_does_not_hold_it_up() {
+fn f064_a_frozen_broker_does_not_block_the_exit() {
     let broker = Broker::with_records("t", 1, 1);
     let program = Program::start(&consume(&broker));
     program.wait_for_lines(1);
@@ -82,26 +83,26 @@ fn f064_a_broker_that_hangs_does_not_hold_it_up() {
 }
 
 #[test]
-fn f064_a_second_signal_ends_it_in_a_pipe_that_nobody_reads() {
+fn f064_a_second_signal_exits_while_stdout_is_blocked() {
     let broker = Broker::with_topic("t", 1);
-    // more than any pipe holds
+    // The topic holds more bytes than any pipe buffer.
     for _ in 0..100 {
         broker.produce("t", 0, [vec![b'x'; 100_000]]).unwrap();
     }
     let (program, mut stdout) = Program::start_unread(&consume(&broker), &[]);
-    // it writes, and hangs when the pipe is full
+    // The program has started writing, and blocks once the pipe is full.
     let mut piece = [0; 1000];
     stdout.read_exact(&mut piece).unwrap();
     program.signal(Signal::SIGINT);
     program.signal(Signal::SIGTERM);
-    // signals of one kind that come together are one: another one in case the first two did
+    // The two signals above are of different kinds because identical pending signals are merged.
     let ended = program.ended();
     assert_eq!(ended.code, Some(130), "{}", ended.stderr);
     drop(stdout);
 }
 
 #[test]
-fn f076_an_interrupt_before_an_end_that_was_asked_for_is_a_failure() {
+fn f076_an_interrupt_before_max_records_is_a_failure() {
     let broker = Broker::with_records("t", 1, 5);
     let words = [consume(&broker).as_slice(), &["--max-records", "6"]].concat();
     let program = Program::start(&words);

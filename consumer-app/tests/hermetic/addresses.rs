@@ -1,5 +1,5 @@
-//! Brokers whose addresses change, that share one, that are taken out for good. Who is asked goes by the brokers' ids; where, by what
-//! metadata tells last.
+//! Brokers that change their address, share an address or are decommissioned. Requests are routed by broker id, to the
+//! address in the latest metadata.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -15,12 +15,12 @@ use crate::support::traffic::count;
 use crate::support::{broker_of, builder, partitions, poll, produce, produce_each, run};
 
 /// Connects to whichever node has the address, and counts the attempts.
-struct Doors {
+struct CountingConnector {
     broker: TestBroker,
     attempts: Mutex<BTreeMap<(String, u16), usize>>,
 }
 
-impl Doors {
+impl CountingConnector {
     fn of(broker: &TestBroker) -> Arc<Self> {
         Arc::new(Self {
             broker: broker.clone(),
@@ -34,7 +34,7 @@ impl Doors {
     }
 }
 
-impl Connect for Doors {
+impl Connect for CountingConnector {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(async move {
             let address = (host.to_owned(), port);
@@ -44,11 +44,11 @@ impl Connect for Doors {
     }
 }
 
-/// Metadata is asked for every 5 s.
-fn by(doors: &Arc<Doors>, group: &str) -> Consumer {
-    let consumer = builder(&doors.broker)
+/// Creates a consumer that refreshes its metadata every 5 s. An empty `group` means no group.
+fn consumer_via(counting: &Arc<CountingConnector>, group: &str) -> Consumer {
+    let consumer = builder(&counting.broker)
         .set("metadata.max.age.ms", "5000")
-        .connector(Arc::<Doors>::clone(doors));
+        .connector(Arc::<CountingConnector>::clone(counting));
     let consumer = match group {
         "" => consumer,
         group => consumer.group_id(group),
@@ -56,7 +56,7 @@ fn by(doors: &Arc<Doors>, group: &str) -> Consumer {
     consumer.spawn_local().unwrap()
 }
 
-/// One record for each of so many partitions, and everything that there is.
+/// Produces one record to each of the first `count` partitions, and polls until `count` more records are delivered.
 async fn round(
     broker: &TestBroker,
     consumer: &mut Consumer,
@@ -74,11 +74,11 @@ async fn round(
 }
 
 #[test]
-fn b121_a_broker_that_comes_back_at_another_address_is_found_there() {
+fn b121_a_broker_that_restarts_at_a_new_address_is_reached_there() {
     run(async {
         let broker = broker_of(2, 4);
-        let doors = Doors::of(&broker);
-        let mut consumer = by(&doors, "g");
+        let counting = CountingConnector::of(&broker);
+        let mut consumer = consumer_via(&counting, "g");
         consumer.assign(partitions(4)).await.unwrap();
         let mut delivered = Delivered::default();
         for port in 20_001..20_011 {
@@ -88,12 +88,12 @@ fn b121_a_broker_that_comes_back_at_another_address_is_found_there() {
             tokio::time::sleep(Duration::from_millis(300)).await;
             broker.advertise(2, "node-2", port).unwrap();
             broker.restart_node(2).await.unwrap();
-            let before = doors.attempts("node-2", port - 1);
+            let before = counting.attempts("node-2", port - 1);
             round(&broker, &mut consumer, &mut delivered, 4).await;
-            assert!(doors.attempts("node-2", port) >= 1, "{port}");
-            // where it was is left alone as soon as that is known
-            let in_vain = doors.attempts("node-2", port - 1) - before;
-            assert!(in_vain <= 3, "{in_vain} at {}", port - 1);
+            assert!(counting.attempts("node-2", port) >= 1, "{port}");
+            // The consumer stops trying the old address as soon as metadata has the new one.
+            let stale_attempts = counting.attempts("node-2", port - 1) - before;
+            assert!(stale_attempts <= 3, "{stale_attempts} at {}", port - 1);
         }
         consumer.commit().await.unwrap();
         for partition in 0..4 {
@@ -103,14 +103,14 @@ fn b121_a_broker_that_comes_back_at_another_address_is_found_there() {
     });
 }
 
-/// The broker stays where it is and is told of elsewhere, as when `advertised.listeners` changes: the old connections serve until
-/// metadata tells of the new address, and are closed then.
+/// The broker keeps running while its `advertised.listeners` changes. The old connections are used until metadata
+/// returns the new address, and are then closed.
 #[test]
-fn b121_an_address_that_changes_under_living_connections_is_moved_to() {
+fn b121_open_connections_are_replaced_when_the_advertised_address_changes() {
     run(async {
         let broker = broker_of(2, 4);
-        let doors = Doors::of(&broker);
-        let mut consumer = by(&doors, "g");
+        let counting = CountingConnector::of(&broker);
+        let mut consumer = consumer_via(&counting, "g");
         consumer.assign(partitions(4)).await.unwrap();
         let mut delivered = Delivered::default();
         round(&broker, &mut consumer, &mut delivered, 4).await;
@@ -121,22 +121,23 @@ fn b121_an_address_that_changes_under_living_connections_is_moved_to() {
                     .advertise(node, format!("node-{node}"), port)
                     .unwrap();
             }
-            // until metadata was asked for once at the former addresses, and once at these
+            // This allows one metadata refresh at the old addresses and one at the new ones.
             for _ in 0..12 {
                 round(&broker, &mut consumer, &mut delivered, 4).await;
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
             consumer.commit().await.unwrap();
             for node in [1, 2] {
-                let attempts = doors.attempts(&format!("node-{node}"), port);
+                let attempts = counting.attempts(&format!("node-{node}"), port);
                 assert!(
                     (1..=5).contains(&attempts),
                     "node {node} at {port}: {:?}",
-                    doors.attempts
+                    counting.attempts
                 );
             }
         }
-        // two lanes to each node, metadata and the coordinator; those to the former addresses are closed
+        // The limit allows two fetch connections per node, and those for metadata and the coordinator. The connections
+        // to the old addresses must be closed.
         tokio::time::sleep(Duration::from_secs(10)).await;
         let open = broker.counters().connections_open;
         assert!(open <= 8, "{open} connections");
@@ -144,20 +145,20 @@ fn b121_an_address_that_changes_under_living_connections_is_moved_to() {
     });
 }
 
-/// Of two brokers with one address only one can answer there. The other's partitions wait, without a hot loop, and those of the first go
-/// on; when each has its own again, nothing is missing.
+/// Only one of two brokers with the same address is reachable there. Its partitions keep flowing, while the other
+/// broker's partitions wait without a busy loop. No record is missing once the addresses differ again.
 #[test]
-fn b121_brokers_that_share_an_address_stop_nobody_else() {
+fn b121_a_shared_address_stalls_only_the_unreachable_broker() {
     run(async {
         let broker = broker_of(2, 2);
-        let doors = Doors::of(&broker);
-        let mut consumer = by(&doors, "");
+        let counting = CountingConnector::of(&broker);
+        let mut consumer = consumer_via(&counting, "");
         consumer.assign(partitions(2)).await.unwrap();
         let mut delivered = Delivered::default();
         round(&broker, &mut consumer, &mut delivered, 2).await;
         broker.advertise(1, "shared", 9092).unwrap();
         broker.advertise(2, "shared", 9092).unwrap();
-        // until both are gone to
+        // The consumer needs time to switch both nodes to the shared address.
         tokio::time::sleep(Duration::from_secs(10)).await;
         while !poll(&mut consumer).await.is_empty() {}
         broker.clear_requests();
@@ -168,14 +169,14 @@ fn b121_brokers_that_share_an_address_stop_nobody_else() {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         assert_eq!(delivered.records, shared + 30, "partition 0 alone");
-        let (asked, metadata) = (
+        let (fetches, metadata) = (
             count(&broker, 1, ApiKey::Fetch),
             count(&broker, 1, ApiKey::Metadata),
         );
-        println!("shared: {asked} fetches and {metadata} metadata requests in 30 s");
-        // long polls of both, and a refusal of the other's partition after each backoff of up to a second
-        assert!(asked <= 300, "{asked} fetches in 30 s");
-        assert!(metadata <= 100, "{metadata} questions in 30 s");
+        println!("shared: {fetches} fetches and {metadata} metadata requests in 30 s");
+        // The limit allows long polls for both nodes, and one rejected Fetch per backoff of up to a second.
+        assert!(fetches <= 300, "{fetches} fetches in 30 s");
+        assert!(metadata <= 100, "{metadata} Metadata requests in 30 s");
         broker.advertise(2, "its-own", 9092).unwrap();
         tokio::time::sleep(Duration::from_secs(6)).await;
         delivered.read_to(&mut consumer, shared + 31).await;
@@ -183,9 +184,10 @@ fn b121_brokers_that_share_an_address_stop_nobody_else() {
     });
 }
 
-/// A broker is taken out for good: its partitions have other leaders, and its address is not tried again. Then a new one has its address.
+/// A broker is decommissioned: its partitions move, and its address is not tried again. Later a new broker takes over
+/// that address.
 #[test]
-fn b121_a_broker_that_is_taken_out_is_forgotten_and_its_address_is_anothers() {
+fn b121_a_removed_broker_is_forgotten_and_its_address_can_be_reused() {
     run(async {
         let broker = TestBroker::builder()
             .nodes(3)
@@ -198,22 +200,22 @@ fn b121_a_broker_that_is_taken_out_is_forgotten_and_its_address_is_anothers() {
                 .advertise(node, format!("node-{node}"), 9092)
                 .unwrap();
         }
-        // it comes later
+        // Node 3 joins the cluster later.
         broker.kill_node(3).await.unwrap();
-        let doors = Doors::of(&broker);
-        let mut consumer = by(&doors, "");
+        let counting = CountingConnector::of(&broker);
+        let mut consumer = consumer_via(&counting, "");
         consumer.assign(partitions(6)).await.unwrap();
         let mut delivered = Delivered::default();
         round(&broker, &mut consumer, &mut delivered, 6).await;
         broker.kill_node(2).await.unwrap();
         round(&broker, &mut consumer, &mut delivered, 6).await;
         tokio::time::sleep(Duration::from_secs(10)).await;
-        let tried = doors.attempts("node-2", 9092);
+        let tried = counting.attempts("node-2", 9092);
         for _ in 0..20 {
             round(&broker, &mut consumer, &mut delivered, 6).await;
             tokio::time::sleep(Duration::from_secs(5)).await;
         }
-        assert_eq!(doors.attempts("node-2", 9092), tried);
+        assert_eq!(counting.attempts("node-2", 9092), tried);
         assert!(broker.counters().connections_open <= 3);
 
         broker.advertise(2, "nowhere", 9092).unwrap();
@@ -223,7 +225,7 @@ fn b121_a_broker_that_is_taken_out_is_forgotten_and_its_address_is_anothers() {
             broker.move_leader("t", partition, 3).unwrap();
         }
         round(&broker, &mut consumer, &mut delivered, 6).await;
-        assert!(doors.attempts("node-2", 9092) > tried);
-        assert_eq!(doors.attempts("nowhere", 9092), 0);
+        assert!(counting.attempts("node-2", 9092) > tried);
+        assert_eq!(counting.attempts("nowhere", 9092), 0);
     });
 }

@@ -1,4 +1,4 @@
-//! Brokers that answer nonsense: each time a clear error or a recovery; no panic, no hang, nothing lost.
+//! Malformed responses lead to a clear error or a recovery, never to a panic, a hang or a lost record.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const APIS: [ApiKey; 4] = [
     ApiKey::Fetch,
 ];
 
-/// Two partitions of three records, and a consumer that has not begun.
+/// Returns a broker with two partitions of three records, and a consumer without an assignment.
 fn begin() -> (TestBroker, Consumer) {
     let broker = broker_with(&[3, 3]);
     let settings = [
@@ -31,7 +31,7 @@ fn begin() -> (TestBroker, Consumer) {
     (broker, consumer)
 }
 
-/// Reads all six records; errors on the way must be about the brokers.
+/// Reads all six records, and returns the errors on the way. Each must be `Unreachable` or `BrokerUnusable`.
 async fn recovers(consumer: &mut Consumer, what: &str) -> Vec<Error> {
     let mut delivered = Delivered::default();
     let mut errors = Vec::new();
@@ -62,7 +62,7 @@ fn random_bytes(random: &mut fastrand::Rng) -> Bytes {
 }
 
 #[test]
-fn f017_garbage_in_place_of_an_answer_of_every_api() {
+fn f017_the_consumer_recovers_from_a_garbage_response_to_any_api() {
     for api in APIS {
         for seed in 0..60 {
             run(async {
@@ -84,7 +84,7 @@ fn f017_garbage_in_place_of_an_answer_of_every_api() {
 }
 
 #[test]
-fn f017_garbage_that_does_not_end_is_an_error_and_can_end() {
+fn f017_lasting_garbage_is_reported_and_retried_until_it_stops() {
     for api in APIS {
         run(async {
             let (broker, mut consumer) = begin();
@@ -104,7 +104,7 @@ fn f017_garbage_that_does_not_end_is_an_error_and_can_end() {
                 text.contains("broker 1") || text.contains("node-1"),
                 "{text}"
             );
-            // not at full speed
+            // The retries back off.
             broker.clear_requests();
             tokio::time::sleep(Duration::from_secs(30)).await;
             let requests = broker.requests_of(api).len();
@@ -115,9 +115,9 @@ fn f017_garbage_that_does_not_end_is_an_error_and_can_end() {
     }
 }
 
-/// Counts that claim two billion elements, in the first array of each answer and in the length of the frame.
+/// The first array of each response, or the frame header, declares an impossible size such as two billion.
 #[test]
-fn f017_counts_and_lengths_that_lie() {
+fn f017_false_counts_and_lengths_cause_no_large_allocation() {
     let compact = [0xff, 0xff, 0xff, 0xff, 0x07];
     let classic = [0x7f, 0xff, 0xff, 0xff];
     let bodies = |head: &[u8]| {
@@ -146,9 +146,9 @@ fn f017_counts_and_lengths_that_lie() {
     }
 }
 
-/// What is read of it and thrown away makes no room for more than there is.
+/// Discarding a malformed response must not reduce the memory count below the bytes really buffered.
 #[test]
-fn f013_garbage_takes_nothing_off_what_is_counted() {
+fn f013_discarded_garbage_keeps_the_memory_count_correct() {
     run(async {
         let broker = broker_of(1, 1);
         let consumer = consumer(&broker);
@@ -158,7 +158,7 @@ fn f013_garbage_takes_nothing_off_what_is_counted() {
         tokio::time::sleep(Duration::from_secs(10)).await;
         produce_batches(&broker, 0, 6, 100_000);
         tokio::time::sleep(Duration::from_secs(2)).await;
-        // no request is out any more, for which memory would be reserved
+        // After the pause, no request in flight holds a memory reservation.
         consumer.pause(&partitions(1)).await.unwrap();
         tokio::time::sleep(Duration::from_secs(2)).await;
         let used = consumer.metrics().await.unwrap().memory_used;
@@ -166,9 +166,9 @@ fn f013_garbage_takes_nothing_off_what_is_counted() {
     });
 }
 
-/// A node whose frame claims to be huge, and does not come, holds the others up for no longer than a request may take.
+/// One node declares a huge frame and never sends it. This delays the other nodes by one request timeout at most.
 #[test]
-fn f039_a_frame_that_never_comes_holds_the_other_nodes_up_for_a_while_only() {
+fn f039_an_incomplete_frame_delays_other_nodes_only_until_its_timeout() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[("request.timeout.ms", "5000")]).await;
@@ -195,18 +195,17 @@ fn f039_a_frame_that_never_comes_holds_the_other_nodes_up_for_a_while_only() {
             begun.elapsed()
         );
         produce(&broker, 0, 1);
-        let mut given = Vec::new();
-        while given.is_empty() {
-            given = offsets_of(&poll(&mut consumer).await, 0);
+        let mut returned = Vec::new();
+        while returned.is_empty() {
+            returned = offsets_of(&poll(&mut consumer).await, 0);
         }
-        assert_eq!(given, [0]);
+        assert_eq!(returned, [0]);
     });
 }
 
-/// Any single byte of any answer: what is wrong may not be found out, but nothing panics, nothing waits for ever, and the
-/// partition that is not concerned is read.
+/// Corruption of a single response byte may go undetected, but it must cause neither a panic nor a hang.
 #[test]
-fn f017_every_byte_of_every_answer_flipped() {
+fn f017_no_flipped_response_byte_causes_a_panic_or_a_hang() {
     for api in APIS {
         for mask in [0x01, 0x80, 0xff] {
             for at in 0..250 {
@@ -216,10 +215,10 @@ fn f017_every_byte_of_every_answer_flipped() {
                     consumer.assign(partitions(2)).await.unwrap();
                     let begun = tokio::time::Instant::now();
                     let mut records = 0;
-                    // a wrong throttle time may silence the broker for weeks
+                    // The loop needs a time limit because a corrupt throttle time can mute the broker for weeks.
                     while records < 6 && begun.elapsed() < Duration::from_secs(30) {
-                        if let Ok(given) = consumer.poll(Duration::from_secs(1)).await {
-                            records += given.len();
+                        if let Ok(returned) = consumer.poll(Duration::from_secs(1)).await {
+                            records += returned.len();
                         }
                     }
                     if broker.fault_hits(fault) == 0 {
@@ -232,29 +231,30 @@ fn f017_every_byte_of_every_answer_flipped() {
     }
 }
 
-/// KIP-227 answers from a peer that has lost its way: partitions twice, topics never asked for.
+/// A faulty broker's Fetch response (KIP-227) repeats partitions, and includes partitions and topics that were not
+/// requested.
 #[test]
-fn b087_partitions_that_come_twice_or_unasked() {
-    for strangers in [false, true] {
+fn b087_duplicate_and_unrequested_partitions_deliver_no_extra_records() {
+    for unrequested in [false, true] {
         run(async {
             let broker = older_broker(2, ApiKey::Fetch, 4..=FETCH_BY_NAME);
             produce(&broker, 0, 3);
             produce(&broker, 1, 3);
-            let told = |partition, offset| {
+            let entry = |partition, offset| {
                 crafted::with_record(crafted::partition_data(partition, 3), offset, "value 0")
             };
-            let mut all = vec![told(0, 0), told(0, 0), told(1, 0), told(0, 0)];
-            if strangers {
-                all.push(told(7, 0));
+            let mut all = vec![entry(0, 0), entry(0, 0), entry(1, 0), entry(0, 0)];
+            if unrequested {
+                all.push(entry(7, 0));
             }
-            let mut answer = crafted::fetch_answer(9, all);
-            if strangers {
-                let mut other = answer.responses[0].clone();
-                other.topic = crafted::topic_name("never asked for");
-                answer.responses.push(other);
+            let mut response = crafted::fetch_response(9, all);
+            if unrequested {
+                let mut other = response.responses[0].clone();
+                other.topic = crafted::topic_name("never requested");
+                response.responses.push(other);
             }
             broker.inject(
-                Fault::answer_body(crafted::body(&answer, FETCH_BY_NAME))
+                Fault::answer_body(crafted::body(&response, FETCH_BY_NAME))
                     .on(ApiKey::Fetch)
                     .times(1),
             );
@@ -270,9 +270,9 @@ fn b087_partitions_that_come_twice_or_unasked() {
     }
 }
 
-/// Random bytes as the records of partition 0.
+/// The broker returns random bytes as the records of partition 0.
 #[test]
-fn f050_garbage_as_records_is_that_partitions_error() {
+fn f050_garbage_records_fail_only_their_partition() {
     for seed in 0..60 {
         run(async {
             let mut random = fastrand::Rng::with_seed(seed);
@@ -280,7 +280,7 @@ fn f050_garbage_as_records_is_that_partitions_error() {
             let length = random.usize(1..400);
             let mut bytes: Vec<u8> = (0..length).map(|_| random.u8(..)).collect();
             if random.bool() && length > 17 {
-                // as if it were a batch, as far as the magic goes
+                // The bytes get a plausible batch header, up to the magic byte.
                 bytes[..8].fill(0);
                 bytes[8..12].copy_from_slice(&(length as u32 - 12).to_be_bytes());
                 bytes[16] = random.u8(0..3);
@@ -305,22 +305,22 @@ fn f050_garbage_as_records_is_that_partitions_error() {
             assert!(errors > 0, "seed {seed}");
             broker.remove_fault(fault);
             consumer.seek(&tp(0), 0).await.unwrap();
-            let mut given = Vec::new();
-            while given.len() < 3 {
+            let mut returned = Vec::new();
+            while returned.len() < 3 {
                 if let Ok(records) = consumer.poll(Duration::from_secs(1)).await {
-                    given.extend(offsets_of(&records, 0));
+                    returned.extend(offsets_of(&records, 0));
                 }
             }
-            assert_eq!(given, [0, 1, 2], "seed {seed}");
+            assert_eq!(returned, [0, 1, 2], "seed {seed}");
         });
     }
 }
 
 #[test]
-fn everything_that_is_wrong_with_a_configuration_is_said_at_once() {
+fn all_configuration_errors_are_reported_together() {
     run(async {
         let broker = broker(1);
-        let refused = builder(&broker)
+        let error = builder(&broker)
             .set("fetch.min.byts", "1")
             .set("max.poll.records", "0")
             .set("isolation.level", "read_everything")
@@ -328,10 +328,10 @@ fn everything_that_is_wrong_with_a_configuration_is_said_at_once() {
             .set("interceptor.classes", "org.example.Mine")
             .set("bootstrap.servers", "no port:at all")
             .spawn_local()
-            .expect_err("refused");
-        assert!(matches!(refused, Error::Config(_)));
-        let text = refused.to_string();
-        for said in [
+            .expect_err("the configuration is invalid");
+        assert!(matches!(error, Error::Config(_)));
+        let text = error.to_string();
+        for part in [
             "fetch.min.byts",
             "fetch.min.bytes",
             "max.poll.records",
@@ -341,8 +341,8 @@ fn everything_that_is_wrong_with_a_configuration_is_said_at_once() {
             "interceptor.classes",
             "no port",
         ] {
-            assert!(text.contains(said), "{said} in {text}");
+            assert!(text.contains(part), "{part} in {text}");
         }
-        assert!(!refused.is_retriable());
+        assert!(!error.is_retriable());
     });
 }

@@ -1,4 +1,4 @@
-//! `poll_batches`: whole batches, decoded elsewhere.
+//! `poll_batches` returns whole batches, which the application decodes on any thread.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ fn produce_zstd(broker: &TestBroker, partition: i32, count: usize) {
         .expect("appended");
 }
 
-/// Offsets 0 to 10 of partition 0, of which 5 is a batch that cannot be read.
+/// Appends offsets 0 to 10 to partition 0. The batch at offset 5 is corrupt.
 fn produce_one_corrupt(broker: &TestBroker) {
     produce_zstd(broker, 0, 5);
     broker.append_raw("t", 0, &damaged(5).into()).unwrap();
@@ -48,7 +48,7 @@ fn batches_are_decoded_on_other_threads_and_the_position_moves_past_them() {
             produce_zstd(&broker, partition, 100);
             produce_zstd(&broker, partition, 100);
         }
-        // max.poll.records is of no meaning for whole batches
+        // `max.poll.records` does not apply to `poll_batches`.
         let mut consumer = configured(&broker, &[("max.poll.records", "1")]);
         consumer.assign([tp(0), tp(1)]).await.unwrap();
         let mut threads = Vec::new();
@@ -73,7 +73,7 @@ fn batches_are_decoded_on_other_threads_and_the_position_moves_past_them() {
 }
 
 #[test]
-fn what_a_poll_began_is_given_by_poll_batches_from_where_it_stands() {
+fn poll_batches_continues_in_a_batch_that_poll_started() {
     run(async {
         let broker = broker(1);
         produce_zstd(&broker, 0, 10);
@@ -93,8 +93,7 @@ fn what_a_poll_began_is_given_by_poll_batches_from_where_it_stands() {
 }
 
 #[test]
-fn f050_a_batch_that_cannot_be_decoded_elsewhere_is_the_next_polls_error_its_position_still_there()
-{
+fn f050_a_failed_decode_rewinds_the_position_and_fails_the_next_poll() {
     run(async {
         let broker = broker(2);
         produce_one_corrupt(&broker);
@@ -126,7 +125,7 @@ fn f050_a_batch_that_cannot_be_decoded_elsewhere_is_the_next_polls_error_its_pos
             .chain((0..3).map(|o| (1, o)))
             .collect();
         assert_eq!(good, expected);
-        // told by the consumer too, again and again, its position before the bad batch
+        // Each later poll returns the error too, and the position stays at the corrupt batch.
         for _ in 0..2 {
             let error = poll_error(&mut consumer).await;
             assert!(
@@ -135,7 +134,7 @@ fn f050_a_batch_that_cannot_be_decoded_elsewhere_is_the_next_polls_error_its_pos
             );
             assert_eq!(consumer.position(&tp(0)), Some(5));
         }
-        // the other partition goes on, and a seek steps over it
+        // The other partition is unaffected, and a seek skips the corrupt batch.
         produce_zstd(&broker, 1, 1);
         assert_eq!(offsets(&poll(&mut consumer).await), [3]);
         consumer.seek(&tp(0), 6).await.unwrap();
@@ -143,9 +142,9 @@ fn f050_a_batch_that_cannot_be_decoded_elsewhere_is_the_next_polls_error_its_pos
     });
 }
 
-/// Neither by the poll that makes what was given count as processed nor by a close.
+/// Neither the next poll, which marks delivered records as processed, nor a close commits past the corrupt batch.
 #[test]
-fn f050_what_could_not_be_decoded_elsewhere_is_not_committed_automatically() {
+fn f050_auto_commit_does_not_pass_a_failed_decode() {
     for polls_again in [false, true] {
         each(|protocol| async move {
             let broker = broker(1);
@@ -189,9 +188,9 @@ fn a_close_that_races_a_failure_to_decode_does_not_commit_past_it() {
     }
 }
 
-/// Nobody else would tell whoever decodes it that records are missing.
+/// After the partition is unassigned, only the result of `decode` can show that records are missing.
 #[test]
-fn f050_a_batch_that_cannot_be_decoded_is_an_error_though_its_partition_is_gone() {
+fn f050_decode_reports_a_corrupt_batch_of_an_unassigned_partition() {
     run(async {
         let broker = broker(1);
         produce_one_corrupt(&broker);
@@ -205,9 +204,9 @@ fn f050_a_batch_that_cannot_be_decoded_is_an_error_though_its_partition_is_gone(
     });
 }
 
-/// Whichever thread is first.
+/// The position moves to the lower offset, whichever batch is decoded first.
 #[test]
-fn f050_of_two_batches_that_cannot_be_decoded_elsewhere_the_first_one_counts() {
+fn f050_two_failed_decodes_rewind_to_the_lower_offset() {
     for later_first in [false, true] {
         run(async {
             let broker = broker(1);
@@ -236,7 +235,7 @@ fn f050_of_two_batches_that_cannot_be_decoded_elsewhere_the_first_one_counts() {
 }
 
 #[test]
-fn a_seek_while_batches_are_decoded_elsewhere_wins() {
+fn a_later_decode_does_not_undo_a_seek() {
     run(async {
         let broker = broker(1);
         produce_zstd(&broker, 0, 10);

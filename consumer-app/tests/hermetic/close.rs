@@ -1,4 +1,4 @@
-//! How it ends: sessions are closed at the brokers, connections are closed, nothing is left.
+//! Closing a consumer ends its fetch sessions, its connections and its actors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,13 +8,13 @@ use consumer_app::{Consumer, Error};
 use test_broker::{ApiKey, Fault, TestBroker};
 
 use crate::support::pipes::Pipe;
-use crate::support::traffic::{asked_at, session_fetches};
+use crate::support::traffic::{session_fetches, wait_for_fetch_at};
 use crate::support::{
     broker_of, builder, configured, offsets, partitions, poll, produce, reader_of, run, settle, tp,
 };
 
-/// A consumer of two partitions on two nodes that has read a record, and its way to the brokers: whoever holds that besides
-/// the test is an actor.
+/// Returns a consumer that has read one record from each of two nodes, and its connector. The connector's reference
+/// count shows whether an actor is still running.
 async fn reading(broker: &TestBroker) -> (Consumer, Arc<dyn Connect>) {
     let connector: Arc<dyn Connect> = Arc::new(Pipe::new(broker));
     let mut consumer = builder(broker)
@@ -32,13 +32,13 @@ async fn reading(broker: &TestBroker) -> (Consumer, Arc<dyn Connect>) {
     (consumer, connector)
 }
 
-fn nothing_is_left(broker: &TestBroker, connector: &Arc<dyn Connect>) {
+fn assert_shut_down(broker: &TestBroker, connector: &Arc<dyn Connect>) {
     assert_eq!(broker.counters().connections_open, 0);
-    assert_eq!(Arc::strong_count(connector), 1, "an actor lives on");
+    assert_eq!(Arc::strong_count(connector), 1, "an actor is still running");
 }
 
 #[test]
-fn b051_b201_b202_close_ends_the_sessions_and_leaves_nothing() {
+fn b051_b201_b202_close_ends_sessions_connections_and_actors() {
     run(async {
         let broker = broker_of(2, 2);
         let (mut consumer, connector) = reading(&broker).await;
@@ -53,11 +53,11 @@ fn b051_b201_b202_close_ends_the_sessions_and_leaves_nothing() {
         broker.clear_requests();
         let begun = tokio::time::Instant::now();
         consumer.close(Duration::from_secs(30)).await.unwrap();
-        // the close waits behind each node's long poll, and no longer than it is worth
+        // The close waits for each node's pending long poll, which lasts at most 500 ms.
         assert!(begun.elapsed() <= Duration::from_millis(501));
         settle().await;
         assert_eq!(broker.counters().fetch_sessions, 0);
-        nothing_is_left(&broker, &connector);
+        assert_shut_down(&broker, &connector);
         let mut last = session_fetches(&broker);
         last.sort_by_key(|(node, _)| *node);
         let closed: Vec<_> = last
@@ -84,7 +84,8 @@ fn b051_b201_b202_close_ends_the_sessions_and_leaves_nothing() {
     });
 }
 
-/// A member leaves its group first, and has no partition then: the lanes that end for that are waited for as well.
+/// A member leaves its group first, which removes its partitions. The close must still wait for the fetch sessions to
+/// end.
 #[test]
 fn b202_a_member_that_closes_ends_its_sessions() {
     run(async {
@@ -138,15 +139,16 @@ fn f063_b201_a_consumer_that_is_dropped_closes_by_itself() {
         drop(consumer);
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(broker.counters().fetch_sessions, 0);
-        nothing_is_left(&broker, &connector);
+        assert_shut_down(&broker, &connector);
         assert!(matches!(handle.seek(&tp(0), 0).await, Err(Error::Closed)));
         handle.close(Duration::from_secs(1)).await.unwrap();
     });
 }
 
 #[test]
-fn f064_b200_close_in_any_state_ends_within_its_time() {
-    // before anything, while connecting, in a lookup, in a fetch, in a long poll, and long after
+fn f064_b200_close_keeps_its_timeout_in_any_state() {
+    // The waits put the close before any request, during a connect, a ListOffsets, a Fetch and a long poll, and much
+    // later.
     for wait in [0, 1, 5, 30, 120, 700, 5000] {
         for timeout in [0, 100, 5000] {
             run(async {
@@ -169,7 +171,7 @@ fn f064_b200_close_in_any_state_ends_within_its_time() {
                     .unwrap();
                 assert!(begun.elapsed() <= Duration::from_millis(timeout + 2));
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                nothing_is_left(&broker, &connector);
+                assert_shut_down(&broker, &connector);
             });
         }
     }
@@ -210,7 +212,7 @@ fn a_poll_in_progress_ends_when_another_task_closes() {
             let ended = consumer.poll(Duration::from_secs(3600)).await;
             (consumer, ended)
         });
-        asked_at(&broker, &tp(1), 0).await;
+        wait_for_fetch_at(&broker, &tp(1), 0).await;
         handle.close(Duration::from_secs(5)).await.unwrap();
         let (mut consumer, ended) = polling.await.unwrap();
         assert!(matches!(ended, Err(Error::Closed)), "{ended:?}");
@@ -236,16 +238,16 @@ fn f063_records_outlive_their_consumer() {
     });
 }
 
-/// A close that nobody waits for happens all the same.
+/// Dropping the future of `close` does not cancel the close.
 #[test]
-fn b199_a_close_that_is_dropped_goes_on() {
+fn b199_close_completes_after_its_future_is_dropped() {
     run(async {
         let broker = broker_of(2, 2);
         let (consumer, connector) = reading(&broker).await;
         drop(consumer.handle().close(Duration::from_secs(5)));
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(broker.counters().fetch_sessions, 0);
-        nothing_is_left(&broker, &connector);
+        assert_shut_down(&broker, &connector);
         let closes = broker.requests_of(ApiKey::Fetch);
         let closes = closes
             .iter()

@@ -1,4 +1,4 @@
-//! Connections: how many, how often, what their end costs, and brokers that are old, far, slow or gone.
+//! The number of connections, reconnection, and brokers that are slow, moved or down.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -18,13 +18,13 @@ use test_broker::{ApiKey, Fault, TestBroker};
 use crate::support::crafted;
 use crate::support::delivered::Delivered;
 use crate::support::pipes::{MortalPipe, Pipe};
-use crate::support::traffic::{asked_at, sessions};
+use crate::support::traffic::{sessions, wait_for_fetch_at};
 use crate::support::{
     broker, broker_of, broker_with, builder, offsets_of, older_broker, partitions, poll,
     poll_error, produce, read, reader_of, run, settle, tp,
 };
 
-/// A resolver that tests change, and a count of attempts by host. A host that it does not know is refused.
+/// A connector with a changeable host table. It counts attempts per host, and refuses connections to unknown hosts.
 struct Directory {
     broker: TestBroker,
     nodes: Mutex<BTreeMap<String, i32>>,
@@ -68,13 +68,13 @@ impl Connect for Directory {
     }
 }
 
-fn by(broker: &TestBroker, connector: Arc<dyn Connect>) -> Consumer {
+fn consumer_via(broker: &TestBroker, connector: Arc<dyn Connect>) -> Consumer {
     builder(broker).connector(connector).spawn_local().unwrap()
 }
 
-/// KIP-899: all brokers have moved to other addresses, which only the bootstrap name leads to.
+/// KIP-899: all brokers have moved to new addresses, which the consumer can find only through the bootstrap servers.
 #[test]
-fn f037_when_every_known_address_fails_the_bootstrap_names_are_asked_again() {
+fn f037_the_consumer_rebootstraps_when_every_known_address_fails() {
     run(async {
         const VERSION: i16 = 9;
         let broker = older_broker(1, ApiKey::Metadata, 0..=VERSION);
@@ -101,7 +101,7 @@ fn f037_when_every_known_address_fails_the_bootstrap_names_are_asked_again() {
                         MetadataResponsePartition::default()
                             .with_partition_index(0)
                             .with_leader_id(BrokerId(1))
-                            // it rises when the node goes and when it comes back
+                            // The epoch rises once when the node stops and once when it restarts.
                             .with_leader_epoch(2),
                     ]),
             ]);
@@ -114,7 +114,7 @@ fn f037_when_every_known_address_fails_the_bootstrap_names_are_asked_again() {
         produce(&broker, 0, 3);
         let begun = tokio::time::Instant::now();
         assert_eq!(read(&mut consumer, 3).await, [1, 2, 3]);
-        // reconnect.backoff.max.ms, and as long again for the fetch
+        // Metadata and Fetch may each wait for `reconnect.backoff.max.ms`.
         assert!(
             begun.elapsed() <= Duration::from_millis(3000),
             "{:?}",
@@ -125,7 +125,7 @@ fn f037_when_every_known_address_fails_the_bootstrap_names_are_asked_again() {
 }
 
 #[test]
-fn f039_a_slow_node_and_a_partition_that_is_not_read_hold_up_nobody() {
+fn f039_a_slow_node_does_not_delay_other_nodes() {
     run(async {
         let broker = broker_of(2, 4);
         let mut consumer = reader_of(&broker, 4, &[]).await;
@@ -137,7 +137,7 @@ fn f039_a_slow_node_and_a_partition_that_is_not_read_hold_up_nobody() {
         );
         let mut delivered = Delivered::default();
         for round in 1..=60 {
-            // partitions 1 and 3 are on node 2
+            // Partitions 1 and 3 are on node 2.
             produce(&broker, 0, 1);
             produce(&broker, 1, 1);
             let begun = tokio::time::Instant::now();
@@ -187,9 +187,9 @@ fn f040_connections_do_not_grow_with_restarts() {
     });
 }
 
-/// An application that works for long, or begins late, does not hear of an outage that is over.
+/// An outage that ends between two polls is not reported.
 #[test]
-fn an_outage_that_is_over_is_no_error() {
+fn an_outage_that_has_ended_is_not_reported() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[("default.api.timeout.ms", "20000")]).await;
@@ -206,7 +206,7 @@ fn an_outage_that_is_over_is_no_error() {
 }
 
 #[test]
-fn f041_b197_brokers_that_are_down_are_tried_at_growing_intervals() {
+fn f041_b197_brokers_that_are_down_are_retried_with_backoff() {
     run(async {
         let broker = broker_of(2, 2);
         let directory = Directory::new(&broker, &[("node-1", 1), ("node-2", 2)]);
@@ -223,38 +223,38 @@ fn f041_b197_brokers_that_are_down_are_tried_at_growing_intervals() {
         }
         let before: usize = directory.attempts().values().sum();
         let begun = tokio::time::Instant::now();
-        let mut told = 0;
+        let mut errors = 0;
         while begun.elapsed() < Duration::from_secs(60) {
             match consumer.poll(Duration::from_secs(1)).await {
                 Ok(records) => assert!(records.is_empty()),
                 Err(error) => {
                     assert!(matches!(error, Error::Unreachable { .. }), "{error}");
                     assert!(error.is_retriable());
-                    told += 1;
+                    errors += 1;
                 }
             }
         }
-        // one each 20 s
-        assert!((2..=3).contains(&told), "{told}");
+        // The error is returned once per `default.api.timeout.ms`, which is 20 s.
+        assert!((2..=3).contains(&errors), "{errors}");
         let attempts = directory.attempts().values().sum::<usize>() - before;
-        // two nodes: metadata and fetching, about once a second each
+        // The metadata and fetch connections to each of the two nodes are retried about once a second.
         assert!((60..=300).contains(&attempts), "{attempts}");
         for node in 1..3 {
             broker.restart_node(node).await.unwrap();
         }
         produce(&broker, 0, 2);
-        let mut given = Vec::new();
-        while given.len() < 2 {
+        let mut returned = Vec::new();
+        while returned.len() < 2 {
             if let Ok(records) = consumer.poll(Duration::from_secs(1)).await {
-                given.extend(offsets_of(&records, 0));
+                returned.extend(offsets_of(&records, 0));
             }
         }
-        assert_eq!(given, [1, 2]);
+        assert_eq!(returned, [1, 2]);
     });
 }
 
 #[test]
-fn f042_a_connection_that_a_broker_closed_while_idle_costs_nothing() {
+fn f042_an_idle_connection_closed_by_the_broker_is_reopened_without_delay() {
     run(async {
         let broker = TestBroker::builder()
             .topic("t", 1)
@@ -274,21 +274,21 @@ fn f042_a_connection_that_a_broker_closed_while_idle_costs_nothing() {
             assert_eq!(read(&mut consumer, 1).await, [round]);
             assert!(begun.elapsed() <= Duration::from_millis(5));
         }
-        // the session is the broker's, not the connection's
+        // A fetch session outlives the connection that created it.
         assert_eq!(sessions(&broker)[&1].ids.len(), 1);
         assert_eq!(consumer.metrics().await.unwrap().sessions_lost, 0);
     });
 }
 
 #[test]
-fn b038_connections_that_live_for_a_second_for_10_minutes() {
+fn b038_connection_resets_every_second_lose_no_record() {
     run(async {
         let broker = broker_of(2, 4);
         let pipe = MortalPipe {
             pipe: Pipe::new(&broker),
             seed: AtomicU64::new(38),
         };
-        let mut consumer = by(&broker, Arc::new(pipe));
+        let mut consumer = consumer_via(&broker, Arc::new(pipe));
         consumer.assign(partitions(4)).await.unwrap();
         let mut random = fastrand::Rng::with_seed(38);
         let begun = tokio::time::Instant::now();
@@ -311,9 +311,9 @@ fn b038_connections_that_live_for_a_second_for_10_minutes() {
     });
 }
 
-/// The end of a connection in the middle of an answer, wherever that is.
+/// The connection closes in the middle of a response, at every possible byte.
 #[test]
-fn b195_answers_that_are_cut_at_every_byte() {
+fn b195_a_response_truncated_at_any_byte_is_retried() {
     for api in [
         ApiKey::ApiVersions,
         ApiKey::Metadata,
@@ -345,9 +345,9 @@ fn b195_answers_that_are_cut_at_every_byte() {
     }
 }
 
-/// A broker that takes a request and says nothing, while the connection stays open.
+/// The broker receives a request and keeps the connection open, but never responds.
 #[test]
-fn f038_a_request_that_is_never_answered_ends_at_its_deadline() {
+fn f038_a_request_without_a_response_is_retried_after_its_timeout() {
     for api in [
         ApiKey::ApiVersions,
         ApiKey::Metadata,
@@ -374,7 +374,7 @@ fn f038_a_request_that_is_never_answered_ends_at_its_deadline() {
     }
 }
 
-/// The number of connections is that of the nodes, whatever is asked of the consumer: control, lane 1, lane 2 at most.
+/// Whatever the application calls, each node has at most one control connection and two fetch connections.
 #[test]
 fn b195_a_node_has_three_connections_at_most() {
     run(async {
@@ -397,17 +397,17 @@ fn b195_a_node_has_three_connections_at_most() {
             }
         }
         let accepted = broker.counters().connections_accepted;
-        // the bootstrap address is closed after its one use
+        // The seventh connection is the bootstrap connection, which is used once.
         assert!(accepted <= 7, "{accepted}");
     });
 }
 
 #[test]
-fn f039_a_paused_partition_with_a_full_buffer_leaves_its_neighbours_alone() {
+fn f039_a_paused_partition_with_buffered_records_does_not_delay_others() {
     run(async {
         let broker = broker_with(&[1000, 0]);
         let mut consumer = reader_of(&broker, 2, &[]).await;
-        asked_at(&broker, &tp(0), 1000).await;
+        wait_for_fetch_at(&broker, &tp(0), 1000).await;
         consumer.pause([&tp(0)]).await.unwrap();
         for round in 0..100 {
             produce(&broker, 0, 100);
@@ -425,9 +425,9 @@ fn f039_a_paused_partition_with_a_full_buffer_leaves_its_neighbours_alone() {
     });
 }
 
-/// Attempts at a port where something else listens end in an error that says what it is.
+/// If the port belongs to an HTTP or TLS server, the error names that protocol.
 #[test]
-fn b193_f017_other_servers_are_told_by_their_first_bytes() {
+fn b193_f017_other_protocols_are_recognized_by_their_first_bytes() {
     let cases: [(&[u8], &str); 3] = [
         (b"HTTP/1.1 400 Bad Request\r\n\r\n", "HTTP"),
         (&[0x15, 3, 3, 0, 2, 2, 70], "TLS"),
@@ -442,7 +442,7 @@ fn b193_f017_other_servers_are_told_by_their_first_bytes() {
             let error = poll_error(&mut consumer).await;
             assert!(matches!(error, Error::Unreachable { .. }), "{error}");
             assert!(error.to_string().contains(named), "{error}");
-            // waiting would not help: it is said at once
+            // The error is returned promptly, because retrying would not help.
             assert!(
                 begun.elapsed() < Duration::from_secs(6),
                 "{named}: {:?}",
@@ -452,9 +452,9 @@ fn b193_f017_other_servers_are_told_by_their_first_bytes() {
     }
 }
 
-/// Ends of connections that come one after the other, each in another phase.
+/// The broker repeatedly closes connections, before or after it handles a request of a random API.
 #[test]
-fn b044_closes_at_every_api_cost_no_record() {
+fn b044_a_disconnect_during_any_api_loses_no_record() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[]).await;

@@ -1,4 +1,5 @@
-//! Batches that cannot be read: an error of their partition, with the offset behind them, until the application seeks.
+//! A corrupt batch causes an error for its partition until the application seeks. The error names the offset after the
+//! batch.
 
 use std::time::Duration;
 
@@ -8,27 +9,27 @@ use record_batch::{BatchErrorKind, Compression};
 use test_broker::{BatchBuilder, Fault, TestBroker};
 
 use crate::support::serving::{CODECS, reading_from, serving};
-use crate::support::traffic::{asked_at, asked_offsets};
+use crate::support::traffic::{fetch_offsets, wait_for_fetch_at};
 use crate::support::vectors;
 use crate::support::{
     broker, broker_with, configured, consumer, offsets, offsets_of, poll, poll_error, produce,
     produce_many, read, reader_of, run, tp,
 };
 
-/// In the middle of a log a batch is corrupt, on its way to us only; partition 1 is sound.
+/// A batch in the middle of partition 0 is corrupted in transit. Partition 1 is intact.
 #[test]
 fn f050_b079_b080_b085_b190_a_corrupt_batch_is_an_error_until_the_application_seeks() {
     run(async {
         let broker = broker(2);
         produce_many(&broker, 0, 3, 3);
         let size = usize::try_from(broker_bytes(&broker).await).unwrap() / 3;
-        // a byte of the second batch's records, in every answer
+        // Every response has one flipped bit in the records of the second batch.
         broker.inject(Fault::flip_records(size + 70, 0x40).partition("t", 0));
         broker.clear_requests();
         let mut consumer = reader_of(&broker, 2, &[]).await;
         assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2]);
         let begun = tokio::time::Instant::now();
-        for telling in 0..6 {
+        for round in 0..6 {
             let error = poll_error(&mut consumer).await;
             let Error::CorruptBatch {
                 partition,
@@ -43,14 +44,14 @@ fn f050_b079_b080_b085_b190_a_corrupt_batch_is_an_error_until_the_application_se
             assert!(!source.offsets_verified());
             assert!(matches!(source.kind(), BatchErrorKind::WrongCrc { .. }));
             assert!(error.to_string().contains("seek to 6"), "{error}");
-            // the other partition goes on in between
+            // The other partition delivers records between the errors.
             produce(&broker, 1, 2);
-            let next = 2 * telling;
+            let next = 2 * round;
             assert_eq!(offsets_of(&poll(&mut consumer).await, 1), [next, next + 1]);
         }
-        // repeated at the pace of a retry: 0.1, 0.2, 0.4, 0.8, 1 s
+        // The error repeats with exponential backoff: after 0.1, 0.2, 0.4, 0.8 and 1 s.
         assert!(begun.elapsed() >= Duration::from_secs(2));
-        let fetched = asked_offsets(&broker, &tp(0));
+        let fetched = fetch_offsets(&broker, &tp(0));
         assert_eq!(fetched, [0, 9]);
         broker.clear_faults();
         consumer.seek(&tp(0), 6).await.unwrap();
@@ -60,7 +61,7 @@ fn f050_b079_b080_b085_b190_a_corrupt_batch_is_an_error_until_the_application_se
     });
 }
 
-/// Bytes of the records of partition 0, as the broker sends them.
+/// Returns the size of partition 0's batches, as the broker sends them.
 async fn broker_bytes(broker: &TestBroker) -> u64 {
     let before = broker.counters().record_bytes_sent;
     let mut consumer = reader_of(broker, 1, &[]).await;
@@ -70,7 +71,7 @@ async fn broker_bytes(broker: &TestBroker) -> u64 {
 }
 
 #[test]
-fn b079_without_checks_a_bad_crc_is_not_looked_at() {
+fn b079_a_bad_crc_is_ignored_when_check_crcs_is_false() {
     run(async {
         let broker = serving(&vectors::named("BADCRC").bytes, 3);
         let mut consumer = configured(&broker, &[("check.crcs", "false")]);
@@ -81,9 +82,9 @@ fn b079_without_checks_a_bad_crc_is_not_looked_at() {
 
 /// Each message of the old formats has a CRC of its own.
 #[test]
-fn b081_a_bad_message_of_the_old_format_stops_there() {
+fn b081_reading_stops_at_a_corrupt_legacy_message() {
     run(async {
-        // length, CRC-32, magic 0, attributes 0, key "k", value "v"
+        // The fields are the length, the CRC-32, magic 0, attributes 0, key "k" and value "v".
         let content = *b"\0\0\0\x10\x1f\xec\xd7\x0a\0\0\0\0\0\x01k\0\0\0\x01v";
         let v0 = |offset: i64, damage: u8| {
             let mut message = [&offset.to_be_bytes()[..], &content].concat();
@@ -105,11 +106,11 @@ fn b081_a_bad_message_of_the_old_format_stops_there() {
 }
 
 #[test]
-fn b082_unknown_magic_and_codec_are_named() {
-    let sound = BatchBuilder::new().record("r").build();
-    let mut magic = BytesMut::from(&sound[..]);
+fn b082_the_error_names_an_unknown_magic_or_codec() {
+    let valid = BatchBuilder::new().record("r").build();
+    let mut magic = BytesMut::from(&valid[..]);
     magic[16] = 9;
-    let mut codec = BytesMut::from(&sound[..]);
+    let mut codec = BytesMut::from(&valid[..]);
     codec[22] = 7;
     record_batch::produced::write_crc(&mut codec).unwrap();
     for (bytes, named) in [(magic, "unknown magic 9"), (codec, "codec 7")] {
@@ -127,7 +128,7 @@ fn b082_unknown_magic_and_codec_are_named() {
 }
 
 #[test]
-fn f052_b086_a_bomb_is_bounded_by_the_cap_and_can_be_stepped_over() {
+fn f052_b086_a_decompression_bomb_is_bounded_and_can_be_skipped() {
     for codec in CODECS {
         if codec == Compression::None {
             continue;
@@ -155,9 +156,9 @@ fn f052_b086_a_bomb_is_bounded_by_the_cap_and_can_be_stepped_over() {
     }
 }
 
-/// What cannot be read takes no memory from what can: with the budget small, large batches of the others come.
+/// With a small `buffer.memory`, a corrupt batch must not keep other partitions' large batches from being fetched.
 #[test]
-fn f015_a_batch_that_cannot_be_read_holds_no_memory_of_the_others() {
+fn f015_a_corrupt_batch_does_not_block_the_memory_of_other_partitions() {
     run(async {
         let broker = broker(2);
         let large = [("max.message.bytes", "100000000")];
@@ -177,25 +178,29 @@ fn f015_a_batch_that_cannot_be_read_holds_no_memory_of_the_others() {
             .assign([tp(0), TopicPartition::new("large", 0)])
             .await
             .unwrap();
-        let mut given = 0;
+        let mut returned = 0;
         let begun = tokio::time::Instant::now();
-        while given < 3 {
-            // the error is told again now and then
-            given += consumer
+        while returned < 3 {
+            // Some polls return the corrupt batch's error again.
+            returned += consumer
                 .poll(Duration::from_secs(5))
                 .await
                 .map_or(0, |records| records.len());
             let waited = begun.elapsed();
-            assert!(waited < Duration::from_secs(60), "{given} came");
+            assert!(
+                waited < Duration::from_secs(60),
+                "{returned} records arrived"
+            );
         }
         let now = consumer.metrics().await.unwrap();
         assert_eq!(now.discarded_replies, 0, "{now:?}");
     });
 }
 
-/// Bytes that bring no offset forward: an error, slow repetition, and the neighbour is not held up.
+/// A response whose bytes do not advance the position causes an error and slow retries. The other partition is not
+/// delayed.
 #[test]
-fn b039_b073_answers_without_progress_do_not_spin() {
+fn b039_b073_responses_without_progress_cause_no_busy_loop() {
     let below = BatchBuilder::new().record("below the position").build();
     for bytes in [Bytes::from_static(&[0; 8]), below] {
         run(async {
@@ -231,8 +236,8 @@ fn b039_b073_answers_without_progress_do_not_spin() {
                     Err(error) => assert_eq!(error.partition(), Some(&tp(0))),
                 }
             }
-            let asked = asked_offsets(&broker, &tp(0)).len();
-            assert!((15..=26).contains(&asked), "{asked}");
+            let requests = fetch_offsets(&broker, &tp(0)).len();
+            assert!((15..=26).contains(&requests), "{requests}");
             broker.remove_fault(fault);
             while consumer.position(&tp(0)) != Some(11) {
                 let _ = consumer.poll(Duration::from_secs(5)).await;
@@ -242,13 +247,13 @@ fn b039_b073_answers_without_progress_do_not_spin() {
 }
 
 #[test]
-fn b184_seek_past_what_cannot_be_read_in_the_middle_of_a_poll_loop() {
+fn b184_a_poll_loop_can_seek_past_a_corrupt_batch() {
     run(async {
         let broker = broker(1);
         produce_many(&broker, 0, 10, 10);
         let size = usize::try_from(broker_bytes(&broker).await).unwrap() / 10;
         for batch in [2, 5] {
-            // the answer that begins at offset 0 has both; after a seek the answers begin elsewhere
+            // Each fault hits only one response.
             broker.inject(
                 Fault::flip_records(batch * size + 70, 1)
                     .partition("t", 0)
@@ -256,11 +261,11 @@ fn b184_seek_past_what_cannot_be_read_in_the_middle_of_a_poll_loop() {
             );
         }
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        asked_at(&broker, &tp(0), 100).await;
-        let mut given = Vec::new();
-        while given.len() < 90 {
+        wait_for_fetch_at(&broker, &tp(0), 100).await;
+        let mut returned = Vec::new();
+        while returned.len() < 90 {
             match consumer.poll(Duration::from_secs(1)).await {
-                Ok(records) => given.extend(offsets(&records)),
+                Ok(records) => returned.extend(offsets(&records)),
                 Err(Error::CorruptBatch {
                     partition, source, ..
                 }) => {
@@ -273,7 +278,7 @@ fn b184_seek_past_what_cannot_be_read_in_the_middle_of_a_poll_loop() {
             }
         }
         let expected: Vec<i64> = (0..100).filter(|n| !(20..30).contains(n)).collect();
-        assert_eq!(given, expected);
+        assert_eq!(returned, expected);
     });
 }
 
@@ -286,7 +291,10 @@ fn f050_a_corrupt_batch_is_an_error_after_a_pause_as_well() {
         poll_error(&mut consumer).await;
         consumer.pause(&[tp(0)]).await.unwrap();
         for _ in 0..3 {
-            assert!(poll(&mut consumer).await.is_empty(), "nobody hears of it");
+            assert!(
+                poll(&mut consumer).await.is_empty(),
+                "a paused partition reports no error"
+            );
         }
         consumer.resume(&[tp(0)]).await.unwrap();
         for _ in 0..2 {

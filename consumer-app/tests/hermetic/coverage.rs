@@ -1,17 +1,18 @@
-//! The page `docs/coverage.md` is true: every number is tested, or listed with the reason why it is not.
+//! Checks `docs/coverage.md`: every F and B id either has a test, or is listed with the reason why it has none.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The last numbers of both lists.
+/// The highest id in each of the two lists.
 const LAST: [(char, u32); 2] = [('F', 78), ('B', 209)];
 
 pub(crate) fn workspace() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// All files whose names end in `suffix`: the path from the workspace root, and the text.
+/// Collects the workspace-relative path and the text of each file whose name ends in `suffix`. Skips `target`,
+/// `node_modules` and hidden directories.
 pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(folder).expect("a folder") {
         let path = entry.expect("an entry").path();
@@ -34,7 +35,7 @@ pub(crate) fn files(folder: &Path, suffix: &str, found: &mut Vec<(String, String
     }
 }
 
-/// The numbers that the name of a test begins with.
+/// Returns the ids at the start of a test name, such as `F011` and `B052` for `f011_b052_...`.
 fn numbers_of(name: &str) -> impl Iterator<Item = String> {
     let is_number = |part: &&str| {
         let (kind, digits) = part.split_at_checked(1).unwrap_or_default();
@@ -43,7 +44,7 @@ fn numbers_of(name: &str) -> impl Iterator<Item = String> {
     name.split('_').take_while(is_number).map(str::to_uppercase)
 }
 
-/// The numbers that have a test.
+/// Returns the ids that have a test.
 fn tested() -> BTreeSet<String> {
     let mut all = Vec::new();
     files(&workspace(), ".rs", &mut all);
@@ -54,7 +55,7 @@ fn tested() -> BTreeSet<String> {
         .collect()
 }
 
-/// `F018 to F024, F036` as numbers.
+/// Expands a list such as `F018 to F024, F036` into single ids.
 fn range(text: &str) -> Vec<String> {
     let mut numbers = Vec::new();
     for part in text.split(", ") {
@@ -66,7 +67,7 @@ fn range(text: &str) -> Vec<String> {
     numbers
 }
 
-/// The cells of a row that begins with a number.
+/// Returns the cells of a table row, if the row begins with an id.
 fn row(line: &str) -> Option<Vec<&str>> {
     let cells = line.strip_prefix("| ")?.strip_suffix(" |")?;
     let cells: Vec<&str> = cells.split(" | ").collect();
@@ -75,7 +76,7 @@ fn row(line: &str) -> Option<Vec<&str>> {
 }
 
 #[test]
-fn every_number_is_tested_or_listed_with_a_reason() {
+fn every_coverage_id_is_tested_or_listed_with_a_reason() {
     let page = workspace().join("docs/coverage.md");
     let text = fs::read_to_string(&page).expect("the page");
     let (covered, left_out) = text.split_once("## Left out").expect("the heading");

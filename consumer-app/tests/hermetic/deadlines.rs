@@ -1,4 +1,4 @@
-//! Whatever asks a broker ends by `default.api.timeout.ms`, with an error that can be retried.
+//! Every call that needs a broker ends within `default.api.timeout.ms`, with a retriable error.
 
 mod metadata;
 
@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 use crate::support::{broker_with, produce, read, reader_of, run, tp};
 
-/// What the application asked, without the answer.
-type Question<'a> = Pin<Box<dyn Future<Output = Result<()>> + 'a>>;
+/// A call to the consumer whose successful value is discarded.
+type Call<'a> = Pin<Box<dyn Future<Output = Result<()>> + 'a>>;
 
 const LIMIT: Duration = Duration::from_secs(7);
 
 #[test]
-fn every_question_ends_by_its_deadline_when_the_brokers_say_nothing() {
+fn every_call_keeps_its_deadline_when_the_brokers_do_not_respond() {
     run(async {
         let broker = broker_with(&[3, 0]);
         let settings = [
@@ -26,12 +26,12 @@ fn every_question_ends_by_its_deadline_when_the_brokers_say_nothing() {
         ];
         let mut consumer = reader_of(&broker, 1, &settings).await;
         read(&mut consumer, 3).await;
-        // what an earlier answer told is told at once
+        // This loads the topic's metadata while the broker still responds.
         consumer.partitions_for("t").await.unwrap();
         broker.freeze_node(1).unwrap();
         let partition = tp(0);
         let handle = consumer.handle();
-        let questions: Vec<(&str, Question<'_>)> = vec![
+        let calls: Vec<(&str, Call<'_>)> = vec![
             (
                 "list_topics",
                 Box::pin(async { handle.list_topics().await.map(drop) }),
@@ -77,9 +77,9 @@ fn every_question_ends_by_its_deadline_when_the_brokers_say_nothing() {
                 Box::pin(async { handle.commit_offsets([(partition.clone(), 3)]).await }),
             ),
         ];
-        for (name, question) in questions {
+        for (name, call) in calls {
             let begun = Instant::now();
-            let error = question.await.expect_err(name);
+            let error = call.await.expect_err(name);
             assert!(
                 begun.elapsed() <= LIMIT + Duration::from_millis(1),
                 "{name}: {:?}",
@@ -91,7 +91,7 @@ fn every_question_ends_by_its_deadline_when_the_brokers_say_nothing() {
                 "{name}: {error}"
             );
         }
-        // and none of them has broken anything
+        // The consumer still works after all these timeouts.
         broker.unfreeze_node(1).unwrap();
         produce(&broker, 0, 1);
         assert_eq!(

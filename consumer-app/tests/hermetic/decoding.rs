@@ -1,11 +1,11 @@
-//! Keys and values as the application wants them.
+//! Decoding keys and values as text, as JSON and with custom functions.
 
 use consumer_app::{Field, NotDecodable, Record};
 use test_broker::ProducerRecord;
 
 use crate::support::{broker, poll, reader_of, run, tp};
 
-/// Offsets 0 to 4: good, a bad value, null, a bad key, good.
+/// Appends five records: a valid one, one with an invalid value, a tombstone, one with an invalid key, and a valid one.
 fn produce(broker: &test_broker::TestBroker) {
     let records = [
         ProducerRecord::new("1").key("a"),
@@ -21,9 +21,9 @@ fn place(error: &NotDecodable) -> (i64, Field) {
     (error.offset, error.field)
 }
 
-/// Unlike in Java, a record that cannot be decoded was given like the others, and the position is behind it.
+/// Unlike in Java, a record that cannot be decoded is delivered like any other, and the position moves past it.
 #[test]
-fn b083_b084_what_cannot_be_decoded_is_told_with_its_place_and_its_bytes_are_there() {
+fn b083_b084_a_decode_error_names_the_record_and_keeps_its_bytes() {
     run(async {
         let broker = broker(1);
         produce(&broker);
@@ -54,7 +54,7 @@ fn b083_b084_what_cannot_be_decoded_is_told_with_its_place_and_its_bytes_are_the
 }
 
 #[test]
-fn values_are_decoded_by_serde_and_by_decoders_of_ones_own() {
+fn values_are_decoded_by_serde_and_by_custom_decoders() {
     #[derive(serde::Deserialize)]
     struct Order<'a> {
         customer: &'a str,

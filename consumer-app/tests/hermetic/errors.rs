@@ -1,4 +1,5 @@
-//! Errors of single partitions: what they cost, what the application hears, and that the others do not notice.
+//! Error codes in responses: how many retries they cause, which ones reach the application, and that other partitions
+//! are unaffected.
 
 use std::time::Duration;
 
@@ -6,20 +7,20 @@ use consumer_app::{Consumer, Error, PartitionError};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use crate::support::delivered::Delivered;
-use crate::support::traffic::{asked_at, asked_offsets, count, fetches, session_fetches};
+use crate::support::traffic::{count, fetch_offsets, fetches, session_fetches, wait_for_fetch_at};
 use crate::support::{
     broker_with, configured, consumer, delay_next_fetch, offsets, offsets_of, partitions, poll,
     poll_error, produce, read, reader_of, run, tp,
 };
 
-/// Every code that Kafka has, and some that it has not.
+/// Returns every Kafka error code, and a few unassigned ones.
 fn all_codes() -> impl Iterator<Item = ResponseError> {
     (-1..=133_i16)
         .chain([-2, 999, i16::MIN, i16::MAX])
         .filter_map(ResponseError::try_from_code)
 }
 
-/// Polls for so long; the errors are those of partition 0.
+/// Polls for `time`, adds the records to `delivered`, and returns the errors.
 async fn poll_for(
     consumer: &mut Consumer,
     time: Duration,
@@ -36,21 +37,21 @@ async fn poll_for(
     errors
 }
 
-/// A node whose partition 0 is in an error that lasts: at most 2 requests a pause for it, a few errors for the application,
-/// and the long poll of the others goes on.
-async fn costs_little(broker: &TestBroker, consumer: &mut Consumer, heard: bool) {
-    // the pauses have grown to retry.backoff.max.ms
+/// Asserts that a lasting error of partition 0 costs at most two requests per backoff and a bounded number of errors,
+/// and that the long polls for the other partitions continue.
+async fn assert_retries_are_bounded(broker: &TestBroker, consumer: &mut Consumer, reported: bool) {
+    // After 10 s the backoff has reached `retry.backoff.max.ms`.
     let mut delivered = Delivered::default();
     delivered.seek(&tp(0), consumer.position(&tp(0)).unwrap_or(0));
     poll_for(consumer, Duration::from_secs(10), &mut delivered).await;
     broker.clear_requests();
     let errors = poll_for(consumer, Duration::from_secs(60), &mut delivered).await;
     assert!(errors.iter().all(|error| error.partition() == Some(&tp(0))));
-    assert_eq!(!errors.is_empty(), heard);
+    assert_eq!(!errors.is_empty(), reported);
     assert!(errors.len() <= 90, "{}", errors.len());
     let in_all = count(broker, 1, ApiKey::Fetch);
     let long_polls = session_fetches(broker).len();
-    // 60 s at fetch.max.wait.ms 500
+    // 60 s contain 120 long polls of 500 ms (`fetch.max.wait.ms`).
     assert!((118..=122).contains(&long_polls), "{long_polls} long polls");
     assert!(in_all - long_polls <= 2 * 60, "{in_all} requests");
     assert!(
@@ -67,37 +68,37 @@ async fn costs_little(broker: &TestBroker, consumer: &mut Consumer, heard: bool)
 }
 
 #[test]
-fn b109_out_of_range_without_a_policy_costs_little_and_lasts_until_the_application_seeks() {
+fn b109_out_of_range_without_a_reset_policy_backs_off_until_a_seek() {
     run(async {
         let broker = broker_with(&[10, 0, 0, 0]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         let starts = [(tp(0), 500), (tp(1), 0), (tp(2), 0), (tp(3), 0)];
         consumer.assign_at(starts).await.unwrap();
         let error = poll_error(&mut consumer).await;
-        let told = PartitionError::OffsetOutOfRange {
+        let expected = PartitionError::OffsetOutOfRange {
             partition: tp(0),
             offset: 500,
         };
         assert!(
-            matches!(&error, Error::Partition(found) if *found == told),
+            matches!(&error, Error::Partition(found) if *found == expected),
             "{error}"
         );
         assert!(!error.is_retriable());
-        costs_little(&broker, &mut consumer, true).await;
+        assert_retries_are_bounded(&broker, &mut consumer, true).await;
         consumer.seek(&tp(0), 4).await.unwrap();
-        let mut given = Vec::new();
-        while given.len() < 6 {
-            // one more may have been on its way
+        let mut returned = Vec::new();
+        while returned.len() < 6 {
+            // One more error may have been queued before the seek.
             if let Ok(records) = consumer.poll(Duration::from_secs(1)).await {
-                given.extend(offsets_of(&records, 0));
+                returned.extend(offsets_of(&records, 0));
             }
         }
-        assert_eq!(given, [4, 5, 6, 7, 8, 9]);
+        assert_eq!(returned, [4, 5, 6, 7, 8, 9]);
     });
 }
 
 #[test]
-fn b120_a_deleted_topic_costs_little_and_the_application_hears_of_it() {
+fn b120_a_deleted_topic_is_reported_and_retried_with_backoff() {
     run(async {
         let broker = TestBroker::builder()
             .topic("gone", 1)
@@ -113,8 +114,8 @@ fn b120_a_deleted_topic_costs_little_and_the_application_hears_of_it() {
         assert_eq!(read(&mut consumer, 1).await, [0]);
         broker.delete_topic("gone").unwrap();
         let error = poll_error(&mut consumer).await;
-        let told = matches!(&error, Error::Partition(PartitionError::UnknownPartition { partition }) if *partition == gone);
-        assert!(told, "{error}");
+        let expected = matches!(&error, Error::Partition(PartitionError::UnknownPartition { partition }) if *partition == gone);
+        assert!(expected, "{error}");
         broker.clear_requests();
         let begun = tokio::time::Instant::now();
         let (mut errors, mut next) = (0, 0);
@@ -146,43 +147,46 @@ fn b120_a_deleted_topic_costs_little_and_the_application_hears_of_it() {
         assert!(of_gone <= 2 * 60, "{of_gone}");
         let metadata = count(&broker, 1, ApiKey::Metadata);
         assert!(metadata <= 2 * 60, "{metadata}");
-        // it is created again: the same assignment goes on
+        // The fetch session of the remaining partitions is still open.
         assert_eq!(broker.counters().fetch_sessions, 1);
     });
 }
 
 #[test]
-fn f058_b187_authorization_is_reported_and_its_return_noticed() {
+fn f058_b187_a_missing_acl_is_reported_and_reading_resumes_once_granted() {
     run(async {
         let broker = broker_with(&[3, 0, 0, 0]);
-        let refused = broker.inject(
+        let denied = broker.inject(
             Fault::error(ResponseError::TopicAuthorizationFailed)
                 .on(ApiKey::Fetch)
                 .partition("t", 0),
         );
         let mut consumer = reader_of(&broker, 4, &[]).await;
         let error = poll_error(&mut consumer).await;
-        let told = matches!(
+        let expected = matches!(
             &error,
             Error::Partition(PartitionError::TopicAuthorizationFailed { partition }) if *partition == tp(0)
         );
-        assert!(told && error.to_string().contains("Read ACL"), "{error}");
-        costs_little(&broker, &mut consumer, true).await;
-        broker.remove_fault(refused);
-        let mut given = Vec::new();
-        while given.len() < 3 {
+        assert!(
+            expected && error.to_string().contains("Read ACL"),
+            "{error}"
+        );
+        assert_retries_are_bounded(&broker, &mut consumer, true).await;
+        broker.remove_fault(denied);
+        let mut returned = Vec::new();
+        while returned.len() < 3 {
             if let Ok(records) = consumer.poll(Duration::from_secs(1)).await {
-                given.extend(offsets_of(&records, 0));
+                returned.extend(offsets_of(&records, 0));
             }
         }
-        assert_eq!(given, [0, 1, 2]);
+        assert_eq!(returned, [0, 1, 2]);
     });
 }
 
-/// Whatever a broker answers for a partition: a clear error or quiet repetition, and nothing is lost when it ends.
+/// Each partition error code is either returned by `poll` or retried silently, and no record is lost once it clears.
 #[test]
-fn b185_b186_b188_every_code_of_a_partition_in_a_fetch() {
-    // what Java hides as well: it passes by itself, and metadata is asked for
+fn b185_b186_b188_every_fetch_partition_error_is_reported_or_retried() {
+    // Java also retries these codes silently, because they clear by themselves or after a metadata refresh.
     let quiet = [-1, 1, 3, 6, 9, 56, 74, 75, 78, 100, 103];
     for code in all_codes() {
         run(async {
@@ -227,7 +231,7 @@ fn b185_b186_b188_every_code_of_a_partition_in_a_fetch() {
 }
 
 #[test]
-fn every_code_at_the_top_of_a_fetch_is_survived() {
+fn every_top_level_fetch_error_is_retried() {
     for code in all_codes() {
         run(async {
             let broker = broker_with(&[3, 0]);
@@ -240,9 +244,9 @@ fn every_code_at_the_top_of_a_fetch_is_survived() {
     }
 }
 
-/// A broker that refuses every request at the top is not asked at full speed.
+/// The consumer backs off when every Fetch response has a top-level error.
 #[test]
-fn an_error_at_the_top_of_every_fetch_does_not_spin() {
+fn a_lasting_top_level_fetch_error_causes_no_busy_loop() {
     for code in all_codes() {
         run(async {
             let broker = broker_with(&[3, 0]);
@@ -262,10 +266,10 @@ fn an_error_at_the_top_of_every_fetch_does_not_spin() {
     }
 }
 
-/// A lookup that fails goes on until it succeeds; the other partition does not wait for it.
+/// A failing ListOffsets is retried until it succeeds, and does not delay the other partition.
 #[test]
-fn b100_every_code_of_a_lookup() {
-    let heard = [29, 43, 35];
+fn b100_every_list_offsets_error_is_retried_with_backoff() {
+    let reported = [29, 43, 35];
     for code in all_codes() {
         run(async {
             let broker = broker_with(&[3, 3]);
@@ -280,7 +284,7 @@ fn b100_every_code_of_a_lookup() {
             );
             assert_eq!(
                 !errors.is_empty(),
-                heard.contains(&code.code()),
+                reported.contains(&code.code()),
                 "{code:?}: {errors:?}"
             );
             let lookups = count(&broker, 1, ApiKey::ListOffsets);
@@ -297,10 +301,11 @@ fn b100_every_code_of_a_lookup() {
     }
 }
 
-/// What metadata says of a topic: asked again until it is good, told if it is about the topic.
+/// A topic error in Metadata is retried until it clears. Only codes about the topic itself, such as an unknown or
+/// denied topic, reach the application.
 #[test]
-fn every_code_of_a_topic_in_metadata() {
-    let heard = [3, 17, 29, 100];
+fn every_metadata_topic_error_is_retried_with_backoff() {
+    let reported = [3, 17, 29, 100];
     for code in all_codes() {
         run(async {
             let broker = TestBroker::builder()
@@ -319,7 +324,7 @@ fn every_code_of_a_topic_in_metadata() {
             if delivered.next(&tp(0)) == 0 {
                 assert_eq!(
                     !errors.is_empty(),
-                    heard.contains(&code.code()),
+                    reported.contains(&code.code()),
                     "{code:?}: {errors:?}"
                 );
             }
@@ -336,9 +341,9 @@ fn every_code_of_a_topic_in_metadata() {
     }
 }
 
-/// The version handshake is refused: the brokers cannot be used, the application hears it, and it passes.
+/// While ApiVersions fails, `poll` reports that the brokers are unreachable. The consumer recovers afterwards.
 #[test]
-fn every_code_of_the_version_handshake() {
+fn every_api_versions_error_is_reported_and_retried() {
     for code in all_codes() {
         run(async {
             let broker = broker_with(&[3]);
@@ -371,48 +376,48 @@ fn b189_b191_records_before_the_error_of_another_partition_come_first() {
         let broker = broker_with(&[3, 0]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         consumer.assign_at([(tp(0), 0), (tp(1), 7)]).await.unwrap();
-        asked_at(&broker, &tp(0), 3).await;
-        let (mut given, mut errors) = (Vec::new(), 0);
+        wait_for_fetch_at(&broker, &tp(0), 3).await;
+        let (mut returned, mut errors) = (Vec::new(), 0);
         for _ in 0..2 {
             match consumer.poll(Duration::from_secs(1)).await {
-                Ok(records) => given.extend(offsets(&records)),
+                Ok(records) => returned.extend(offsets(&records)),
                 Err(error) => {
                     assert_eq!(error.partition(), Some(&tp(1)));
                     errors += 1;
                 }
             }
         }
-        assert_eq!((given, errors), (vec![0, 1, 2], 1));
+        assert_eq!((returned, errors), (vec![0, 1, 2], 1));
         assert_eq!(consumer.position(&tp(0)), Some(3));
         assert_eq!(consumer.position(&tp(1)), Some(7));
     });
 }
 
-/// An out-of-range answer for an offset that the application has left by a seek means nothing.
+/// `OFFSET_OUT_OF_RANGE` is ignored if the application has sought elsewhere since the request was sent.
 #[test]
-fn b110_an_error_of_before_a_seek_is_not_told() {
+fn b110_an_error_for_a_fetch_from_before_a_seek_is_ignored() {
     run(async {
         let broker = broker_with(&[10]);
         delay_next_fetch(&broker, Duration::from_millis(100));
         let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         consumer.assign_at([(tp(0), 500)]).await.unwrap();
-        asked_at(&broker, &tp(0), 500).await;
+        wait_for_fetch_at(&broker, &tp(0), 500).await;
         consumer.seek(&tp(0), 1).await.unwrap();
         assert_eq!(read(&mut consumer, 9).await, (1..10).collect::<Vec<_>>());
         assert!(poll(&mut consumer).await.is_empty());
-        assert_eq!(asked_offsets(&broker, &tp(0))[0], 500);
+        assert_eq!(fetch_offsets(&broker, &tp(0))[0], 500);
     });
 }
 
-/// One that a poll held back, since it gave records first.
+/// A poll defers the error because it has records to return first. A seek then discards that error.
 #[test]
-fn b110_an_error_that_waits_is_void_after_a_seek() {
+fn b110_a_seek_discards_a_deferred_error() {
     run(async {
         let broker = broker_with(&[3, 3]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "none")]);
         let starts = [(tp(0), 0), (tp(1), 500)];
         consumer.assign_at(starts).await.unwrap();
-        // both are in the buffer
+        // After this sleep, both the records and the error are buffered.
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2]);
         consumer.seek(&tp(1), 1).await.unwrap();
@@ -420,9 +425,9 @@ fn b110_an_error_that_waits_is_void_after_a_seek() {
     });
 }
 
-/// A slow application, whose records were deleted while it had them in hand already.
+/// Retention deletes records that a slow application has already prefetched.
 #[test]
-fn what_was_fetched_is_given_though_the_log_begins_behind_it_now() {
+fn buffered_records_are_delivered_after_retention_deletes_them() {
     run(async {
         let broker = broker_with(&[10]);
         let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;

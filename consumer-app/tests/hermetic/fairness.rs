@@ -1,4 +1,4 @@
-//! No partition waits for another: in requests, in polls, and behind one that is never read fast enough.
+//! No partition starves another, in Fetch requests or in polls, even if it has an endless backlog.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ fn count(records: &Records, counts: &mut BTreeMap<i32, usize>) {
 }
 
 #[test]
-fn b012_responses_that_fit_one_partition_turn_over_all_of_them() {
+fn b012_small_responses_rotate_through_all_partitions() {
     run(async {
         let broker = broker(8);
         fill_each(&broker, 0..8, 50, 1000);
@@ -28,14 +28,14 @@ fn b012_responses_that_fit_one_partition_turn_over_all_of_them() {
         while counts.values().sum::<usize>() < 400 {
             count(&poll(&mut consumer).await, &mut counts);
             let (most, least) = (counts.values().max(), counts.values().min());
-            // one ahead, and one in the lease
+            // A partition may lead by two batches: one prefetched and one that the reader holds.
             assert!(most.unwrap() - least.unwrap() <= 2, "{counts:?}");
         }
     });
 }
 
 #[test]
-fn polls_turn_over_the_partitions_that_have_records() {
+fn polls_rotate_through_the_partitions_that_have_records() {
     run(async {
         let broker = broker(8);
         produce_each(&broker, 0..8, 100);
@@ -58,9 +58,10 @@ fn polls_turn_over_the_partitions_that_have_records() {
     });
 }
 
-/// Lane 1 rests while the hot partition is at its read-ahead; lane 2 waits for the others' records.
+/// The session connection is idle while the hot partition is at its prefetch limit, so the second fetch connection
+/// polls for the other partitions.
 #[test]
-fn b033_a_hot_partition_at_its_credit_does_not_delay_a_quiet_ones_record() {
+fn b033_a_hot_partition_at_its_prefetch_limit_does_not_delay_a_quiet_one() {
     run(async {
         let broker = broker(3);
         produce_batches(&broker, 0, 200, 50_000);
@@ -88,7 +89,7 @@ fn b033_a_hot_partition_at_its_credit_does_not_delay_a_quiet_ones_record() {
                 if !offsets_of(&records, quiet).is_empty() {
                     break;
                 }
-                // an answer that was on its way, the one that brings it, and the poll in progress
+                // The limit allows for a response in flight, the response with the record, and the poll in progress.
                 let waited = produced.elapsed();
                 assert!(
                     waited <= 2 * round_trip + 2 * busy,
@@ -99,9 +100,9 @@ fn b033_a_hot_partition_at_its_credit_does_not_delay_a_quiet_ones_record() {
     });
 }
 
-/// A request takes as much from each partition as its limits allow, and what one gives another does not lose.
+/// Partition 0 alone could fill every response, but the other partitions' records must still arrive promptly.
 #[test]
-fn b033_a_partition_with_endless_data_leaves_the_others_their_share() {
+fn b033_a_partition_with_a_large_backlog_does_not_starve_the_others() {
     run(async {
         let broker = broker(8);
         let settings = [
@@ -114,7 +115,7 @@ fn b033_a_partition_with_endless_data_leaves_the_others_their_share() {
         let mut counts = BTreeMap::new();
         for round in 0..100 {
             produce_each(&broker, 1..8, 1);
-            // one poll for the hot one, at most 7 for the others
+            // One poll is for the hot partition, and at most seven are for the others.
             for _ in 0..8 {
                 count(&poll(&mut consumer).await, &mut counts);
             }

@@ -1,4 +1,4 @@
-//! From an assignment to records: what is asked for when, and what a poll gives.
+//! The path from an assignment to records: when each offset is fetched, and what a poll returns.
 
 use std::time::Duration;
 
@@ -6,14 +6,16 @@ use consumer_app::{Error, Records, TopicPartition};
 use test_broker::{ApiKey, BatchBuilder, Fault, ResponseError, SessionCacheConfig, TestBroker};
 
 use crate::support::delivered::Delivered;
-use crate::support::traffic::{asked_at, asked_offsets, asks, count, fetches, session_fetches};
+use crate::support::traffic::{
+    count, fetch_offset_of, fetch_offsets, fetches, session_fetches, wait_for_fetch_at,
+};
 use crate::support::{
     broker, broker_of, broker_with, configured, consumer, delay_next_fetch, fill_each, offsets,
     offsets_of, partitions, poll, produce, produce_batches, produce_many, read, reader_of, run,
     settle, tp,
 };
 
-/// Records 1, 2, 3 in one batch.
+/// Appends one batch with offsets 1, 2 and 3.
 fn append_a(broker: &TestBroker) {
     let batch = BatchBuilder::new().base_offset(1);
     let batch = batch.record("a1").record("a2").record("a3");
@@ -21,7 +23,7 @@ fn append_a(broker: &TestBroker) {
 }
 
 #[test]
-fn b001_what_is_sought_is_given_and_the_position_follows() {
+fn b001_a_poll_after_a_seek_delivers_records_and_advances_the_position() {
     run(async {
         let broker = broker(1);
         append_a(&broker);
@@ -33,14 +35,14 @@ fn b001_what_is_sought_is_given_and_the_position_follows() {
 }
 
 #[test]
-fn b003_the_next_offset_is_asked_for_as_soon_as_data_is_buffered() {
+fn b003_the_next_offset_is_fetched_as_soon_as_data_is_buffered() {
     run(async {
         let broker = broker(1);
         append_a(&broker);
         let mut consumer = configured(&broker, &[("max.poll.records", "2")]);
         consumer.assign_at([(tp(0), 1)]).await.unwrap();
-        // nobody has polled
-        asked_at(&broker, &tp(0), 4).await;
+        // The next Fetch is sent before the first poll.
+        wait_for_fetch_at(&broker, &tp(0), 4).await;
         assert_eq!(offsets(&poll(&mut consumer).await), [1, 2]);
         assert_eq!(consumer.position(&tp(0)), Some(3));
         assert_eq!(offsets(&poll(&mut consumer).await), [3]);
@@ -48,22 +50,22 @@ fn b003_the_next_offset_is_asked_for_as_soon_as_data_is_buffered() {
         produce(&broker, 0, 2);
         assert_eq!(offsets(&poll(&mut consumer).await), [4, 5]);
         assert_eq!(consumer.position(&tp(0)), Some(6));
-        assert_eq!(asked_offsets(&broker, &tp(0)), [1, 4, 6]);
+        assert_eq!(fetch_offsets(&broker, &tp(0)), [1, 4, 6]);
     });
 }
 
 #[test]
-fn b004_two_nodes_have_a_request_in_flight_whatever_is_polled() {
+fn b004_each_node_keeps_one_fetch_in_flight_across_polls() {
     run(async {
         let broker = broker_of(2, 2);
         produce(&broker, 0, 3);
         produce(&broker, 1, 3);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "2")]).await;
-        asked_at(&broker, &tp(0), 3).await;
-        asked_at(&broker, &tp(1), 3).await;
+        wait_for_fetch_at(&broker, &tp(0), 3).await;
+        wait_for_fetch_at(&broker, &tp(1), 3).await;
         for _ in 0..3 {
             assert_eq!(poll(&mut consumer).await.len(), 2);
-            // the one for offset 0 was answered, the one for offset 3 is the long poll
+            // Each node has completed the Fetch at offset 0, and holds the one at offset 3 as a long poll.
             assert_eq!(count(&broker, 1, ApiKey::Fetch), 2);
             assert_eq!(count(&broker, 2, ApiKey::Fetch), 2);
         }
@@ -71,20 +73,20 @@ fn b004_two_nodes_have_a_request_in_flight_whatever_is_polled() {
 }
 
 #[test]
-fn b005_a_poll_gives_max_poll_records_and_what_follows_was_asked_for_before() {
+fn b005_a_poll_returns_max_poll_records_with_the_next_fetch_already_sent() {
     run(async {
         let broker = broker_with(&[500]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        asked_at(&broker, &tp(0), 500).await;
+        wait_for_fetch_at(&broker, &tp(0), 500).await;
         assert_eq!(poll(&mut consumer).await.len(), 500);
     });
 }
 
 #[test]
-fn b006_what_cannot_be_fetched_or_is_buffered_does_not_hold_up_its_node() {
+fn b006_unfetchable_or_buffered_partitions_do_not_block_their_node() {
     run(async {
         let broker = broker(4);
-        // 0 stays buffered, 1 awaits its reset, 2 has no leader, 3 goes on
+        // Partition 0 stays buffered, 1 waits for its offset reset, 2 has no leader, and 3 keeps receiving records.
         produce(&broker, 0, 5);
         broker.inject(
             Fault::error(ResponseError::OffsetNotAvailable)
@@ -93,12 +95,12 @@ fn b006_what_cannot_be_fetched_or_is_buffered_does_not_hold_up_its_node() {
         );
         broker.remove_leader("t", 2).unwrap();
         let _consumer = reader_of(&broker, 4, &[]).await;
-        asked_at(&broker, &tp(0), 5).await;
+        wait_for_fetch_at(&broker, &tp(0), 5).await;
         for round in 1..=50 {
             produce(&broker, 3, 1);
-            asked_at(&broker, &tp(3), round).await;
+            wait_for_fetch_at(&broker, &tp(3), round).await;
         }
-        let named = |partition| !asked_offsets(&broker, &tp(partition)).is_empty();
+        let named = |partition| !fetch_offsets(&broker, &tp(partition)).is_empty();
         assert!(!named(1) && !named(2));
         assert!(
             session_fetches(&broker)
@@ -109,23 +111,23 @@ fn b006_what_cannot_be_fetched_or_is_buffered_does_not_hold_up_its_node() {
 }
 
 #[test]
-fn b007_b008_buffered_data_of_what_is_unassigned_is_dropped_and_its_memory_freed() {
+fn b007_b008_unassigning_drops_buffered_records_and_frees_their_memory() {
     run(async {
         let broker = broker_with(&[3, 3]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "2")]).await;
-        asked_at(&broker, &tp(0), 3).await;
-        asked_at(&broker, &tp(1), 3).await;
+        wait_for_fetch_at(&broker, &tp(0), 3).await;
+        wait_for_fetch_at(&broker, &tp(1), 3).await;
         consumer.assign([tp(1)]).await.unwrap();
-        let mut given = Vec::new();
-        while given.len() < 3 {
+        let mut returned = Vec::new();
+        while returned.len() < 3 {
             let records = poll(&mut consumer).await;
             assert!(offsets_of(&records, 0).is_empty());
-            given.extend(offsets(&records));
+            returned.extend(offsets(&records));
         }
         produce(&broker, 1, 1);
         assert_eq!(read(&mut consumer, 1).await, [3]);
         assert_eq!(consumer.assignment(), [tp(1)]);
-        // records are in hand when the last partition goes
+        // The reader still holds records when the last partition is unassigned.
         produce(&broker, 1, 100);
         assert_eq!(poll(&mut consumer).await.len(), 2);
         consumer.assign(partitions(0)).await.unwrap();
@@ -137,12 +139,12 @@ fn b007_b008_buffered_data_of_what_is_unassigned_is_dropped_and_its_memory_freed
 }
 
 #[test]
-fn b009_a_partition_that_is_unassigned_while_it_is_fetched_gives_nothing() {
+fn b009_a_partition_unassigned_during_a_fetch_delivers_nothing() {
     run(async {
         let broker = broker_with(&[3, 0]);
         delay_next_fetch(&broker, Duration::from_millis(200));
         let mut consumer = reader_of(&broker, 2, &[]).await;
-        asked_at(&broker, &tp(0), 0).await;
+        wait_for_fetch_at(&broker, &tp(0), 0).await;
         consumer.assign([tp(1)]).await.unwrap();
         produce(&broker, 1, 1);
         let records = poll(&mut consumer).await;
@@ -155,20 +157,20 @@ fn b009_a_partition_that_is_unassigned_while_it_is_fetched_gives_nothing() {
 }
 
 #[test]
-fn b010_reassigned_while_it_is_fetched_a_reply_counts_only_if_the_partition_was_kept() {
-    for (kept, asked) in [(true, vec![0, 3]), (false, vec![0, 0, 3])] {
+fn b010_a_response_survives_a_reassignment_only_if_its_partition_was_kept() {
+    for (kept, expected) in [(true, vec![0, 3]), (false, vec![0, 0, 3])] {
         run(async {
             let broker = broker_with(&[3, 0]);
             delay_next_fetch(&broker, Duration::from_millis(200));
             let mut consumer = reader_of(&broker, 1, &[]).await;
-            asked_at(&broker, &tp(0), 0).await;
+            wait_for_fetch_at(&broker, &tp(0), 0).await;
             if !kept {
                 consumer.assign(partitions(0)).await.unwrap();
             }
             consumer.assign(partitions(2)).await.unwrap();
             assert_eq!(read(&mut consumer, 3).await, [0, 1, 2]);
             assert!(poll(&mut consumer).await.is_empty());
-            assert_eq!(asked_offsets(&broker, &tp(0)), asked, "kept: {kept}");
+            assert_eq!(fetch_offsets(&broker, &tp(0)), expected, "kept: {kept}");
         });
     }
 }
@@ -189,9 +191,9 @@ fn b011_a_partition_without_a_position_does_not_hold_up_the_others() {
     });
 }
 
-/// In a session the broker turns the order (KAFKA-12330); without one the requests do.
+/// In a fetch session the broker rotates the partitions (KAFKA-12330). Without a session, the client must do so.
 #[test]
-fn b012_without_a_session_a_partition_that_gave_data_is_named_last() {
+fn b012_without_a_session_a_partition_that_returned_data_is_listed_last() {
     run(async {
         let mut cache = SessionCacheConfig::default();
         cache.slots = 0;
@@ -214,7 +216,7 @@ fn b012_without_a_session_a_partition_that_gave_data_is_named_last() {
                 .map(|p| (p.partition.clone(), p.fetch_offset))
                 .collect();
             for (partition, offset) in former.iter().flatten() {
-                if asks(&fetch, partition) > Some(*offset) {
+                if fetch_offset_of(&fetch, partition) > Some(*offset) {
                     assert_eq!(now.last().unwrap().0, *partition);
                     turns += 1;
                 }
@@ -243,7 +245,7 @@ fn b015_a_batch_larger_than_every_limit_is_delivered() {
 }
 
 #[test]
-fn b016_a_large_batch_that_is_not_the_first_of_a_response_comes_with_a_later_one() {
+fn b016_an_oversized_batch_that_is_not_first_arrives_in_a_later_response() {
     run(async {
         let broker = broker(2);
         produce_batches(&broker, 0, 1, 10_000);
@@ -269,7 +271,7 @@ fn b017_f041_an_empty_topic_costs_one_request_per_max_wait() {
         for _ in 0..12 {
             assert!(poll(&mut consumer).await.is_empty());
         }
-        // 60 s at fetch.max.wait.ms 500, the first answered at once or not
+        // 60 s contain about 120 long polls of 500 ms (`fetch.max.wait.ms`).
         let requests = count(&broker, 1, ApiKey::Fetch);
         assert!((118..=122).contains(&requests), "{requests}");
         let connections = broker.counters().connections_accepted;
@@ -278,7 +280,7 @@ fn b017_f041_an_empty_topic_costs_one_request_per_max_wait() {
 }
 
 #[test]
-fn b018_what_is_produced_is_consumed_in_order() {
+fn b018_records_are_consumed_in_the_order_produced() {
     run(async {
         let broker = broker(1);
         for batch in 0..10 {
@@ -300,7 +302,7 @@ fn b018_what_is_produced_is_consumed_in_order() {
 }
 
 #[test]
-fn b019_one_poll_gives_100_000_records() {
+fn b019_one_poll_can_return_100_000_records() {
     run(async {
         let broker = broker(1);
         produce_many(&broker, 0, 100, 1000);
@@ -315,7 +317,7 @@ fn b019_one_poll_gives_100_000_records() {
 }
 
 #[test]
-fn b020_hundreds_of_topics_and_names_of_249_characters() {
+fn b020_hundreds_of_topics_with_249_character_names_are_read() {
     run(async {
         let broker = broker_of(2, 1);
         let names: Vec<String> = (0..300).map(|n| format!("{n:0>249}")).collect();
@@ -349,7 +351,7 @@ fn next(records: &Records) -> Vec<(TopicPartition, i64)> {
 }
 
 #[test]
-fn b022_a_poll_tells_the_next_offset_of_each_partition_that_it_moved() {
+fn b022_a_poll_returns_the_next_offset_of_each_partition_that_it_advanced() {
     run(async {
         let broker = broker_with(&[3, 0, 0]);
         let mut consumer = consumer(&broker);
@@ -360,7 +362,8 @@ fn b022_a_poll_tells_the_next_offset_of_each_partition_that_it_moved() {
         let records = poll(&mut consumer).await;
         assert_eq!(offsets(&records), [1, 2]);
         assert_eq!(next(&records), [(tp(0), 3)]);
-        // what other polls give is theirs to tell: these records may be committed while those are in work
+        // Each result lists only its own offsets, so that it can be committed while later records are still being
+        // processed.
         produce(&broker, 1, 2);
         assert_eq!(next(&poll(&mut consumer).await), [(tp(1), 2)]);
         assert_eq!(next(&records), [(tp(0), 3)]);
@@ -368,7 +371,7 @@ fn b022_a_poll_tells_the_next_offset_of_each_partition_that_it_moved() {
 }
 
 #[test]
-fn b024_what_makes_no_sense_is_refused_and_an_empty_assignment_gives_nothing() {
+fn b024_invalid_assignments_and_polls_without_an_assignment_are_errors() {
     run(async {
         let broker = broker(1);
         let mut consumer = consumer(&broker);

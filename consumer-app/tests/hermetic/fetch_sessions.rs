@@ -1,4 +1,4 @@
-//! Incremental fetch sessions (KIP-227), read off the broker's request log.
+//! Incremental fetch sessions (KIP-227), checked against the broker's request log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,16 +8,18 @@ use test_broker::{ApiKey, Fault, ResponseError, SessionCacheConfig, TestBroker};
 use crate::support::crafted::{self, FETCH_BY_NAME};
 use crate::support::delivered::Delivered;
 use crate::support::traffic::{
-    asked_at, asks, count, fetches, session_fetches, session_names_again, sessions,
+    count, fetch_offset_of, fetches, redundant_session_entries, session_fetches, sessions,
+    wait_for_fetch_at,
 };
 use crate::support::{
     broker, broker_of, broker_with, consumer, offsets, offsets_of, older_broker, partitions, poll,
     produce, produce_batches, read, reader_of, run, settle, tp,
 };
 
-/// The async pattern of KAFKA-17182: small polls, an application busy in between, responses that land at any moment.
+/// Reproduces the pattern of KAFKA-17182: polls are small, the application is busy between them, and responses arrive
+/// at any moment.
 #[test]
-fn f011_b052_b056_a_slow_application_changes_nothing_about_the_sessions() {
+fn f011_b052_b056_a_slow_application_keeps_one_stable_session_per_node() {
     run(async {
         let broker = broker_of(2, 10);
         let mut random = fastrand::Rng::with_seed(17182);
@@ -39,20 +41,24 @@ fn f011_b052_b056_a_slow_application_changes_nothing_about_the_sessions() {
             );
         }
         delivered.read_to(&mut consumer, produced).await;
-        let stories = sessions(&broker);
-        assert_eq!(stories.len(), 2);
-        for (node, story) in &stories {
+        let histories = sessions(&broker);
+        assert_eq!(histories.len(), 2);
+        for (node, history) in &histories {
             assert_eq!(
-                (story.ids.len(), story.full_requests),
+                (history.ids.len(), history.full_requests),
                 (1, 1),
                 "node {node}"
             );
             assert!(
-                story.forgotten.is_empty(),
+                history.forgotten.is_empty(),
                 "node {node}: {:?}",
-                story.forgotten
+                history.forgotten
             );
-            assert!(story.increments >= 400, "node {node}: {}", story.increments);
+            assert!(
+                history.increments >= 400,
+                "node {node}: {}",
+                history.increments
+            );
             let epochs = session_fetches(&broker).into_iter();
             let epochs: Vec<i32> = epochs
                 .filter(|(at, _)| at == node)
@@ -61,14 +67,14 @@ fn f011_b052_b056_a_slow_application_changes_nothing_about_the_sessions() {
             let last = i32::try_from(epochs.len()).unwrap();
             assert_eq!(epochs, (0..last).collect::<Vec<_>>(), "node {node}");
         }
-        assert_eq!(session_names_again(&broker), 0);
+        assert_eq!(redundant_session_entries(&broker), 0);
         assert_eq!(consumer.metrics().await.unwrap().sessions_lost, 0);
     });
 }
 
 /// Whatever the application does to some partitions, the others never leave their session.
 #[test]
-fn f011_only_what_was_paused_moved_or_unassigned_is_ever_forgotten() {
+fn f011_undisturbed_partitions_never_leave_their_session() {
     run(async {
         let broker = broker_of(2, 10);
         let mut random = fastrand::Rng::with_seed(227);
@@ -76,7 +82,7 @@ fn f011_only_what_was_paused_moved_or_unassigned_is_ever_forgotten() {
         let handle = consumer.handle();
         for _ in 0..800 {
             produce(&broker, random.i32(0..10), random.usize(1..20));
-            // events hit partitions 6 to 9 only
+            // Only partitions 6 to 9 are paused, sought, moved or failed.
             let hit = tp(random.i32(6..10));
             match random.u8(0..8) {
                 0 => handle.pause([&hit]).await.unwrap(),
@@ -98,32 +104,32 @@ fn f011_only_what_was_paused_moved_or_unassigned_is_ever_forgotten() {
             let wait = Duration::from_millis(random.u64(0..8));
             consumer.poll(wait).await.unwrap();
         }
-        let stories = sessions(&broker);
-        let forgotten: BTreeSet<i32> = stories
+        let histories = sessions(&broker);
+        let forgotten: BTreeSet<i32> = histories
             .values()
-            .flat_map(|story| story.forgotten.iter().map(|gone| gone.partition()))
+            .flat_map(|history| history.forgotten.iter().map(|gone| gone.partition()))
             .collect();
         assert!(forgotten.iter().all(|&gone| gone >= 6), "{forgotten:?}");
         assert!(!forgotten.is_empty());
-        for story in stories.values() {
-            assert_eq!((story.ids.len(), story.full_requests), (1, 1));
+        for history in histories.values() {
+            assert_eq!((history.ids.len(), history.full_requests), (1, 1));
         }
     });
 }
 
 #[test]
-fn f008_b045_b054_what_is_revoked_is_forgotten_and_named_anew_when_it_comes_back() {
+fn f008_b045_b054_an_unassigned_partition_leaves_the_session_until_reassigned() {
     run(async {
         let broker = broker(3);
         let mut consumer = reader_of(&broker, 3, &[]).await;
-        asked_at(&broker, &tp(0), 0).await;
+        wait_for_fetch_at(&broker, &tp(0), 0).await;
         consumer.assign([tp(0)]).await.unwrap();
         produce(&broker, 0, 1);
         assert_eq!(read(&mut consumer, 1).await, [0]);
         settle().await;
-        let told = session_fetches(&broker).pop().unwrap().1;
-        assert_eq!((told.session_epoch, told.forgotten.len()), (1, 2));
-        assert!(told.forgotten.contains(&tp(1)) && told.forgotten.contains(&tp(2)));
+        let last = session_fetches(&broker).pop().unwrap().1;
+        assert_eq!((last.session_epoch, last.forgotten.len()), (1, 2));
+        assert!(last.forgotten.contains(&tp(1)) && last.forgotten.contains(&tp(2)));
         produce(&broker, 1, 5);
         assert!(poll(&mut consumer).await.is_empty());
         consumer.assign(partitions(2)).await.unwrap();
@@ -134,25 +140,25 @@ fn f008_b045_b054_what_is_revoked_is_forgotten_and_named_anew_when_it_comes_back
         let again = session_fetches(&broker);
         let named = again
             .iter()
-            .any(|(_, f)| f.session_epoch > 1 && asks(f, &tp(1)).is_some());
+            .any(|(_, f)| f.session_epoch > 1 && fetch_offset_of(f, &tp(1)).is_some());
         assert!(named, "{again:?}");
     });
 }
 
-/// A broker that goes on serving what was forgotten (or never asked for) is not believed.
+/// Records of a partition that was forgotten or never requested are not delivered.
 #[test]
-fn f008_b049_what_a_broker_serves_unasked_is_not_given() {
+fn f008_b049_records_of_an_unrequested_partition_are_not_delivered() {
     run(async {
         let broker = older_broker(2, ApiKey::Fetch, 4..=FETCH_BY_NAME);
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        asked_at(&broker, &tp(0), 0).await;
+        wait_for_fetch_at(&broker, &tp(0), 0).await;
         produce(&broker, 0, 1);
         assert_eq!(read(&mut consumer, 1).await, [0]);
         let (_, last) = session_fetches(&broker).pop().unwrap();
-        // the long poll that is out is answered with a record of partition 1
-        let stranger = crafted::with_record(crafted::partition_data(1, 9), 0, "of partition 1");
-        let answer = crafted::fetch_answer(last.session_id, vec![stranger]);
-        let fault = Fault::answer_body(crafted::body(&answer, FETCH_BY_NAME))
+        // The next Fetch response contains a record of the unassigned partition 1.
+        let unrequested = crafted::with_record(crafted::partition_data(1, 9), 0, "of partition 1");
+        let response = crafted::fetch_response(last.session_id, vec![unrequested]);
+        let fault = Fault::answer_body(crafted::body(&response, FETCH_BY_NAME))
             .on(ApiKey::Fetch)
             .times(1);
         broker.inject(fault);
@@ -160,7 +166,7 @@ fn f008_b049_what_a_broker_serves_unasked_is_not_given() {
         assert_eq!(read(&mut consumer, 2).await, [1, 2]);
         produce(&broker, 0, 1);
         assert_eq!(read(&mut consumer, 1).await, [3]);
-        // rejected: the session is closed and begun anew, with everything named
+        // The consumer rejects that response, and replaces the session with a full request.
         let full: Vec<_> = session_fetches(&broker)
             .into_iter()
             .filter(|(_, fetch)| fetch.session_epoch == 0)
@@ -172,19 +178,19 @@ fn f008_b049_what_a_broker_serves_unasked_is_not_given() {
 }
 
 #[test]
-fn b049_an_answer_to_a_full_request_must_be_about_what_was_asked() {
-    // missing: partition 1; too many: partition 2
+fn b049_a_full_response_must_list_exactly_the_requested_partitions() {
+    // The first response lacks partition 1, and the second adds the unrequested partition 2.
     for wrong in [vec![0], vec![0, 1, 2]] {
         run(async {
             let broker = older_broker(3, ApiKey::Fetch, 4..=FETCH_BY_NAME);
             produce(&broker, 0, 3);
             produce(&broker, 1, 3);
-            let told = wrong.iter().map(|&partition| {
+            let entries = wrong.iter().map(|&partition| {
                 crafted::with_record(crafted::partition_data(partition, 1), 0, "false")
             });
-            let answer = crafted::fetch_answer(77, told.collect());
+            let response = crafted::fetch_response(77, entries.collect());
             broker.inject(
-                Fault::answer_body(crafted::body(&answer, FETCH_BY_NAME))
+                Fault::answer_body(crafted::body(&response, FETCH_BY_NAME))
                     .on(ApiKey::Fetch)
                     .times(1),
             );
@@ -210,7 +216,7 @@ fn b049_an_answer_to_a_full_request_must_be_about_what_was_asked() {
 }
 
 #[test]
-fn b040_a_broker_without_a_slot_is_asked_for_a_session_at_growing_intervals() {
+fn b040_session_creation_backs_off_while_the_broker_has_no_slot() {
     run(async {
         let mut cache = SessionCacheConfig::default();
         cache.slots = 0;
@@ -228,7 +234,7 @@ fn b040_a_broker_without_a_slot_is_asked_for_a_session_at_growing_intervals() {
         let all = fetches(&broker);
         assert!(all.iter().all(|(_, fetch)| fetch.session_id == 0));
         let begun = all.iter().filter(|(_, fetch)| fetch.session_epoch == 0);
-        // after 0, 1, 3, 7, 15 and 31 s
+        // The consumer requests a session after 0, 1, 3, 7, 15 and 31 s.
         assert_eq!(begun.count(), 6);
         let named = |fetch: &test_broker::FetchSummary| fetch.partitions.len();
         let full = all.iter().filter(|(_, fetch)| named(fetch) == 2).count();
@@ -237,17 +243,17 @@ fn b040_a_broker_without_a_slot_is_asked_for_a_session_at_growing_intervals() {
 }
 
 #[test]
-fn b041_b042_b053_an_increment_names_what_changed() {
+fn b041_b042_b053_an_incremental_fetch_lists_only_changed_partitions() {
     run(async {
         let broker = broker(2);
         let mut consumer = reader_of(&broker, 2, &[]).await;
-        asked_at(&broker, &tp(0), 0).await;
+        wait_for_fetch_at(&broker, &tp(0), 0).await;
         produce(&broker, 1, 1);
         read(&mut consumer, 1).await;
         for count in [4, 2] {
             produce(&broker, 0, count);
             read(&mut consumer, count).await;
-            // and one without anything new
+            // The sleep lets one long poll pass without new records.
             tokio::time::sleep(Duration::from_millis(700)).await;
         }
         let all = session_fetches(&broker);
@@ -269,9 +275,10 @@ fn b041_b042_b053_an_increment_names_what_changed() {
     });
 }
 
-/// After each error the next request is full; it closes the old session unless the broker says that there is none.
+/// After each error the next request is a full one. It closes the old session, unless the error was
+/// `FETCH_SESSION_ID_NOT_FOUND`.
 #[test]
-fn b043_each_error_of_a_session_begins_a_new_one() {
+fn b043_each_session_error_starts_a_new_session() {
     let closes_old = true;
     for (error, closes, refreshes) in [
         (ResponseError::InvalidFetchSessionEpoch, closes_old, false),
@@ -291,19 +298,19 @@ fn b043_each_error_of_a_session_begins_a_new_one() {
             assert_eq!(read(&mut consumer, 3).await, [0, 1, 2], "{error:?}");
             produce(&broker, 0, 1);
             assert_eq!(read(&mut consumer, 1).await, [1], "{error:?}");
-            let anew: Vec<_> = session_fetches(&broker)
+            let full: Vec<_> = session_fetches(&broker)
                 .into_iter()
                 .map(|(_, fetch)| fetch)
                 .filter(|fetch| fetch.session_epoch == 0)
                 .collect();
-            assert_eq!(anew.len(), 2, "{error:?}");
+            assert_eq!(full.len(), 2, "{error:?}");
             let closed = if closes { last.session_id } else { 0 };
             assert_eq!(
-                (anew[1].session_id, anew[1].partitions.len()),
+                (full[1].session_id, full[1].partitions.len()),
                 (closed, 2),
                 "{error:?}"
             );
-            // no sooner than retry.backoff.ms after the last one
+            // A metadata refresh waits for `retry.backoff.ms` after the previous one.
             tokio::time::sleep(Duration::from_secs(1)).await;
             let refreshed = count(&broker, 1, ApiKey::Metadata) > metadata;
             assert_eq!(refreshed, refreshes, "{error:?}");
@@ -316,10 +323,10 @@ fn f010_faults_of_a_session_cost_one_request_each_and_no_record() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        asked_at(&broker, &tp(0), 0).await;
+        wait_for_fetch_at(&broker, &tp(0), 0).await;
         let mut delivered = Delivered::default();
         for round in 1..=12 {
-            // the request that is out is answered with the record; the fault is for the one behind it
+            // The pending long poll returns the record, so the fault hits the request after it.
             match round {
                 2 => Some(Fault::error(ResponseError::InvalidFetchSessionEpoch)),
                 5 => Some(Fault::error(ResponseError::FetchSessionIdNotFound)),
@@ -332,13 +339,13 @@ fn f010_faults_of_a_session_cost_one_request_each_and_no_record() {
             assert_eq!(delivered.records, round);
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        // one request for each record, the one that is out, one more for each fault
+        // There is one request per record, one pending long poll, and one extra request per fault.
         assert_eq!(count(&broker, 1, ApiKey::Fetch), 12 + 1 + 3);
     });
 }
 
 #[test]
-fn b044_a_lost_answer_moves_nothing_and_the_next_request_closes_the_session() {
+fn b044_a_lost_response_is_fetched_again_in_a_new_session() {
     run(async {
         let broker = broker_with(&[1]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -351,19 +358,19 @@ fn b044_a_lost_answer_moves_nothing_and_the_next_request_closes_the_session() {
         produce(&broker, 0, 3);
         assert_eq!(read(&mut consumer, 3).await, [2, 3, 4]);
         let all = session_fetches(&broker);
-        let anew: Vec<_> = all.iter().filter(|(_, f)| f.session_epoch == 0).collect();
-        assert_eq!(anew.len(), 2);
-        assert_eq!(anew[1].1.session_id, last.session_id);
-        assert_eq!(asks(&anew[1].1, &tp(0)), Some(2));
+        let full: Vec<_> = all.iter().filter(|(_, f)| f.session_epoch == 0).collect();
+        assert_eq!(full.len(), 2);
+        assert_eq!(full[1].1.session_id, last.session_id);
+        assert_eq!(fetch_offset_of(&full[1].1, &tp(0)), Some(2));
     });
 }
 
 #[test]
-fn b046_a_node_of_which_nothing_is_assigned_any_more_loses_its_session() {
+fn b046_the_session_of_a_node_without_assigned_partitions_is_closed() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[]).await;
-        asked_at(&broker, &tp(1), 0).await;
+        wait_for_fetch_at(&broker, &tp(1), 0).await;
         assert!(poll(&mut consumer).await.is_empty());
         assert_eq!(broker.counters().fetch_sessions, 2);
         consumer.assign([tp(0)]).await.unwrap();
@@ -376,9 +383,9 @@ fn b046_a_node_of_which_nothing_is_assigned_any_more_loses_its_session() {
     });
 }
 
-/// KIP-219: a muted broker answers with nothing, and asks to be left alone.
+/// KIP-219: a throttling broker returns an empty response, and the client must send nothing for the throttle time.
 #[test]
-fn b050_b196_a_throttled_answer_is_empty_and_the_node_is_left_alone_for_so_long() {
+fn b050_b196_no_fetch_is_sent_during_the_throttle_time() {
     run(async {
         let broker = broker_with(&[3]);
         broker.inject(
@@ -392,7 +399,7 @@ fn b050_b196_a_throttled_answer_is_empty_and_the_node_is_left_alone_for_so_long(
         assert!(requests[1].time - requests[0].time >= Duration::from_secs(3));
         let again = requests[1].fetch().unwrap();
         assert_eq!((again.session_id, again.session_epoch), (0, 0));
-        // within a session the epoch is used up, and the session goes on
+        // Within a session, a throttled response advances the epoch and the session continues.
         settle().await;
         broker.inject(
             Fault::throttle(Duration::from_secs(2))
@@ -407,7 +414,7 @@ fn b050_b196_a_throttled_answer_is_empty_and_the_node_is_left_alone_for_so_long(
     });
 }
 
-/// A newcomer with a larger session takes the only slot of the smaller, older one.
+/// A second consumer's larger session evicts the smaller, older one from the only cache slot.
 #[test]
 fn b055_an_evicted_session_loses_no_record() {
     run(async {
@@ -436,13 +443,13 @@ fn b055_an_evicted_session_loses_no_record() {
         delivered.read_to(&mut small, 62).await;
         assert_eq!(read(&mut large, 60).await.len(), 60);
         assert_eq!(small.metrics().await.unwrap().sessions_lost, 1);
-        // neither takes the other's slot back and forth
+        // The two consumers do not keep evicting each other.
         assert_eq!(broker.counters().sessions_evicted, 1);
     });
 }
 
 #[test]
-fn f009_a_partition_that_moves_away_is_forgotten_by_the_id_of_its_topic() {
+fn f009_a_moved_partition_is_forgotten_by_its_topic_id() {
     run(async {
         let broker = TestBroker::builder()
             .nodes(2)
@@ -468,10 +475,10 @@ fn f009_a_partition_that_moves_away_is_forgotten_by_the_id_of_its_topic() {
             .iter()
             .flat_map(|(node, f)| f.forgotten.iter().map(move |gone| (*node, gone.clone())))
             .collect();
-        // the log names the topic of an id that it knows; an id of zeros would have no name
+        // The request log resolves topic ids to names, so this fails if the forgotten topic has a zero id.
         assert_eq!(forgotten, [(1, tp(0))]);
         let moved: Vec<_> = all.iter().filter(|(node, _)| *node == 2).collect();
-        assert_eq!(asks(&moved[0].1, &tp(0)), Some(4));
+        assert_eq!(fetch_offset_of(&moved[0].1, &tp(0)), Some(4));
         assert!(
             broker
                 .requests_of(ApiKey::Fetch)
@@ -481,7 +488,8 @@ fn f009_a_partition_that_moves_away_is_forgotten_by_the_id_of_its_topic() {
     });
 }
 
-/// Brokers let a session go after 120 s without a request; ours is touched while nothing may be fetched.
+/// Brokers may evict a session after 120 s without a request. The consumer sends keep-alive requests while its buffer
+/// is full.
 #[test]
 fn a_session_outlives_ten_minutes_in_which_the_application_does_not_poll() {
     run(async {
@@ -491,20 +499,20 @@ fn a_session_outlives_ten_minutes_in_which_the_application_does_not_poll() {
         assert_eq!(poll(&mut consumer).await.len(), 10);
         tokio::time::sleep(Duration::from_secs(600)).await;
         produce(&broker, 1, 1);
-        let mut given: BTreeMap<i32, usize> = BTreeMap::new();
-        while given.values().sum::<usize>() < 51 {
+        let mut returned: BTreeMap<i32, usize> = BTreeMap::new();
+        while returned.values().sum::<usize>() < 51 {
             let records = poll(&mut consumer).await;
             for offset in offsets(&records) {
                 assert!(offset < 60);
             }
             for record in &records {
-                *given.entry(record.partition()).or_default() += 1;
+                *returned.entry(record.partition()).or_default() += 1;
             }
         }
         let metrics = consumer.metrics().await.unwrap();
         assert!((9..=11).contains(&metrics.session_touches), "{metrics:?}");
-        let story = &sessions(&broker)[&1];
-        assert_eq!((story.ids.len(), story.full_requests), (1, 1));
-        assert_eq!((metrics.sessions_lost, story.forgotten.len()), (0, 0));
+        let history = &sessions(&broker)[&1];
+        assert_eq!((history.ids.len(), history.full_requests), (1, 1));
+        assert_eq!((metrics.sessions_lost, history.forgotten.len()), (0, 0));
     });
 }

@@ -1,4 +1,4 @@
-//! Reading from followers (KIP-392), and leaders that brokers tell of when they refuse (KIP-951).
+//! Fetching from followers (KIP-392), and the leader hints in error responses (KIP-951).
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use consumer_app::{Consumer, Metrics, TopicPartition};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use crate::support::delivered::Delivered;
-use crate::support::traffic::{asks, count, fetches};
+use crate::support::traffic::{count, fetch_offset_of, fetches};
 use crate::support::{builder, poll, produce, produce_many, read, reader_of, run, settle, tp};
 
 /// Three nodes in racks `a`, `b` and `c`, and a partition with a replica on each, led by node 1.
@@ -30,18 +30,18 @@ fn consumer_in(broker: &TestBroker, rack: &str, max_age_ms: &str) -> Consumer {
         .expect("a consumer")
 }
 
-/// The nodes that were asked for the partition, in order, without repetitions.
-fn asked_nodes(broker: &TestBroker) -> Vec<i32> {
+/// Returns the nodes that received a Fetch for partition 0, in order and without consecutive repeats.
+fn fetched_nodes(broker: &TestBroker) -> Vec<i32> {
     let all = fetches(broker);
     let named = all
         .iter()
-        .filter(|(_, fetch)| asks(fetch, &tp(0)).is_some());
+        .filter(|(_, fetch)| fetch_offset_of(fetch, &tp(0)).is_some());
     let mut nodes: Vec<i32> = named.map(|(node, _)| *node).collect();
     nodes.dedup();
     nodes
 }
 
-/// Which node has sent records.
+/// Returns the nodes that have sent records.
 fn served(broker: &TestBroker) -> Vec<i32> {
     let nodes = broker.node_ids().into_iter();
     nodes
@@ -61,14 +61,14 @@ fn b025_b028_a_consumer_reads_from_the_follower_in_its_rack() {
             delivered.read_to(&mut consumer, 5 * round).await;
         }
         assert_eq!(served(&broker), [3]);
-        assert_eq!(asked_nodes(&broker), [1, 3]);
-        // positions are looked up at the leader
+        assert_eq!(fetched_nodes(&broker), [1, 3]);
+        // ListOffsets always goes to the leader.
         assert_eq!(count(&broker, 3, ApiKey::ListOffsets), 0);
     });
 }
 
 #[test]
-fn b028_without_a_rack_or_in_the_leaders_nobody_is_sent_away() {
+fn b028_a_consumer_without_a_follower_in_its_rack_reads_from_the_leader() {
     for rack in ["", "a", "nowhere"] {
         run(async {
             let broker = racks();
@@ -76,12 +76,12 @@ fn b028_without_a_rack_or_in_the_leaders_nobody_is_sent_away() {
             consumer.assign([tp(0)]).await.unwrap();
             produce(&broker, 0, 5);
             read(&mut consumer, 5).await;
-            assert_eq!(asked_nodes(&broker), [1], "{rack:?}");
+            assert_eq!(fetched_nodes(&broker), [1], "{rack:?}");
         });
     }
 }
 
-/// The metric `preferred-read-replica`, as the Java client has it: -1 for the leader.
+/// Returns the values of the metric `preferred-read-replica`. As in the Java client, -1 means the leader.
 fn preferred_read_replicas(metrics: &Metrics) -> Vec<(Option<i32>, f64)> {
     let all = metrics.iter();
     let named = all.filter(|metric| metric.definition.name() == "preferred-read-replica");
@@ -90,9 +90,9 @@ fn preferred_read_replicas(metrics: &Metrics) -> Vec<(Option<i32>, f64)> {
         .collect()
 }
 
-/// B208: read from the leader, sent to its follower, and from there back by an error.
+/// The consumer starts at the leader, is redirected to a follower, and returns to the leader after an error.
 #[test]
-fn b025_b027_b208_the_metrics_say_which_replica_is_read_from() {
+fn b025_b027_b208_the_metrics_show_the_preferred_read_replica() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "b", "300000");
@@ -108,7 +108,7 @@ fn b025_b027_b208_the_metrics_say_which_replica_is_read_from() {
         produce(&broker, 0, 5);
         read(&mut consumer, 5).await;
         assert_eq!(replicas(&consumer).await, Some(2));
-        // it refuses, and before the leader sends the consumer there again, the leader leads nowhere
+        // The follower rejects the Fetch. The leader is silenced so that it cannot redirect the consumer again.
         broker.inject(
             Fault::error(ResponseError::ReplicaNotAvailable)
                 .on(ApiKey::Fetch)
@@ -125,15 +125,15 @@ fn b025_b027_b208_the_metrics_say_which_replica_is_read_from() {
         consumer.assign(None::<TopicPartition>).await.unwrap();
         let metrics = consumer.metrics().await.unwrap();
         assert_eq!(preferred_read_replicas(&metrics), []);
-        // assigned anew it begins at the leader
+        // A new assignment starts at the leader.
         consumer.assign([tp(0)]).await.unwrap();
         assert_eq!(replicas(&consumer).await, None);
     });
 }
 
-/// When the lease is over the leader is asked, which sends the consumer there again.
+/// When the preferred replica expires, the consumer fetches from the leader, which redirects it again.
 #[test]
-fn b026_a_lease_ends_after_metadata_max_age() {
+fn b026_the_preferred_replica_expires_after_metadata_max_age() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "b", "10000");
@@ -144,12 +144,13 @@ fn b026_a_lease_ends_after_metadata_max_age() {
             delivered.read_to(&mut consumer, round).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        assert_eq!(asked_nodes(&broker), [1, 2, 1, 2, 1, 2, 1, 2]);
+        assert_eq!(fetched_nodes(&broker), [1, 2, 1, 2, 1, 2, 1, 2]);
         assert_eq!(served(&broker), [2]);
     });
 }
 
-/// Leader 0..100, follower from 50 on held back: what it does not have the leader gives, and nothing is reset.
+/// The leader has offsets 0 to 99, and the follower falls back to offset 50. The leader serves the records that the
+/// follower lacks.
 #[test]
 fn f033_b027_b028_a_follower_that_lags_behind_does_not_reset_the_position() {
     run(async {
@@ -161,7 +162,7 @@ fn f033_b027_b028_a_follower_that_lags_behind_does_not_reset_the_position() {
         delivered.read_to(&mut consumer, 100).await;
         assert_eq!(served(&broker), [2]);
         settle().await;
-        // it lost what the consumer has read: the offset is out of its range
+        // The consumer's position is now out of range at the follower.
         broker.hold_follower("t", 0, 2, Some(50)).unwrap();
         broker.clear_requests();
         produce(&broker, 0, 10);
@@ -169,14 +170,14 @@ fn f033_b027_b028_a_follower_that_lags_behind_does_not_reset_the_position() {
         assert_eq!(served(&broker), [1, 2]);
         let lookups = [1, 2, 3].map(|node| count(&broker, node, ApiKey::ListOffsets));
         assert_eq!(lookups, [0, 0, 0], "a position was reset");
-        // it catches up, and the leader sends the consumer there again
+        // The follower catches up, and the leader redirects the consumer to it again.
         broker.hold_follower("t", 0, 2, None).unwrap();
         broker.clear_requests();
         produce(&broker, 0, 10);
         delivered.read_to(&mut consumer, 120).await;
         produce(&broker, 0, 10);
         delivered.read_to(&mut consumer, 130).await;
-        assert_eq!(asked_nodes(&broker).last(), Some(&2));
+        assert_eq!(fetched_nodes(&broker).last(), Some(&2));
     });
 }
 
@@ -203,18 +204,18 @@ fn b027_errors_of_a_follower_lead_back_to_the_leader() {
             broker.inject(fault.times(1));
             produce(&broker, 0, 5);
             delivered.read_to(&mut consumer, 10).await;
-            // the request that was waiting brought these; the next one is refused
+            // The pending long poll returned the previous records, so the fault hits the next request.
             produce(&broker, 0, 5);
             delivered.read_to(&mut consumer, 15).await;
-            let asked = asked_nodes(&broker);
-            assert!(asked.contains(&1), "{error:?}: {asked:?}");
+            let requests = fetched_nodes(&broker);
+            assert!(requests.contains(&1), "{error:?}: {requests:?}");
         });
     }
 }
 
-/// The follower dies: what is in flight to it is lost, and the leader gives the records.
+/// When the follower dies, its request in flight is lost and the leader serves the records.
 #[test]
-fn b028_a_follower_that_dies_is_left_and_found_again() {
+fn b028_the_leader_serves_records_until_a_dead_follower_restarts() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "b", "300000");
@@ -238,13 +239,13 @@ fn b028_a_follower_that_dies_is_left_and_found_again() {
             }
         }
         assert_eq!(served(&broker), [1, 2]);
-        assert_eq!(asked_nodes(&broker).last(), Some(&2));
+        assert_eq!(fetched_nodes(&broker).last(), Some(&2));
     });
 }
 
-/// A leader goes on naming a follower that does not answer until it counts it as out of sync.
+/// A leader keeps redirecting to an unresponsive follower until that follower leaves the ISR.
 #[test]
-fn b028_a_follower_that_freezes_is_left_when_the_leader_has_noticed() {
+fn b028_reading_resumes_when_a_frozen_follower_leaves_the_isr() {
     run(async {
         let broker = racks();
         let settings = [("client.rack", "b"), ("request.timeout.ms", "5000")];
@@ -259,9 +260,9 @@ fn b028_a_follower_that_freezes_is_left_when_the_leader_has_noticed() {
         for _ in 0..6 {
             delivered.take(&poll(&mut consumer).await);
         }
-        // it is not asked without end
-        let asked = count(&broker, 1, ApiKey::Fetch);
-        assert!((1..=20).contains(&asked), "{asked}");
+        // The redirects do not cause a busy loop at the leader.
+        let requests = count(&broker, 1, ApiKey::Fetch);
+        assert!((1..=20).contains(&requests), "{requests}");
         broker.kill_node(2).await.unwrap();
         let begun = tokio::time::Instant::now();
         delivered.read_to(&mut consumer, 10).await;
@@ -270,9 +271,9 @@ fn b028_a_follower_that_freezes_is_left_when_the_leader_has_noticed() {
     });
 }
 
-/// The leader changes: its followers are others, and the new one is asked who they are.
+/// After a leader change, the consumer lets the new leader choose the read replica.
 #[test]
-fn b028_a_leader_that_moves_is_asked_before_its_followers() {
+fn b028_the_consumer_keeps_reading_from_its_rack_across_leader_changes() {
     run(async {
         let broker = racks();
         let mut consumer = consumer_in(&broker, "c", "300000");
@@ -291,9 +292,10 @@ fn b028_a_leader_that_moves_is_asked_before_its_followers() {
     });
 }
 
-/// B029: the refusal says who leads and where that is, and no metadata is waited for.
+/// From Fetch v16 on, the error response contains the new leader and its address, so the consumer does not wait for
+/// metadata.
 #[test]
-fn b029_a_leader_named_by_a_refusal_is_asked_at_once() {
+fn b029_a_leader_hint_is_used_without_waiting_for_metadata() {
     for version in [15, 17] {
         run(async {
             let broker = TestBroker::builder()
@@ -310,7 +312,7 @@ fn b029_a_leader_named_by_a_refusal_is_asked_at_once() {
             produce(&broker, 0, 1);
             read(&mut consumer, 1).await;
             settle().await;
-            // nobody answers questions about the cluster any more
+            // No broker responds to Metadata from here on.
             let silent = broker.inject(Fault::silence().on(ApiKey::Metadata));
             broker.clear_requests();
             broker.move_leader("t", 0, 3).unwrap();
@@ -324,19 +326,19 @@ fn b029_a_leader_named_by_a_refusal_is_asked_at_once() {
             }
             assert_eq!(crate::support::offsets(&polled), [1, 2, 3]);
             assert_eq!(begun.elapsed(), Duration::ZERO);
-            // the request that waited at node 1 was answered at once
-            assert_eq!(asked_nodes(&broker), [3]);
-            // a refresh is asked for all the same, after the pause since the last one
+            // Node 1 completed its pending long poll with the hint, and received no further Fetch.
+            assert_eq!(fetched_nodes(&broker), [3]);
+            // The consumer still refreshes its metadata, after the backoff.
             tokio::time::sleep(Duration::from_secs(1)).await;
-            let asked = [1, 2, 3].map(|node| count(&broker, node, ApiKey::Metadata));
-            assert!(asked.iter().sum::<usize>() >= 1);
+            let requests = [1, 2, 3].map(|node| count(&broker, node, ApiKey::Metadata));
+            assert!(requests.iter().sum::<usize>() >= 1);
         });
     }
 }
 
-/// Fenced: the same leader, elected again, says so itself.
+/// A re-elected leader returns its new epoch together with `FENCED_LEADER_EPOCH`.
 #[test]
-fn b029_a_new_epoch_named_by_a_refusal_is_used_at_once() {
+fn b029_a_leader_epoch_hint_is_used_without_waiting_for_metadata() {
     run(async {
         let broker = crate::support::broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;

@@ -1,4 +1,5 @@
-//! The futures of handles stand for themselves (design, section 7): that this compiles is half of the test.
+//! A handle's futures borrow nothing, and their calls take effect even if they are dropped. The compiler checks the
+//! first property.
 
 use crate::support::{
     broker, broker_with, consumer, offsets_of, partitions, poll, produce_each, reader_of, run,
@@ -6,17 +7,17 @@ use crate::support::{
 };
 
 #[test]
-fn futures_of_a_handle_outlive_what_they_were_made_of() {
+fn futures_of_a_handle_outlive_their_arguments() {
     run(async {
         let broker = broker_with(&[5, 7]);
         let consumer = consumer(&broker);
         let names = [String::from("t")];
-        let asked: Vec<_> = names
+        let pending: Vec<_> = names
             .iter()
             .map(|name| consumer.partitions_for(&name.clone()))
             .collect();
-        for asked in asked {
-            assert_eq!(asked.await.unwrap(), partitions(2));
+        for pending in pending {
+            assert_eq!(pending.await.unwrap(), partitions(2));
         }
         consumer.assign(partitions(2)).await.unwrap();
         let ends: Vec<_> = (0..2)
@@ -41,10 +42,10 @@ fn futures_of_a_handle_outlive_what_they_were_made_of() {
     });
 }
 
-/// Most callers of `pause` in a poll loop do not wait for it. None of these actors runs before the futures are gone, and there are
-/// more of them than a mailbox has room for.
+/// Most callers of `pause` in a poll loop do not await it. Here the futures are dropped before any actor runs, and
+/// there are more calls than a mailbox holds.
 #[test]
-fn what_is_asked_for_is_done_even_if_nobody_waits_for_it() {
+fn calls_take_effect_even_if_their_futures_are_dropped() {
     run(async {
         let broker = broker(3);
         produce_each(&broker, 0..3, 10);
@@ -79,7 +80,7 @@ fn what_is_asked_for_is_done_even_if_nobody_waits_for_it() {
 }
 
 #[test]
-fn where_a_seek_led_is_told_whatever_was_read_since() {
+fn seek_returns_its_offset_after_later_polls() {
     run(async {
         let broker = broker_with(&[5]);
         let mut consumer = reader_of(&broker, 1, &[]).await;

@@ -1,4 +1,4 @@
-//! Members of groups: commits, assignment, listeners, faults of the coordinator.
+//! Consumer groups: commits, assignment, rebalance listeners and coordinator faults.
 
 mod churn;
 mod commit_isolation;

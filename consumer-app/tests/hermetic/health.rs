@@ -164,7 +164,7 @@ fn reconnects_leader_moves_and_rebalances_stay_healthy() {
 }
 
 #[test]
-fn a_long_poll_is_live_but_one_that_nobody_drives_is_not() {
+fn a_long_poll_is_live_but_an_abandoned_one_is_not() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[("max.poll.interval.ms", "10000")]).await;

@@ -1,4 +1,4 @@
-//! Connections on which nothing happens for long: closed by us, by the broker, or by somebody in between who says nothing.
+//! Idle connections, which the consumer closes itself or a middlebox drops silently.
 
 use std::io;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::support::traffic::sessions;
 use crate::support::{broker, builder, produce, read, run, tp};
 
-/// What writes nothing for so long is cut, without a word to either side.
+/// A middlebox that silently drops a connection on which the client has written nothing for `limit`.
 struct Middlebox {
     broker: TestBroker,
     limit: Duration,
@@ -64,7 +64,7 @@ impl AsyncWrite for Watched {
         self.is_cut |= self.written.elapsed() > self.limit;
         self.written = Instant::now();
         if self.is_cut {
-            // it leaves, and arrives nowhere
+            // The write succeeds, but the bytes are discarded.
             return Poll::Ready(Ok(buf.len()));
         }
         Pin::new(&mut self.inner).poll_write(cx, buf)
@@ -80,7 +80,7 @@ impl AsyncWrite for Watched {
 }
 
 #[test]
-fn f042_connections_are_closed_before_connections_max_idle_ms_is_over() {
+fn f042_idle_connections_are_closed_before_a_middlebox_drops_them() {
     run(async {
         let broker = broker(1);
         let mut consumer = builder(&broker)
@@ -108,9 +108,9 @@ fn f042_connections_are_closed_before_connections_max_idle_ms_is_over() {
     });
 }
 
-/// Where the limit is longer than that of a middlebox, the first request after a rest is lost, and nothing else.
+/// If `connections.max.idle.ms` exceeds the middlebox's limit, only the first request after an idle period is lost.
 #[test]
-fn f042_a_connection_that_was_cut_without_a_word_costs_one_request_timeout() {
+fn f042_a_silently_dropped_connection_costs_one_request_timeout() {
     run(async {
         let broker = broker(1);
         let mut consumer = builder(&broker)
@@ -130,7 +130,7 @@ fn f042_a_connection_that_was_cut_without_a_word_costs_one_request_timeout() {
             produce(&broker, 0, 1);
             consumer.resume([&tp(0)]).await.unwrap();
             let begun = Instant::now();
-            // no error on the way
+            // The consumer recovers without returning an error.
             assert_eq!(read(&mut consumer, 1).await, [round]);
             assert!(
                 begun.elapsed() <= Duration::from_millis(3200),

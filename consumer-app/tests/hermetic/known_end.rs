@@ -1,4 +1,4 @@
-//! Where partitions end, as far as brokers have told.
+//! `known_end`: the end offset of a partition according to the latest Fetch response.
 
 mod eof;
 
@@ -7,13 +7,13 @@ use test_broker::BatchBuilder;
 use crate::support::{broker, broker_with, consumer, poll, produce, read, reader_of, run, tp};
 
 #[test]
-fn the_end_of_a_partition_is_known_from_its_first_answer_on() {
+fn the_end_offset_is_known_after_the_first_fetch_response() {
     run(async {
         let broker = broker(1);
         let mut consumer = consumer(&broker);
         assert_eq!(consumer.known_end(&tp(0)), None, "not assigned");
         consumer.assign([tp(0)]).await.unwrap();
-        assert_eq!(consumer.known_end(&tp(0)), None, "not answered");
+        assert_eq!(consumer.known_end(&tp(0)), None, "no response yet");
         assert!(poll(&mut consumer).await.is_empty());
         assert_eq!(consumer.known_end(&tp(0)), Some(0));
         produce(&broker, 0, 10);
@@ -23,7 +23,7 @@ fn the_end_of_a_partition_is_known_from_its_first_answer_on() {
 }
 
 #[test]
-fn with_read_committed_the_end_is_that_of_the_last_stable_offset() {
+fn with_read_committed_the_end_is_the_last_stable_offset() {
     run(async {
         let broker = broker_with(&[3]);
         let open = BatchBuilder::new()
@@ -43,7 +43,7 @@ fn with_read_committed_the_end_is_that_of_the_last_stable_offset() {
 }
 
 #[test]
-fn an_end_known_of_a_former_assignment_is_forgotten() {
+fn unassigning_a_partition_forgets_its_end_offset() {
     run(async {
         let broker = broker_with(&[10]);
         let mut consumer = reader_of(&broker, 1, &[]).await;

@@ -1,4 +1,4 @@
-//! Leaders that move, die, freeze and come back; what metadata says of them, and says wrongly.
+//! Leaders that move, die, freeze and return, and metadata that is stale.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use crate::support::crafted;
 use crate::support::delivered::Delivered;
-use crate::support::traffic::{asked_at, asks, count, fetches, sessions};
+use crate::support::traffic::{count, fetch_offset_of, fetches, sessions, wait_for_fetch_at};
 use crate::support::{
     broker, broker_of, partitions, poll, produce, read, reader_of, run, settle, tp,
 };
 
-/// Reads until so many records have come.
+/// Polls until `delivered` has counted `records` records, and fails after 300 s.
 async fn read_to(consumer: &mut consumer_app::Consumer, delivered: &mut Delivered, records: usize) {
     let begun = tokio::time::Instant::now();
     while delivered.records < records {
@@ -26,7 +26,7 @@ async fn read_to(consumer: &mut consumer_app::Consumer, delivered: &mut Delivere
 }
 
 #[test]
-fn b030_b185_records_flow_on_when_a_leader_moves() {
+fn b030_b185_records_keep_arriving_when_a_leader_moves() {
     run(async {
         let broker = broker_of(3, 6);
         let mut consumer = reader_of(&broker, 6, &[]).await;
@@ -52,29 +52,32 @@ fn b030_b185_records_flow_on_when_a_leader_moves() {
     });
 }
 
-/// Data read from the old leader stays; what was in flight to it is void; nothing is asked for twice in vain.
+/// Records buffered from the old leader stay valid, so they are not fetched again from the new one.
 #[test]
-fn what_was_buffered_from_the_old_leader_is_given() {
+fn records_buffered_from_the_old_leader_are_delivered() {
     run(async {
         let broker = broker_of(2, 2);
         produce(&broker, 0, 10);
         let mut consumer = reader_of(&broker, 2, &[]).await;
-        asked_at(&broker, &tp(0), 10).await;
+        wait_for_fetch_at(&broker, &tp(0), 10).await;
         broker.move_leader("t", 0, 2).unwrap();
         produce(&broker, 0, 5);
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(read(&mut consumer, 15).await, (0..15).collect::<Vec<_>>());
-        let asked: Vec<_> = fetches(&broker)
+        let requests: Vec<_> = fetches(&broker)
             .iter()
-            .filter_map(|(node, fetch)| Some((*node, asks(fetch, &tp(0))?)))
+            .filter_map(|(node, fetch)| Some((*node, fetch_offset_of(fetch, &tp(0))?)))
             .collect();
-        assert_eq!(asked[..2], [(1, 0), (1, 10)]);
+        assert_eq!(requests[..2], [(1, 0), (1, 10)]);
         assert!(
-            asked[2..].iter().all(|&(_, offset)| offset >= 10),
-            "{asked:?}"
+            requests[2..].iter().all(|&(_, offset)| offset >= 10),
+            "{requests:?}"
         );
-        // once more perhaps, before metadata tells
-        assert!(asked[3..].iter().all(|&(node, _)| node == 2), "{asked:?}");
+        // One more Fetch may reach the old leader before the metadata is refreshed.
+        assert!(
+            requests[3..].iter().all(|&(node, _)| node == 2),
+            "{requests:?}"
+        );
     });
 }
 
@@ -94,7 +97,7 @@ fn b031_requests_carry_the_leader_epoch_of_metadata() {
             named.map(|named| named.current_leader_epoch).collect()
         };
         assert!(epochs(&broker).iter().all(|&epoch| epoch == 99));
-        // elected again: fenced once, then the new epoch, and no record missed
+        // After a re-election, one Fetch is fenced and the next has the new epoch. No record is lost.
         broker.bump_leader_epoch("t", 0).unwrap();
         produce(&broker, 0, 3);
         assert_eq!(read(&mut consumer, 3).await, [1, 2, 3]);
@@ -103,9 +106,9 @@ fn b031_requests_carry_the_leader_epoch_of_metadata() {
     });
 }
 
-/// A broker that lags behind tells of an older leader, or of fewer partitions than there are.
+/// A lagging broker returns an older leader, and fewer partitions than the topic has.
 #[test]
-fn b031_b032_stale_metadata_brings_no_old_leader_back() {
+fn b031_b032_stale_metadata_does_not_restore_an_old_leader() {
     run(async {
         const VERSION: i16 = 9;
         let broker = TestBroker::builder()
@@ -157,14 +160,14 @@ fn b031_b032_stale_metadata_brings_no_old_leader_back() {
         assert!(count(&broker, 1, ApiKey::Metadata) + count(&broker, 2, ApiKey::Metadata) >= 3);
         let wrong = fetches(&broker)
             .iter()
-            .any(|(node, f)| *node == 1 && asks(f, &tp(0)).is_some());
-        assert!(!wrong, "the old leader was asked");
+            .any(|(node, f)| *node == 1 && fetch_offset_of(f, &tp(0)).is_some());
+        assert!(!wrong, "the old leader received a Fetch");
     });
 }
 
-/// Brokers without epochs: they are not compared, and a leader that moves is followed all the same.
+/// These old API versions have no leader epochs, but the consumer still follows a leader that moves.
 #[test]
-fn f035_all_epochs_are_missing() {
+fn f035_leader_changes_are_followed_without_leader_epochs() {
     run(async {
         let broker = TestBroker::builder()
             .nodes(2)
@@ -203,11 +206,11 @@ fn b032_partitions_that_are_added_can_be_assigned() {
         let mut consumer = reader_of(&broker, 2, &[]).await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
-        // assigned, and not there yet
-        let told = consumer.poll(Duration::from_secs(8)).await;
+        // Partition 1 is assigned, but does not exist yet.
+        let result = consumer.poll(Duration::from_secs(8)).await;
         assert!(
-            matches!(&told, Err(error) if error.partition() == Some(&tp(1))),
-            "{told:?}"
+            matches!(&result, Err(error) if error.partition() == Some(&tp(1))),
+            "{result:?}"
         );
         broker.add_partitions("t", 3).unwrap();
         produce(&broker, 1, 2);
@@ -225,9 +228,9 @@ fn b032_partitions_that_are_added_can_be_assigned() {
     });
 }
 
-/// Each code that says "not here, or not now": metadata is asked again, and nothing is lost.
+/// Each of these errors is retried silently, and costs neither a record nor the fetch session.
 #[test]
-fn b185_b186_not_leader_fenced_and_unknown_epoch_pass() {
+fn b185_b186_leadership_errors_are_retried_silently() {
     for error in [
         ResponseError::NotLeaderOrFollower,
         ResponseError::ReplicaNotAvailable,
@@ -267,7 +270,7 @@ fn b185_b186_not_leader_fenced_and_unknown_epoch_pass() {
 
 /// A partition without a leader does not stop the rest, and is read as soon as it has one.
 #[test]
-fn f043_a_leaderless_partition_stops_nobody() {
+fn f043_a_leaderless_partition_does_not_block_the_others() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -281,11 +284,11 @@ fn f043_a_leaderless_partition_stops_nobody() {
             read_to(&mut consumer, &mut delivered, 1 + round).await;
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        let asked = fetches(&broker)
+        let requests = fetches(&broker)
             .iter()
-            .filter(|(_, f)| asks(f, &tp(1)).is_some())
+            .filter(|(_, f)| fetch_offset_of(f, &tp(1)).is_some())
             .count();
-        assert!(asked <= 40, "{asked}");
+        assert!(requests <= 40, "{requests}");
         broker.move_leader("t", 1, 1).unwrap();
         produce(&broker, 1, 1);
         let begun = tokio::time::Instant::now();
@@ -298,9 +301,10 @@ fn f043_a_leaderless_partition_stops_nobody() {
     });
 }
 
-/// The node that has the refresh, and the leader, does not answer; both have moved.
+/// The leader freezes with a Fetch pending, and the partition moves. The metadata refresh may go to the frozen node
+/// too.
 #[test]
-fn f038_f043_a_node_that_vanishes_in_the_middle_of_a_fetch() {
+fn f038_f043_reading_resumes_after_a_leader_freezes_during_a_fetch() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[("request.timeout.ms", "10000")]).await;
@@ -314,7 +318,8 @@ fn f038_f043_a_node_that_vanishes_in_the_middle_of_a_fetch() {
         produce(&broker, 1, 3);
         let begun = tokio::time::Instant::now();
         read_to(&mut consumer, &mut delivered, 9).await;
-        // one request.timeout.ms for the fetch, a refresh that tries the frozen node first, a backoff
+        // The limit allows one `request.timeout.ms` for the Fetch, a refresh that tries the frozen node first, and a
+        // backoff.
         assert!(
             begun.elapsed() <= Duration::from_secs(13),
             "{:?}",
@@ -327,7 +332,7 @@ fn f038_f043_a_node_that_vanishes_in_the_middle_of_a_fetch() {
 }
 
 #[test]
-fn a_node_that_freezes_for_a_while_costs_time_and_nothing_else() {
+fn a_temporarily_frozen_node_causes_no_error_or_lost_record() {
     run(async {
         let broker = broker_of(2, 2);
         let mut consumer = reader_of(&broker, 2, &[]).await;
@@ -348,9 +353,9 @@ fn a_node_that_freezes_for_a_while_costs_time_and_nothing_else() {
     });
 }
 
-/// With another replica the partition goes on elsewhere; without one it waits for its node.
+/// With a second replica, a partition continues on another node. Without one, it waits for its node to restart.
 #[test]
-fn b037_nodes_are_killed_and_restarted() {
+fn b037_no_record_is_lost_when_nodes_are_killed_and_restarted() {
     for replicas in [1, 2] {
         run(async {
             let broker = TestBroker::builder()
@@ -384,7 +389,7 @@ fn b037_nodes_are_killed_and_restarted() {
                 tokio::time::sleep(Duration::from_millis(random.u64(0..3000))).await;
                 broker.restart_node(node).await.unwrap();
                 if replicas == 2 {
-                    // the leaders spread again
+                    // The leaders are spread over all nodes again.
                     for partition in 0..6 {
                         broker
                             .move_leader("t", partition, 1 + (partition + round) % 3)
@@ -398,9 +403,9 @@ fn b037_nodes_are_killed_and_restarted() {
     }
 }
 
-/// Brokers before 2.4 tell epochs that they themselves refuse while partitions are reassigned.
+/// During a reassignment, brokers before 2.4 return leader epochs in Metadata that they then reject in a Fetch.
 #[test]
-fn leader_epochs_of_old_brokers_are_not_gone_by() {
+fn leader_epochs_are_ignored_below_metadata_v9() {
     for (newest, epoch) in [(8, -1), (9, 3)] {
         run(async {
             let builder = TestBroker::builder().topic("t", 1);

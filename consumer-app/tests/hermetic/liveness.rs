@@ -1,5 +1,5 @@
-//! Progress that does not stop: what one node, partition or poll does adds nothing to the delay of the others' records, whoever
-//! waits has a reason, and who has nothing to do does nothing.
+//! Liveness: a slow node, partition or poll does not delay other records, every stall has a reported cause, and an idle
+//! consumer does almost no work.
 
 mod fault_matrix;
 mod healed;
@@ -18,10 +18,10 @@ use tokio::time::{Instant, sleep};
 
 use crate::support::{produce, settle};
 
-/// Longer than anything takes that does not wait: the clock has a resolution of 1 ms.
+/// The limit for an operation that waits for nothing. The clock has a resolution of 1 ms.
 const AT_ONCE: Duration = Duration::from_millis(2);
 
-/// A record alone in a partition: how long after the broker has it a poll gives it.
+/// Produces one record, and returns the time until a poll delivers it.
 async fn delay_of_a_lone_record(
     broker: &TestBroker,
     consumer: &mut Consumer,
@@ -31,12 +31,12 @@ async fn delay_of_a_lone_record(
     let begun = Instant::now();
     let records = consumer.poll(Duration::from_secs(60)).await.unwrap();
     let delay = begun.elapsed();
-    let given: Vec<i32> = records.iter().map(|record| record.partition()).collect();
-    assert_eq!(given, [partition]);
+    let returned: Vec<i32> = records.iter().map(|record| record.partition()).collect();
+    assert_eq!(returned, [partition]);
     delay
 }
 
-/// The first records of partitions come, and their long polls begin.
+/// Reads a first record from each partition, so that their long polls are pending.
 async fn warm_up(broker: &TestBroker, consumer: &mut Consumer, partitions: &[i32]) {
     for &partition in partitions {
         delay_of_a_lone_record(broker, consumer, partition).await;
@@ -44,7 +44,7 @@ async fn warm_up(broker: &TestBroker, consumer: &mut Consumer, partitions: &[i32
     settle().await;
 }
 
-/// A record each 10 ms, in turn to these partitions; the longest delay.
+/// Produces a record every 10 ms, to these partitions in turn, and returns the longest delivery delay.
 async fn longest_delay(
     broker: &TestBroker,
     consumer: &mut Consumer,

@@ -1,5 +1,5 @@
-//! The data path as a whole, hermetic: consumer, actors and broker in one process on a paused clock. What is measured is
-//! counted; no timing decides a test.
+//! Hermetic tests of the whole consumer: it runs with its actors and the test broker in one process, on a paused clock.
+//! The tests assert on counts and simulated time, so the machine's speed does not affect them.
 
 mod addresses;
 mod bad_input;

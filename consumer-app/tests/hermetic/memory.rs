@@ -1,4 +1,5 @@
-//! The budget (KIP-81): what a consumer holds of fetched bytes, and that a full buffer holds nobody up for ever.
+//! The memory budget (`buffer.memory`, KIP-81): it bounds the fetched bytes, and a full buffer never stalls a partition
+//! permanently.
 
 mod large_batch;
 
@@ -10,7 +11,7 @@ use record_batch::Compression;
 use test_broker::TestBroker;
 
 use crate::support::delivered::Delivered;
-use crate::support::traffic::{asked_at, count};
+use crate::support::traffic::{count, wait_for_fetch_at};
 use crate::support::{
     broker, builder, fill_each, offsets_of, partitions, poll, produce, read, reader_of, run,
     settle, tp,
@@ -42,7 +43,8 @@ async fn metrics(consumer: &Consumer) -> Metrics {
     consumer.metrics().await.unwrap()
 }
 
-/// What may be in use: the budget, and where a reply was let in over it, the largest batch and its framing.
+/// Returns the allowed memory use: the budget, plus the largest batch and its framing if a response was admitted beyond
+/// the budget.
 fn allowed(metrics: &Metrics, largest: usize) -> u64 {
     let overdraw = if metrics.overdrawn_replies > 0 {
         largest + 64 * 1024
@@ -74,7 +76,7 @@ fn batches_as_large_as_the_budget_and_larger_reach_an_application_that_slept() {
             }
             let after = metrics(&consumer).await;
             assert!(after.overdrawn_replies > 0);
-            // one to each node, and none again; what had to be thrown away was so within its connection and session
+            // Each node was connected once, so discarding a response cost neither its connection nor its session.
             assert_eq!(
                 (after.fetch_connections, after.sessions_lost),
                 (3, 0),
@@ -85,9 +87,9 @@ fn batches_as_large_as_the_budget_and_larger_reach_an_application_that_slept() {
     }
 }
 
-/// Sizes that fit, the budget is never exceeded, and everything comes; the application is slow.
+/// With small batches and a slow application, all records are delivered and the budget is never exceeded.
 #[test]
-fn f013_the_budget_holds_for_what_fits_it() {
+fn f013_small_batches_never_exceed_the_budget() {
     run(async {
         let broker = broker_of_large_batches(3, 30);
         fill_each(&broker, 0..30, 20, 10_000);
@@ -113,11 +115,11 @@ fn b036_a_drained_buffer_is_filled_again_at_once() {
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(4)).await.unwrap();
         tokio::time::sleep(Duration::from_secs(10)).await;
-        let asked = count(&broker, 1, test_broker::ApiKey::Fetch);
+        let requests = count(&broker, 1, test_broker::ApiKey::Fetch);
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert_eq!(
             count(&broker, 1, test_broker::ApiKey::Fetch),
-            asked,
+            requests,
             "the buffer is full"
         );
         let mut delivered = Delivered::default();
@@ -132,28 +134,32 @@ fn b036_a_drained_buffer_is_filled_again_at_once() {
 }
 
 #[test]
-fn f039_with_7_of_8_paused_and_a_full_buffer_the_eighth_flows() {
+fn f039_a_buffer_full_of_paused_partitions_does_not_block_an_active_one() {
     run(async {
         let broker = broker_of_large_batches(1, 8);
         fill_each(&broker, 0..8, 50, 50_000);
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(8)).await.unwrap();
-        // everything in memory belongs to partitions that are paused now
+        // These steps fill the buffer with records of partitions 0 to 6, and then pause those partitions.
         consumer.pause([&tp(7)]).await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;
         consumer.pause(&partitions(7)).await.unwrap();
         consumer.resume([&tp(7)]).await.unwrap();
-        let mut given = Vec::new();
-        while given.len() < 50 {
+        let mut returned = Vec::new();
+        while returned.len() < 50 {
             let records = poll(&mut consumer).await;
-            assert!(!records.is_empty(), "only {} came", given.len());
+            assert!(
+                !records.is_empty(),
+                "only {} records arrived",
+                returned.len()
+            );
             let now = metrics(&consumer).await;
             assert!(now.memory_used <= MIB as u64, "{now:?}");
             assert_eq!(offsets_of(&records, 7).len(), records.len());
-            given.extend(offsets_of(&records, 7));
+            returned.extend(offsets_of(&records, 7));
         }
-        assert_eq!(given, (0..50).collect::<Vec<_>>());
-        // and the others are whole when they come back
+        assert_eq!(returned, (0..50).collect::<Vec<_>>());
+        // The other partitions have lost no record when they are resumed.
         consumer.resume(&partitions(7)).await.unwrap();
         let mut delivered = Delivered::default();
         while delivered.records < 350 {
@@ -164,9 +170,10 @@ fn f039_with_7_of_8_paused_and_a_full_buffer_the_eighth_flows() {
     });
 }
 
-/// Replies hold records of many partitions. What is dropped of some of them frees nothing while others keep the reply.
+/// One response holds the records of many partitions. Evicting some of them frees no memory while the others still
+/// reference the response.
 #[test]
-fn f013_paused_data_that_gives_way_does_not_count_as_free_before_it_is() {
+fn f013_evicted_records_count_until_their_response_is_freed() {
     run(async {
         let broker = broker_of_large_batches(1, 16);
         fill_each(&broker, 0..16, 60, 10_000);
@@ -174,26 +181,30 @@ fn f013_paused_data_that_gives_way_does_not_count_as_free_before_it_is() {
         let mut consumer = reader_of(&broker, 16, &settings).await;
         tokio::time::sleep(Duration::from_secs(5)).await;
         consumer.pause(&partitions(15)).await.unwrap();
-        let mut given = Vec::new();
-        while given.len() < 60 {
+        let mut returned = Vec::new();
+        while returned.len() < 60 {
             let records = poll(&mut consumer).await;
-            assert!(!records.is_empty(), "only {} came", given.len());
-            given.extend(offsets_of(&records, 15));
+            assert!(
+                !records.is_empty(),
+                "only {} records arrived",
+                returned.len()
+            );
+            returned.extend(offsets_of(&records, 15));
             drop(records);
             settle().await;
             let now = metrics(&consumer).await;
             assert!(now.memory_used <= MIB as u64, "{now:?}");
         }
-        assert_eq!(given, (0..60).collect::<Vec<_>>());
+        assert_eq!(returned, (0..60).collect::<Vec<_>>());
         consumer.resume(&partitions(15)).await.unwrap();
         let mut delivered = Delivered::default();
         delivered.read_to(&mut consumer, 900).await;
     });
 }
 
-/// What is decompressed is charged, too, and exceeds the budget by one batch at most.
+/// Decompressed bytes count too, and exceed the budget by at most one batch.
 #[test]
-fn b035_compressed_batches_and_a_slow_application() {
+fn b035_decompression_exceeds_the_budget_by_one_batch_at_most() {
     for codec in [Compression::Lz4, Compression::Zstd] {
         run(async {
             let broker = broker_of_large_batches(1, 4);
@@ -216,16 +227,17 @@ fn b035_compressed_batches_and_a_slow_application() {
                 delivered.take(&records);
                 tokio::time::sleep(Duration::from_secs(2)).await;
             }
-            // a recycled buffer is up to twice as large as what is put into it
+            // A recycled buffer can be twice as large as its contents.
             let limit = (MIB + 2 * (batch + 16 * 1024)) as u64;
             assert!(most <= limit, "{codec}: {most}");
         });
     }
 }
 
-/// Bytes that the application keeps count until they are dropped, and never stop a node's last request.
+/// Records that the application keeps count against the budget until they are dropped, but each node can still have one
+/// Fetch in flight.
 #[test]
-fn f014_records_that_are_kept_count_and_stop_nobody() {
+fn f014_kept_records_count_against_the_budget_without_stopping_fetches() {
     run(async {
         let broker = broker_of_large_batches(1, 2);
         fill_each(&broker, 0..2, 100, 50_000);
@@ -235,7 +247,11 @@ fn f014_records_that_are_kept_count_and_stop_nobody() {
         let mut delivered = Delivered::default();
         while delivered.records < 200 {
             let records = poll(&mut consumer).await;
-            assert!(!records.is_empty(), "only {} came", delivered.records);
+            assert!(
+                !records.is_empty(),
+                "only {} records arrived",
+                delivered.records
+            );
             delivered.take(&records);
             kept.push(records);
         }
@@ -249,7 +265,7 @@ fn f014_records_that_are_kept_count_and_stop_nobody() {
     });
 }
 
-/// One record kept by itself does not hold the response that it came in.
+/// An owned copy of a record does not keep its Fetch response in memory.
 #[test]
 fn f014_an_owned_record_holds_its_own_bytes_only() {
     run(async {
@@ -277,15 +293,15 @@ fn f014_an_owned_record_holds_its_own_bytes_only() {
     });
 }
 
-/// Memory that is gone with a seek, a pause or an assignment is free again.
+/// After many seeks and an empty assignment, no memory remains in use.
 #[test]
-fn f068_nothing_is_left_when_everything_was_dropped() {
+fn f068_memory_use_returns_to_zero_after_seeks_and_unassignment() {
     run(async {
         let broker = broker_of_large_batches(2, 4);
         fill_each(&broker, 0..4, 50, 20_000);
         let mut consumer = small_consumer(&broker);
         consumer.assign(partitions(4)).await.unwrap();
-        asked_at(&broker, &tp(3), 0).await;
+        wait_for_fetch_at(&broker, &tp(3), 0).await;
         for round in 0..20 {
             tokio::time::sleep(Duration::from_millis(50)).await;
             for partition in partitions(4) {
@@ -306,9 +322,9 @@ fn f068_nothing_is_left_when_everything_was_dropped() {
     });
 }
 
-/// Small answers do not each take a large piece of memory for themselves.
+/// Empty Fetch responses do not accumulate memory.
 #[test]
-fn f016_an_idle_consumer_does_not_grow() {
+fn f016_the_memory_of_an_idle_consumer_does_not_grow() {
     run(async {
         let broker = broker(4);
         let mut consumer = reader_of(&broker, 4, &[]).await;

@@ -1,4 +1,5 @@
-//! Records that the application keeps (KIP-81): they count, they stop nobody, and it is told of them by name.
+//! Records that the application keeps count against the budget (KIP-81). They never stop fetching, and the error and
+//! the warning name their partition.
 
 use std::time::Duration;
 
@@ -26,13 +27,17 @@ async fn metrics(consumer: &Consumer) -> Metrics {
     consumer.metrics().await.unwrap()
 }
 
-/// Reads 100 records and keeps them all.
+/// Reads `count` records and keeps them all.
 async fn hoard(consumer: &mut Consumer, count: usize) -> Vec<Records> {
     let mut kept: Vec<Records> = Vec::new();
     let mut delivered = Delivered::default();
     while delivered.records < count {
         let records = poll(consumer).await;
-        assert!(!records.is_empty(), "only {} came", delivered.records);
+        assert!(
+            !records.is_empty(),
+            "only {} records arrived",
+            delivered.records
+        );
         delivered.take(&records);
         kept.push(records);
     }
@@ -40,7 +45,7 @@ async fn hoard(consumer: &mut Consumer, count: usize) -> Vec<Records> {
 }
 
 #[test]
-fn f014_a_poll_that_finds_nothing_says_whose_records_are_kept() {
+fn f014_an_empty_poll_reports_the_partition_whose_records_are_kept() {
     run(async {
         let broker = broker_of_large_batches(1, 2);
         produce_batches(&broker, 0, 2, 100_000);
@@ -55,19 +60,19 @@ fn f014_a_poll_that_finds_nothing_says_whose_records_are_kept() {
         assert!(held >= 98 * 50_000, "{held}");
         let Error::MemoryHeld {
             partition,
-            kept: told,
+            kept: reported,
             limit,
         } = &error
         else {
             panic!("{error}");
         };
         assert_eq!(
-            (partition.as_ref(), *told, *limit),
+            (partition.as_ref(), *reported, *limit),
             (Some(&tp(1)), held, MIB as u64)
         );
         assert!(error.is_retriable());
         assert!(error.to_string().contains("t-1"), "{error}");
-        // what comes then is given, and nobody complains
+        // New records are still delivered, without an error.
         produce_batches(&broker, 0, 1, 1000);
         assert_eq!(poll(&mut consumer).await.len(), 1);
         kept.clear();
@@ -77,9 +82,9 @@ fn f014_a_poll_that_finds_nothing_says_whose_records_are_kept() {
     });
 }
 
-/// Polls shorter than the time after which it is told: the error comes every 5 s, not with every poll.
+/// With short polls, `MemoryHeld` is returned once every 5 s, not by every poll.
 #[test]
-fn f014_short_polls_are_not_all_errors() {
+fn f014_memory_held_is_reported_every_5_seconds_at_most() {
     run(async {
         let broker = broker_of_large_batches(1, 1);
         produce_batches(&broker, 0, 30, 50_000);
@@ -96,9 +101,9 @@ fn f014_short_polls_are_not_all_errors() {
     });
 }
 
-/// It keeps one record of each response for ever.
+/// The application keeps the first value of each poll and never drops it.
 #[test]
-fn f014_an_application_that_keeps_a_record_of_each_response_is_warned_by_name() {
+fn f014_keeping_records_logs_one_warning_that_names_the_partition() {
     let (log, ()) = logged(|| {
         run(async {
             let broker = broker_of_large_batches(1, 2);
@@ -110,7 +115,7 @@ fn f014_an_application_that_keeps_a_record_of_each_response_is_warned_by_name() 
             let mut read = 0;
             while read < 200 {
                 let records = poll(&mut consumer).await;
-                assert!(!records.is_empty(), "only {read} came");
+                assert!(!records.is_empty(), "only {read} records arrived");
                 read += records.len();
                 kept.extend(
                     records
@@ -134,7 +139,7 @@ fn f014_an_application_that_keeps_a_record_of_each_response_is_warned_by_name() 
     assert_eq!(log.matches("holds more than half").count(), 1, "{log}");
 }
 
-/// With much kept, a record keeps no more than its batch.
+/// Once the application keeps much of the budget, batches are copied, so a kept record pins only its own batch.
 #[test]
 fn f014_a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
     run(async {
@@ -146,7 +151,7 @@ fn f014_a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
         let mut read = 0;
         while read < 4000 {
             let records = poll(&mut consumer).await;
-            assert!(!records.is_empty(), "only {read} came");
+            assert!(!records.is_empty(), "only {read} records arrived");
             read += records.len();
             kept.extend(
                 records
@@ -157,7 +162,8 @@ fn f014_a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
         }
         drop(poll(&mut consumer).await);
         let held = metrics(&consumer).await.memory_kept;
-        // a quarter of the budget and one more response, which is half of it at most, and a batch each
+        // The limit is a quarter of the budget, plus one response of at most half the budget, plus one batch per kept
+        // record.
         assert!(
             held <= (MIB / 4 + MIB / 2 + kept.len() * 1200) as u64,
             "{held}"
@@ -169,11 +175,11 @@ fn f014_a_record_that_is_kept_does_not_pin_its_response_when_memory_is_short() {
     });
 }
 
-/// What one poll gives may be all of the memory. That is not kept yet, and so no reason to copy.
+/// One poll may return the whole budget. The application has not kept those records yet, so they are not copied.
 #[test]
-fn f014_a_poll_copies_nothing_for_what_it_gives_itself() {
+fn f014_a_poll_that_returns_the_whole_budget_copies_nothing() {
     run(async {
-        // a reply of each node in the memory
+        // Six nodes put six responses into the buffer.
         let broker = TestBroker::builder().nodes(6).start_in_memory().unwrap();
         broker.create_topic("t", 6).unwrap();
         fill_each(&broker, 0..6, 1000, 1000);
@@ -183,13 +189,13 @@ fn f014_a_poll_copies_nothing_for_what_it_gives_itself() {
         while read < 6000 {
             settle().await;
             let records = poll(&mut consumer).await;
-            assert!(!records.is_empty(), "only {read} came");
+            assert!(!records.is_empty(), "only {read} records arrived");
             read += records.len();
             let places: Vec<usize> = records
                 .iter()
                 .map(|record| record.value().unwrap().as_ptr() as usize)
                 .collect();
-            // batches of one reply lie behind each other
+            // The batches of one response are adjacent in memory unless they were copied.
             let jumps = places
                 .windows(2)
                 .filter(|pair| pair[1].abs_diff(pair[0]) > 1200);
@@ -200,9 +206,9 @@ fn f014_a_poll_copies_nothing_for_what_it_gives_itself() {
     });
 }
 
-/// The copying way out, compressed and not: what is kept is what the records have.
+/// Copies made with `to_owned` do not count against the budget, whether or not the batch was compressed.
 #[test]
-fn f014_200_fetches_and_the_first_record_of_each_copied() {
+fn f014_owned_copies_do_not_count_as_kept_memory() {
     for codec in [Compression::None, Compression::Lz4] {
         run(async {
             let broker = broker_of_large_batches(1, 1);
@@ -216,7 +222,7 @@ fn f014_200_fetches_and_the_first_record_of_each_copied() {
             let mut read = 0;
             while read < 10_000 {
                 let records = poll(&mut consumer).await;
-                assert!(!records.is_empty(), "only {read} came");
+                assert!(!records.is_empty(), "only {read} records arrived");
                 read += records.len();
                 kept.extend(records.iter().next().map(|record| record.to_owned()));
             }
@@ -231,9 +237,9 @@ fn f014_200_fetches_and_the_first_record_of_each_copied() {
     }
 }
 
-/// A large decompressed batch that is given in many polls is the reader's, not kept by the application.
+/// A large decompressed batch that takes many polls to deliver does not count as kept by the application.
 #[test]
-fn f014_what_is_being_read_is_not_kept() {
+fn f014_a_partly_delivered_batch_does_not_count_as_kept_memory() {
     run(async {
         let broker = broker_of_large_batches(1, 1);
         let records = (0..400).map(|n| vec![n as u8; 20_000]);

@@ -1,4 +1,4 @@
-//! The metadata actor alone, against a broker.
+//! The metadata actor in isolation, against the test broker.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ fn broker() -> test_broker::Builder {
 }
 
 #[test]
-fn a_name_is_described_with_racks_and_replicas_and_one_that_is_not_there_is_missing() {
+fn a_snapshot_has_racks_replicas_and_the_missing_topics() {
     run(async {
         let broker = broker().start_in_memory().unwrap();
         let watch = WatchTopics {
@@ -48,9 +48,9 @@ fn a_name_is_described_with_racks_and_replicas_and_one_that_is_not_there_is_miss
 }
 
 #[test]
-fn b158_an_id_leads_to_its_name_also_where_nobody_can_be_asked_by_id() {
+fn b158_a_topic_id_is_resolved_even_if_metadata_lacks_lookup_by_id() {
     run(async {
-        // Metadata by id is of version 12 (KIP-516)
+        // Metadata supports topic ids from version 12 on (KIP-516).
         for newest in [12, 11] {
             let broker = broker().api_versions(ApiKey::Metadata, 0..=newest);
             let broker = broker.start_in_memory().unwrap();

@@ -1,4 +1,4 @@
-//! Metrics say what was done: compared with what the broker saw and the application was given.
+//! Compares the metrics with the requests that the broker received and the records that the application read.
 
 #[cfg(feature = "metrics")]
 mod export;
@@ -33,7 +33,7 @@ fn of_partition(metrics: &Metrics, name: &str, partition: i32) -> Option<f64> {
     metrics.iter().find(sought).map(|metric| metric.value)
 }
 
-/// `v1` to `v20` from ConsoleProducer: a Java consumer (4.4) that has read them says 20 and 191.
+/// The Java consumer (4.4) reports 20 records and 191 bytes after reading `v1` to `v20` from the console producer.
 #[test]
 fn records_and_bytes_consumed_are_what_the_java_client_counts() {
     for codec in [Compression::None, Compression::Lz4, Compression::Zstd] {
@@ -73,7 +73,7 @@ fn batches_count_when_they_are_decoded() {
     });
 }
 
-/// What is counted of a topic stays when it is not assigned any more.
+/// The totals still include a partition's records after it is unassigned.
 #[test]
 fn totals_outlive_an_assignment() {
     run(async {
@@ -98,24 +98,25 @@ fn fetches_are_counted_as_the_broker_counts_them() {
         read(&mut consumer, 40).await;
         assert!(poll(&mut consumer).await.is_empty());
         let metrics = metrics(&consumer).await;
-        let asked = broker.requests_of(ApiKey::Fetch).len() as u64;
-        assert_eq!(metrics.fetch_requests, asked);
-        // one long poll at each node has not been answered
-        assert_eq!(metrics.fetch_responses, asked - 2);
+        let requests = broker.requests_of(ApiKey::Fetch).len() as u64;
+        assert_eq!(metrics.fetch_requests, requests);
+        // One long poll is still pending at each node.
+        assert_eq!(metrics.fetch_responses, requests - 2);
         assert_eq!(
             value(&metrics, "fetch-total"),
-            Some((asked - 2) as f64),
+            Some((requests - 2) as f64),
             "{metrics:?}"
         );
         assert!(metrics.fetch.latency.max.unwrap() >= 500.0, "{metrics:?}");
-        // nothing twice and nothing in vain: beside the batches there is only the framing
+        // No batch is fetched twice or discarded, so the only overhead is the framing.
         let ratio = value(&metrics, "bytes-fetched-per-byte-consumed").unwrap();
         assert!((1.0..1.1).contains(&ratio), "{ratio}");
         assert!(value(&metrics, "messages-per-response").unwrap() > 0.0);
     });
 }
 
-/// B207: once per response, whatever partitions it is about. Java counts when they are drained, here it is when it comes.
+/// The size is recorded once per response, however many partitions it has. Java records it when the partitions are
+/// drained, and this client when the response arrives.
 #[test]
 fn b207_the_size_of_a_response_is_recorded_once() {
     run(async {
@@ -136,7 +137,7 @@ fn b207_the_size_of_a_response_is_recorded_once() {
 }
 
 #[test]
-fn b203_lag_is_unknown_before_data_then_what_is_left_to_read() {
+fn b203_lag_is_unknown_until_a_fetch_and_then_counts_unread_records() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[("max.poll.records", "3")]).await;
@@ -158,7 +159,7 @@ fn b203_lag_is_unknown_before_data_then_what_is_left_to_read() {
     });
 }
 
-/// F066: an open transaction is no lag to a reader that must not read it.
+/// An open transaction does not count as lag under `read_committed`.
 #[test]
 fn b204_f066_lag_with_read_committed_ends_at_the_last_stable_offset() {
     run(async {
@@ -222,7 +223,7 @@ fn b206_throttle_times_are_averaged() {
     });
 }
 
-/// The position is ahead of an end that a broker told before it was cut.
+/// The position is beyond the last known end offset, as it can be after a truncation.
 #[test]
 fn f067_lag_is_never_below_zero() {
     run(async {
@@ -236,7 +237,7 @@ fn f067_lag_is_never_below_zero() {
 }
 
 #[test]
-fn f066_what_was_deleted_is_no_lag() {
+fn f066_deleted_records_do_not_count_as_lag() {
     run(async {
         let broker = broker_with(&[1000]);
         broker.delete_records("t", 0, 1000).unwrap();
@@ -250,7 +251,7 @@ fn f066_what_was_deleted_is_no_lag() {
     });
 }
 
-/// Neither consumed nor told: absent, and left out of the maximum.
+/// A partition without a position or an end offset has no lag metric, and does not affect the maximum.
 #[test]
 fn f065_an_unknown_lag_is_left_out() {
     run(async {
@@ -264,7 +265,8 @@ fn f065_an_unknown_lag_is_left_out() {
     });
 }
 
-/// Before the first connection, and after what was buffered was dropped by pause, seek and unassignment.
+/// The metrics stay in range before the first connection, and after pauses, seeks and unassignments have dropped
+/// buffered records.
 #[test]
 fn f068_no_value_is_huge_and_memory_returns_to_zero() {
     run(async {
@@ -303,7 +305,7 @@ fn f068_no_value_is_huge_and_memory_returns_to_zero() {
             is_sane(&metrics(&consumer).await);
         }
         consumer.assign(None::<TopicPartition>).await.unwrap();
-        // what the reader holds is dropped by its next poll
+        // The next poll drops the records that the reader still holds.
         let _ = consumer.poll(Duration::ZERO).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         let metrics = metrics(&consumer).await;
@@ -316,7 +318,7 @@ fn f068_no_value_is_huge_and_memory_returns_to_zero() {
 }
 
 #[test]
-fn the_time_without_memory_or_credit_is_told() {
+fn the_time_at_the_prefetch_limit_is_measured() {
     run(async {
         let broker = broker(1);
         produce_batches(&broker, 0, 200, 10_000);
@@ -343,7 +345,7 @@ fn the_time_without_memory_or_credit_is_told() {
 }
 
 #[test]
-fn the_time_without_memory_is_told() {
+fn the_time_with_a_full_budget_is_measured() {
     run(async {
         let broker = broker(4);
         fill_each(&broker, 0..4, 40, 100_000);
@@ -369,13 +371,13 @@ fn polls_are_timed() {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
         assert_eq!(metrics(&consumer).await.polls.since_last, None);
-        // half of each second in a poll
+        // The application spends half of each second in a poll.
         for _ in 0..5 {
             let polled = consumer.poll(Duration::from_millis(500)).await.unwrap();
             assert!(polled.is_empty());
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
-        // a poll that is dropped while it waits counts as well
+        // A poll that is cancelled while it waits counts too.
         tokio::select! {
             _ = consumer.poll(Duration::from_secs(60)) => panic!("nothing was produced"),
             () = tokio::time::sleep(Duration::from_millis(500)) => {}
@@ -392,9 +394,10 @@ fn polls_are_timed() {
     });
 }
 
-/// B208: every name of the table has a value once there is something to say, and none has one that the table does not know.
+/// After records have been read, each entry of `metric_definitions` has one value per client, topic or partition,
+/// according to its scope.
 #[test]
-fn b208_the_values_are_those_of_the_table() {
+fn b208_every_defined_metric_has_its_values() {
     run(async {
         let broker = broker_with(&[10, 0]);
         let mut consumer = reader_of(&broker, 2, &[("client.id", "billing")]).await;
@@ -405,7 +408,7 @@ fn b208_the_values_are_those_of_the_table() {
         let metrics = metrics(&consumer).await;
         for definition in metric_definitions() {
             if definition.group() == "consumer-coordinator-metrics" {
-                // there is no group
+                // This consumer has no group.
                 continue;
             }
             let same =
@@ -414,7 +417,7 @@ fn b208_the_values_are_those_of_the_table() {
             let expected = match definition.scope() {
                 _ if definition.name().starts_with("share-") => 0,
                 MetricScope::Client | MetricScope::Topic => 1,
-                // nothing was given of the other one
+                // Partition 1 has delivered no records, so it has no average.
                 MetricScope::Partition if definition.name() == "records-lag-avg" => 1,
                 MetricScope::Partition => 2,
             };

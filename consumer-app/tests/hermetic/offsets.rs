@@ -1,4 +1,4 @@
-//! Offsets that are asked for at the brokers.
+//! Offset lookups (ListOffsets) and topic listings.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -16,7 +16,7 @@ use crate::support::{
 
 const ROUND_TRIP: Duration = Duration::from_millis(40);
 
-/// Times 20, 40, 60, 80 at offsets 0 to 3 of partition 0, in batches of two.
+/// Appends offsets 0 to 3 to partition 0, with the timestamps 20, 40, 60 and 80, in batches of two.
 fn timed(broker: &TestBroker) {
     for times in [[20, 40], [60, 80]] {
         let records = times.map(|time| ProducerRecord::new("v").timestamp(time));
@@ -25,7 +25,7 @@ fn timed(broker: &TestBroker) {
 }
 
 #[test]
-fn f072_b103_offsets_for_times_exact_between_future_and_of_an_empty_partition() {
+fn f072_b103_offsets_for_times_finds_the_first_record_at_or_after_the_time() {
     run(async {
         let broker = broker(2);
         timed(&broker);
@@ -60,7 +60,7 @@ fn f072_b103_offsets_for_times_exact_between_future_and_of_an_empty_partition() 
 }
 
 #[test]
-fn each_place_of_a_log_can_be_asked_for() {
+fn list_offsets_supports_every_offset_spec() {
     run(async {
         let broker = broker(1);
         timed(&broker);
@@ -84,7 +84,7 @@ fn each_place_of_a_log_can_be_asked_for() {
 }
 
 #[test]
-fn both_ends_of_partitions_on_several_nodes_are_told_by_isolation() {
+fn beginning_and_end_offsets_span_nodes_and_follow_the_isolation_level() {
     run(async {
         let broker = broker_of(3, 6);
         for partition in 0..6 {
@@ -109,7 +109,7 @@ fn both_ends_of_partitions_on_several_nodes_are_told_by_isolation() {
 }
 
 #[test]
-fn b101_a_question_about_nothing_asks_nobody() {
+fn b101_an_empty_lookup_sends_no_request() {
     run(async {
         let broker = broker(1);
         let consumer = consumer(&broker);
@@ -125,7 +125,7 @@ fn b101_a_question_about_nothing_asks_nobody() {
 }
 
 #[test]
-fn b102_what_cannot_be_told_names_partition_and_reason() {
+fn b102_a_failed_lookup_names_the_partition_and_the_cause() {
     run(async {
         let broker = broker(1);
         let settings = [
@@ -150,9 +150,9 @@ fn b102_what_cannot_be_told_names_partition_and_reason() {
     });
 }
 
-/// Over a connection of their own, so never behind a long poll, nor held up by a full buffer.
+/// Lookups use the control connection, so neither a long poll nor a full buffer delays them.
 #[test]
-fn with_a_full_buffer_and_a_long_poll_going_on_offsets_are_told_at_once() {
+fn a_lookup_takes_one_round_trip_despite_a_full_buffer_and_a_long_poll() {
     run(async {
         let broker = broker(2);
         produce_batches(&broker, 0, 40, 100_000);
@@ -168,7 +168,7 @@ fn with_a_full_buffer_and_a_long_poll_going_on_offsets_are_told_at_once() {
         consumer.assign(partitions(2)).await.unwrap();
         read(&mut consumer, 1).await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let asked = count(&broker, 1, ApiKey::ListOffsets);
+        let lookups = count(&broker, 1, ApiKey::ListOffsets);
         for _ in 0..5 {
             let begin = Instant::now();
             assert_eq!(consumer.end_offsets([&tp(0)]).await.unwrap()[&tp(0)], 40);
@@ -177,14 +177,14 @@ fn with_a_full_buffer_and_a_long_poll_going_on_offsets_are_told_at_once() {
         }
         assert_eq!(
             count(&broker, 1, ApiKey::ListOffsets),
-            asked + 10,
+            lookups + 10,
             "one round trip each"
         );
     });
 }
 
 #[test]
-fn a_leader_that_moved_is_asked_where_it_is_now() {
+fn a_lookup_follows_a_leader_that_moved() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 3);
@@ -201,7 +201,7 @@ fn a_leader_that_moved_is_asked_where_it_is_now() {
     });
 }
 
-/// KIP-1106. A record is as old as its timestamp says.
+/// KIP-1106: the reset compares the records' timestamps with the current time.
 #[test]
 fn b097_a_reset_by_duration_begins_at_the_first_record_that_is_not_older() {
     let now = SystemTime::now()
@@ -227,7 +227,7 @@ fn b097_a_reset_by_duration_begins_at_the_first_record_that_is_not_older() {
 }
 
 #[test]
-fn all_topics_are_listed_with_their_leaders_and_copies() {
+fn all_topics_are_listed_with_their_leaders_and_replicas() {
     run(async {
         let broker = broker_of(2, 2);
         broker.create_topic("u", 1).unwrap();
@@ -245,7 +245,7 @@ fn all_topics_are_listed_with_their_leaders_and_copies() {
         assert_eq!(topics["u"].partitions[&0].leader, None);
         assert!(!topics["t"].internal);
         assert!(topics["t"].partitions[&0].replicas.contains(&1));
-        // it was a question, not an interest
+        // Listing topics once does not start periodic metadata refreshes.
         broker.clear_requests();
         tokio::time::sleep(Duration::from_secs(900)).await;
         assert_eq!(broker.requests().len(), 0);
@@ -254,13 +254,13 @@ fn all_topics_are_listed_with_their_leaders_and_copies() {
     });
 }
 
-/// A broker refuses a request that names a partition twice.
+/// A broker rejects a ListOffsets request that contains a partition twice.
 #[test]
-fn questions_about_one_partition_do_not_meet_in_a_request() {
+fn concurrent_lookups_of_one_partition_use_separate_requests() {
     run(async {
         let broker = broker_with(&[3]);
         let consumer = consumer(&broker);
-        // nobody knows the leader yet, and a position is wanted, too
+        // The assignment's position lookup and both calls all wait for the same metadata.
         drop(consumer.assign([tp(0)]));
         let all = [tp(0)];
         let (begin, end) =
@@ -271,7 +271,7 @@ fn questions_about_one_partition_do_not_meet_in_a_request() {
 }
 
 #[test]
-fn partitions_of_a_topic_that_nobody_reads_are_those_that_there_are_now() {
+fn partitions_for_an_unassigned_topic_uses_fresh_metadata() {
     run(async {
         let broker = broker(1);
         let consumer = consumer(&broker);

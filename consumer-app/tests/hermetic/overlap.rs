@@ -1,5 +1,5 @@
-//! Fetching goes on while the application works. On the paused clock a fetch takes what it is told to and work takes what it says, so
-//! the time that reading takes follows from how they overlap, and from nothing else.
+//! Fetching overlaps with the application's work. On the paused clock both take fixed times, so the total time depends
+//! only on their overlap.
 
 use std::time::Duration;
 
@@ -10,12 +10,13 @@ use crate::support::{broker, builder, fill_each, partitions, poll, run};
 
 const PARTITIONS: i32 = 4;
 const BUFFERS: usize = 20;
-/// How long a fetch takes. It brings a batch of each partition: a buffer.
+/// The duration of a fetch. Each fetch fills the buffer with one batch per partition.
 const FETCH: Duration = Duration::from_millis(20);
-/// The work on one record; a poll gives one, a buffer is four polls. So the work on a buffer takes as long as fetching it.
+/// The time to process one record. A buffer holds four records, so processing it takes as long as fetching it.
 const WORK: Duration = Duration::from_millis(5);
 
-/// Reads everything and works on each record; returns how long that took, without the first fetch, which has no work to overlap with.
+/// Reads and processes all records. Returns the time taken, excluding the first fetch, which cannot overlap with any
+/// work.
 fn time_to_read(policy: Policy) -> Duration {
     run(async move {
         let broker = broker(PARTITIONS);
@@ -24,7 +25,7 @@ fn time_to_read(policy: Policy) -> Duration {
         let mut consumer = builder(&broker)
             .fetch_policy(policy)
             .set("max.poll.records", "1")
-            // no two batches fit
+            // Only one batch per partition fits into a response.
             .set("max.partition.fetch.bytes", "1500")
             .spawn_local()
             .unwrap();
@@ -40,16 +41,16 @@ fn time_to_read(policy: Policy) -> Duration {
 }
 
 #[test]
-fn fetching_and_work_take_as_long_as_one_of_them() {
+fn fetching_overlaps_completely_with_processing() {
     let work = WORK * BUFFERS as u32 * PARTITIONS as u32;
     let ours = time_to_read(Policy::ReadAhead);
-    // timers have a grain of 1 ms: at worst one for each fetch
+    // Timers have a resolution of 1 ms, so each fetch may add that much.
     let grain = Duration::from_millis(BUFFERS as u64);
     assert!((work..=work + grain).contains(&ours), "{ours:?}");
 }
 
-/// What Java does from 4.0 on: nothing is asked for until the last of a buffer is in the application's hands. A fetch overlaps with the
-/// last of four polls.
+/// From 4.0 on, Java sends no Fetch until the application has received the last buffered record. A fetch then overlaps
+/// with only the last of four polls.
 #[test]
 fn with_javas_rule_a_fetch_overlaps_with_the_last_poll_alone() {
     let work = WORK * BUFFERS as u32 * PARTITIONS as u32;

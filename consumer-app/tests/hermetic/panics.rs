@@ -1,4 +1,4 @@
-//! Connectors are code of users: one that panics is an error of that connection, whoever wanted it.
+//! A connector is user code. If it panics, only that connection attempt fails.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -10,19 +10,19 @@ use test_broker::TestBroker;
 use crate::support::pipes::Pipe;
 use crate::support::{broker, broker_with, run};
 
-/// Panics instead of one of its connections, or of all from one on.
+/// A connector that panics on call number `at`, and on all later calls if `permanently` is set.
 struct Panics {
     pipe: Pipe,
     calls: AtomicUsize,
     at: usize,
-    for_good: bool,
+    permanently: bool,
     in_future: bool,
 }
 
 impl Connect for Panics {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         let call = self.calls.fetch_add(1, Ordering::Relaxed);
-        let panics = call == self.at || (self.for_good && call > self.at);
+        let panics = call == self.at || (self.permanently && call > self.at);
         if panics && self.in_future {
             return Box::pin(async { panic!("a connector's future is broken") });
         }
@@ -31,19 +31,19 @@ impl Connect for Panics {
     }
 }
 
-fn connector(broker: &TestBroker, at: usize, for_good: bool, in_future: bool) -> Arc<Panics> {
+fn connector(broker: &TestBroker, at: usize, permanently: bool, in_future: bool) -> Arc<Panics> {
     Arc::new(Panics {
         pipe: Pipe::new(broker),
         calls: AtomicUsize::new(0),
         at,
-        for_good,
+        permanently,
         in_future,
     })
 }
 
 #[test]
-fn a_connector_that_panics_once_is_asked_again() {
-    // metadata's, the coordinator's, a lane's, whichever comes when
+fn a_connector_that_panics_once_is_retried() {
+    // The first five calls cover the metadata, coordinator and fetch connections.
     for at in 0..5 {
         for in_future in [false, true] {
             run(async {
@@ -52,15 +52,15 @@ fn a_connector_that_panics_once_is_asked_again() {
                 let builder = builder.connector(connector(&broker, at, false, in_future));
                 let mut consumer = builder.spawn_local().unwrap();
                 consumer.subscribe(["t"]).await.unwrap();
-                let mut came = 0;
+                let mut received = 0;
                 for _ in 0..100 {
-                    came += consumer
+                    received += consumer
                         .poll(Duration::from_millis(200))
                         .await
                         .unwrap()
                         .len();
                 }
-                assert_eq!(came, 3, "{at} {in_future}");
+                assert_eq!(received, 3, "{at} {in_future}");
                 consumer.commit().await.unwrap();
                 consumer.close(Duration::from_secs(5)).await.unwrap();
             });
@@ -69,22 +69,22 @@ fn a_connector_that_panics_once_is_asked_again() {
 }
 
 #[test]
-fn a_connector_that_always_panics_is_named() {
+fn a_connector_that_always_panics_is_reported_as_the_cause() {
     run(async {
         let broker = broker(1);
         let builder = crate::support::builder(&broker).set("default.api.timeout.ms", "2000");
         let builder = builder.connector(connector(&broker, 0, true, false));
         let mut consumer = builder.spawn_local().unwrap();
         consumer.assign([crate::support::tp(0)]).await.unwrap();
-        let told = loop {
+        let message = loop {
             match consumer.poll(Duration::from_millis(200)).await {
                 Ok(records) => assert!(records.is_empty()),
                 Err(error) => break error.to_string(),
             }
         };
         assert!(
-            told.contains("the connector panicked: a connector is broken"),
-            "{told}"
+            message.contains("the connector panicked: a connector is broken"),
+            "{message}"
         );
         consumer.close(Duration::from_secs(1)).await.unwrap();
     });

@@ -1,4 +1,4 @@
-//! Polls that are dropped, cut short or not waited for: nothing they saw is lost.
+//! Polls that are cancelled, time out or have a zero timeout lose no records.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use test_broker::{ApiKey, Fault, TestBroker};
 
 use crate::support::delivered::Delivered;
 use crate::support::pipes::{FarPipe, Pipe};
-use crate::support::traffic::asked_at;
+use crate::support::traffic::wait_for_fetch_at;
 use crate::support::{
     broker, broker_with, builder, consumer, fill_each, offsets, partitions, poll, produce,
     reader_of, run, settle, tp,
 };
 
-/// A consumer to which a fetch takes 20 ms.
+/// Returns a consumer whose responses arrive after 20 ms.
 fn far_consumer(broker: &TestBroker) -> Consumer {
     let far = FarPipe {
         pipe: Pipe::new(broker),
@@ -29,10 +29,10 @@ fn far_consumer(broker: &TestBroker) -> Consumer {
         .unwrap()
 }
 
-/// Looks at a poll so many times, each time after everybody else has had a turn, and then drops it.
-async fn poll_times(consumer: &mut Consumer, looks: usize) -> Option<Records> {
+/// Polls the future of `poll` up to `times` times, yielding to the other tasks in between, and then drops it.
+async fn poll_times(consumer: &mut Consumer, times: usize) -> Option<Records> {
     let mut poll = pin!(consumer.poll(Duration::from_secs(1)));
-    for _ in 0..looks {
+    for _ in 0..times {
         let mut context = Context::from_waker(Waker::noop());
         if let Poll::Ready(records) = poll.as_mut().poll(&mut context) {
             return Some(records.unwrap());
@@ -42,9 +42,9 @@ async fn poll_times(consumer: &mut Consumer, looks: usize) -> Option<Records> {
     None
 }
 
-/// Java's `poll(0)` gives what is buffered, however often it is called.
+/// As with Java's `poll(0)`, polls with a zero timeout eventually return every record.
 #[test]
-fn polls_that_do_not_wait_read_a_topic_whole() {
+fn polls_with_a_zero_timeout_read_a_whole_topic() {
     for batches in [false, true] {
         run(async {
             let broker = broker(3);
@@ -78,11 +78,11 @@ fn f060_b023_a_dropped_poll_has_consumed_nothing() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        // waits, is dropped, and the data comes afterwards
+        // This poll is dropped while it waits, before the records exist.
         assert!(poll_times(&mut consumer, 5).await.is_none());
         produce(&broker, 0, 5);
-        asked_at(&broker, &tp(0), 5).await;
-        // ready, and never looked at
+        wait_for_fetch_at(&broker, &tp(0), 5).await;
+        // This poll could return records, but its future is never polled.
         drop(consumer.poll(Duration::from_secs(1)));
         assert_eq!(consumer.position(&tp(0)), Some(0));
         assert_eq!(offsets(&poll(&mut consumer).await), [0, 1, 2, 3, 4]);
@@ -91,7 +91,7 @@ fn f060_b023_a_dropped_poll_has_consumed_nothing() {
 }
 
 #[test]
-fn f060_polls_in_a_select_with_a_10_ms_tick_over_a_20_ms_fetch_advance() {
+fn f060_polls_cancelled_faster_than_a_fetch_still_make_progress() {
     run(async {
         let broker = broker(3);
         let mut consumer = far_consumer(&broker);
@@ -110,14 +110,14 @@ fn f060_polls_in_a_select_with_a_10_ms_tick_over_a_20_ms_fetch_advance() {
                 }
                 records = consumer.poll(Duration::from_secs(5)) => delivered.take(&records.unwrap()),
             }
-            assert!(ticks < 1000, "only {} came", delivered.records);
+            assert!(ticks < 1000, "only {} records arrived", delivered.records);
         }
         assert_eq!(consumer.position(&tp(0)), Some(delivered.next(&tp(0))));
     });
 }
 
 #[test]
-fn f060_100_000_records_through_polls_dropped_at_random_times() {
+fn f060_polls_cancelled_at_random_times_lose_no_record() {
     for seed in 0..10 {
         run(async {
             let broker = broker(2);
@@ -160,9 +160,9 @@ fn f060_100_000_records_through_polls_dropped_at_random_times() {
     }
 }
 
-/// A poll that was dropped asked for records until its own deadline; the next one waits no longer than it says.
+/// A cancelled poll leaves a request for records with a long deadline. The next poll must still keep its own timeout.
 #[test]
-fn a_poll_waits_no_longer_than_it_says_after_one_that_would_have() {
+fn a_poll_keeps_its_timeout_after_a_longer_poll_was_cancelled() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
@@ -173,7 +173,7 @@ fn a_poll_waits_no_longer_than_it_says_after_one_that_would_have() {
             assert!(records.is_empty());
             let waited = begun.elapsed();
             let wait = Duration::from_millis(wait);
-            // tokio's timers have a resolution of 1 ms
+            // Tokio's timers have a resolution of 1 ms.
             assert!(
                 wait <= waited && waited <= wait + Duration::from_millis(2),
                 "{waited:?}"
@@ -183,12 +183,12 @@ fn a_poll_waits_no_longer_than_it_says_after_one_that_would_have() {
 }
 
 #[test]
-fn a_poll_of_no_time_gives_what_is_there() {
+fn a_poll_with_a_zero_timeout_returns_the_buffered_records() {
     run(async {
         let broker = broker(1);
         let mut consumer = reader_of(&broker, 1, &[]).await;
         produce(&broker, 0, 5);
-        asked_at(&broker, &tp(0), 5).await;
+        wait_for_fetch_at(&broker, &tp(0), 5).await;
         settle().await;
         let records = consumer.poll(Duration::ZERO).await.unwrap();
         assert_eq!(offsets(&records), [0, 1, 2, 3, 4]);
@@ -210,7 +210,7 @@ fn a_consumer_is_a_stream_of_records_and_errors_that_ends_when_it_is_closed() {
         assert!(matches!(error, Error::NothingAssigned), "{error}");
         handle.assign([tp(0)]).await.unwrap();
         assert_eq!(offsets(&stream.next().await.unwrap().unwrap()), [0, 1, 2]);
-        // a wait that is given up loses nothing
+        // Cancelling `next` loses no record.
         let waited = tokio::time::timeout(Duration::from_secs(90), stream.next()).await;
         assert!(waited.is_err());
         produce(&broker, 0, 2);

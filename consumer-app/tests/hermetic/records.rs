@@ -1,4 +1,4 @@
-//! What comes out of bytes: every vector of the record reader through the whole consumer, codecs, time stamps and headers.
+//! Record formats through the whole consumer: the test vectors of `record-batch`, codecs, timestamps and headers.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use test_broker::{BatchBuilder, ProducerRecord};
 
 use crate::support::delivered::Delivered;
 use crate::support::serving::{CODECS, reading_from, serving};
-use crate::support::traffic::asked_offsets;
+use crate::support::traffic::fetch_offsets;
 use crate::support::vectors::{self, Vector};
 use crate::support::{
     broker, broker_with, configured, consumer, fill_each, offsets, poll, poll_error, read,
     reader_of, run, tp,
 };
 
-/// Writes records as the vectors' result column does.
+/// Formats records like the result column of the test vectors.
 fn describe(records: &Records) -> Vec<String> {
     let word = |bytes: Option<&[u8]>| match bytes {
         None => "null".to_owned(),
@@ -43,25 +43,25 @@ fn describe(records: &Records) -> Vec<String> {
     described.collect()
 }
 
-async fn sound_vector_is_delivered(vector: &Vector) {
+async fn valid_vector_is_delivered(vector: &Vector) {
     let name = vector.name;
     let broker = serving(&vector.bytes, vector.next);
     let mut consumer = reading_from(&broker, vector.first).await;
-    let mut given = Vec::new();
-    while given
+    let mut returned = Vec::new();
+    while returned
         .last()
         .is_none_or(|last: &String| !last.ends_with("=tail"))
     {
-        given.extend(describe(&poll(&mut consumer).await));
+        returned.extend(describe(&poll(&mut consumer).await));
     }
-    given.pop();
-    assert_eq!(given.join(", "), vector.records, "{name}");
+    returned.pop();
+    assert_eq!(returned.join(", "), vector.records, "{name}");
     assert_eq!(consumer.position(&tp(0)), Some(vector.next + 1), "{name}");
-    let asked = asked_offsets(&broker, &tp(0));
-    assert_eq!(asked[..2], [vector.first, vector.next], "{name}");
+    let fetched = fetch_offsets(&broker, &tp(0));
+    assert_eq!(fetched[..2], [vector.first, vector.next], "{name}");
 }
 
-/// The error names the partition; nothing comes before the application seeks, and then all that is behind.
+/// Asserts that each poll returns an error for the partition until the application seeks past the corrupt bytes.
 async fn broken_vector_is_an_error(vector: &Vector) {
     let name = vector.name;
     let broker = serving(&vector.bytes, 50);
@@ -80,7 +80,7 @@ async fn broken_vector_is_an_error(vector: &Vector) {
 }
 
 #[test]
-fn f045_f046_f047_f048_f049_f051_f053_b067_b068_b069_every_vector_through_the_consumer() {
+fn f045_f046_f047_f048_f049_f051_f053_b067_b068_b069_every_test_vector_has_its_result() {
     let vectors = vectors::all();
     assert_eq!(vectors.len(), 24);
     for vector in vectors {
@@ -88,14 +88,14 @@ fn f045_f046_f047_f048_f049_f051_f053_b067_b068_b069_every_vector_through_the_co
             if vector.is_error {
                 broken_vector_is_an_error(&vector).await;
             } else {
-                sound_vector_is_delivered(&vector).await;
+                valid_vector_is_delivered(&vector).await;
             }
         });
     }
 }
 
 #[test]
-fn f001_b069_emptied_batches_are_stepped_over_at_once() {
+fn f001_b069_emptied_batches_are_skipped_without_extra_fetches() {
     run(async {
         let broker = broker(1);
         let mut emptied = BytesMut::new();
@@ -108,7 +108,7 @@ fn f001_b069_emptied_batches_are_stepped_over_at_once() {
         broker.append_raw("t", 0, &behind.build()).unwrap();
         let mut consumer = reading_from(&broker, 100).await;
         assert_eq!(read(&mut consumer, 1).await, [200]);
-        assert_eq!(asked_offsets(&broker, &tp(0)), [100, 201]);
+        assert_eq!(fetch_offsets(&broker, &tp(0)), [100, 201]);
         consumer.seek(&tp(0), 120).await.unwrap();
         assert_eq!(read(&mut consumer, 1).await, [200]);
     });
@@ -124,13 +124,13 @@ fn f001_a_response_of_emptied_batches_alone_moves_the_position() {
         assert!(records.is_empty());
         assert_eq!(consumer.position(&tp(0)), Some(110));
         assert_eq!(read(&mut consumer, 1).await, [300]);
-        assert_eq!(asked_offsets(&broker, &tp(0))[..2], [100, 110]);
+        assert_eq!(fetch_offsets(&broker, &tp(0))[..2], [100, 110]);
     });
 }
 
-/// The position never decreases, whatever a broker repeats.
+/// The position never decreases, even if the broker returns the same batch again.
 #[test]
-fn f002_a_compacted_tail_is_given_once() {
+fn f002_a_batch_with_a_compacted_tail_is_delivered_once() {
     run(async {
         let vector = vectors::named("GAP");
         let broker = broker(1);
@@ -139,16 +139,16 @@ fn f002_a_compacted_tail_is_given_once() {
         assert_eq!(offsets(&poll(&mut consumer).await), [103]);
         assert_eq!(consumer.position(&tp(0)), Some(110));
         assert!(poll(&mut consumer).await.is_empty());
-        // from within the gap the same batch comes, and 103 is before the position
+        // A Fetch inside the gap returns the same batch, whose only record, 103, is before the position.
         consumer.seek(&tp(0), 104).await.unwrap();
         assert!(poll(&mut consumer).await.is_empty());
         assert_eq!(consumer.position(&tp(0)), Some(110));
-        assert_eq!(asked_offsets(&broker, &tp(0)), [100, 110, 104]);
+        assert_eq!(fetch_offsets(&broker, &tp(0)), [100, 110, 104]);
     });
 }
 
 #[test]
-fn b070_b071_a_compacted_log_gives_what_is_left() {
+fn b070_b071_a_compacted_log_delivers_its_remaining_records() {
     run(async {
         let broker = broker(1);
         for key in 0..200_i32 {
@@ -162,18 +162,18 @@ fn b070_b071_a_compacted_log_gives_what_is_left() {
         broker.produce("t", 0, ["no key"]).unwrap();
         assert!(broker.compact("t", 0).unwrap() > 250);
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        // the last of keys 0..6 among the first 200, of which 0, 1 and 2 come again in the last batch
+        // Compaction keeps the last record of each key. Keys 0, 1 and 2 recur in the last compressed batch.
         let expected = [193, 194, 198, 199, 297, 298, 299, 300];
-        let mut given = Vec::new();
+        let mut returned = Vec::new();
         while consumer.position(&tp(0)) != Some(301) {
-            given.extend(offsets(&poll(&mut consumer).await));
+            returned.extend(offsets(&poll(&mut consumer).await));
         }
-        let mut left = given.clone();
+        let mut left = returned.clone();
         left.sort_unstable();
         left.dedup();
-        assert_eq!(left, given);
-        assert_eq!(given[given.len() - 4..], expected[4..]);
-        assert_eq!(given.len(), 8, "{given:?}");
+        assert_eq!(left, returned);
+        assert_eq!(returned[returned.len() - 4..], expected[4..]);
+        assert_eq!(returned.len(), 8, "{returned:?}");
     });
 }
 
@@ -245,7 +245,7 @@ fn f053_b074_b075_headers_and_nulls_arrive_as_they_were_sent() {
 }
 
 #[test]
-fn b076_b077_every_codec_and_both_kinds_of_time_stamps() {
+fn b076_b077_every_codec_works_with_both_timestamp_types() {
     run(async {
         let broker = broker(1);
         broker
@@ -283,7 +283,7 @@ fn b076_b077_every_codec_and_both_kinds_of_time_stamps() {
 }
 
 #[test]
-fn b076_old_and_new_formats_in_one_log() {
+fn b076_a_log_with_mixed_message_formats_is_read() {
     run(async {
         let broker = broker(1);
         broker
@@ -299,7 +299,7 @@ fn b076_old_and_new_formats_in_one_log() {
     });
 }
 
-/// Its header has the offset of the last record in it only.
+/// The wrapper message has only the offset of its last record, so earlier records must be skipped after decompression.
 #[test]
 fn f048_a_position_within_a_compressed_message_of_the_old_format_is_kept() {
     run(async {
@@ -314,7 +314,7 @@ fn f048_a_position_within_a_compressed_message_of_the_old_format_is_kept() {
 
 /// The broker cuts the last batch of a response at the limit.
 #[test]
-fn f049_b078_a_cut_batch_is_asked_for_again_from_its_start_without_a_pause() {
+fn f049_b078_a_partial_batch_is_fetched_again_without_backoff() {
     run(async {
         let broker = broker(2);
         fill_each(&broker, 0..2, 20, 1000);
@@ -322,15 +322,15 @@ fn f049_b078_a_cut_batch_is_asked_for_again_from_its_start_without_a_pause() {
         let started = tokio::time::Instant::now();
         let mut delivered = Delivered::default();
         delivered.read_to(&mut consumer, 40).await;
-        // no long poll and no backoff in between
+        // Neither a long poll nor a backoff delays the next Fetch.
         assert!(started.elapsed() < Duration::from_millis(100));
-        assert!(asked_offsets(&broker, &tp(0)).contains(&2));
+        assert!(fetch_offsets(&broker, &tp(0)).contains(&2));
     });
 }
 
-/// F003: without bytes the position stays; here the log has records that may not be read yet.
+/// The position stays at an open transaction, although the high watermark is beyond it.
 #[test]
-fn f003_answers_without_bytes_move_nothing() {
+fn f003_empty_responses_do_not_move_the_position() {
     run(async {
         let broker = broker_with(&[5]);
         let open = BatchBuilder::new()
@@ -348,10 +348,10 @@ fn f003_answers_without_bytes_move_nothing() {
         let commit = BatchBuilder::end_transaction(5, 0, true).base_offset(10);
         broker.append_raw("t", 0, &commit.build()).unwrap();
         assert_eq!(read(&mut consumer, 5).await, [5, 6, 7, 8, 9]);
-        let asked = asked_offsets(&broker, &tp(0));
+        let fetched = fetch_offsets(&broker, &tp(0));
         assert!(
-            asked.iter().all(|&offset| offset == 5 || offset == 11),
-            "{asked:?}"
+            fetched.iter().all(|&offset| offset == 5 || offset == 11),
+            "{fetched:?}"
         );
     });
 }

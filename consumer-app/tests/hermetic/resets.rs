@@ -1,4 +1,4 @@
-//! Where reading begins, and what an offset that is not there leads to.
+//! `auto.offset.reset`: where reading starts, and what happens when an offset is out of range.
 
 mod topic_ids;
 
@@ -7,14 +7,14 @@ use std::time::Duration;
 use consumer_app::{Error, PartitionError, TopicPartition};
 use test_broker::{ApiKey, Fault, ResponseError};
 
-use crate::support::traffic::{asked_at, asked_offsets, count};
+use crate::support::traffic::{count, fetch_offsets, wait_for_fetch_at};
 use crate::support::{
     broker, broker_of, broker_with, configured, consumer, poll, poll_error, produce, read,
     reader_of, run, tp,
 };
 
 #[test]
-fn b104_each_policy_begins_where_it_says() {
+fn b104_each_reset_policy_selects_its_start_offset() {
     run(async {
         let broker = broker_with(&[10]);
         broker.delete_records("t", 0, 4).unwrap();
@@ -28,14 +28,14 @@ fn b104_each_policy_begins_where_it_says() {
         let mut consumer = reader_of(&broker, 1, &[("auto.offset.reset", "none")]).await;
         for _ in 0..2 {
             let error = poll_error(&mut consumer).await;
-            let told = PartitionError::NoOffsetForPartition { partition: tp(0) };
+            let expected = PartitionError::NoOffsetForPartition { partition: tp(0) };
             assert!(
-                matches!(&error, Error::Partition(found) if *found == told),
+                matches!(&error, Error::Partition(found) if *found == expected),
                 "{error}"
             );
         }
         assert_eq!(
-            asked_offsets(&broker, &tp(0))
+            fetch_offsets(&broker, &tp(0))
                 .iter()
                 .filter(|&&o| o < 4)
                 .count(),
@@ -46,7 +46,7 @@ fn b104_each_policy_begins_where_it_says() {
     });
 }
 
-/// The log moved on below, or ends above, the position.
+/// The position is below the log start offset or above the log end offset.
 #[test]
 fn b104_b109_f032_out_of_range_resets_by_the_policy() {
     for (policy, position, begins) in [
@@ -63,7 +63,7 @@ fn b104_b109_f032_out_of_range_resets_by_the_policy() {
                 .assign_at([(tp(0), position), (tp(1), 0)])
                 .await
                 .unwrap();
-            asked_at(&broker, &tp(0), begins).await;
+            wait_for_fetch_at(&broker, &tp(0), begins).await;
             produce(&broker, 0, 1);
             let records = read(&mut consumer, usize::try_from(11 - begins).unwrap()).await;
             assert_eq!(
@@ -71,17 +71,17 @@ fn b104_b109_f032_out_of_range_resets_by_the_policy() {
                 (begins..11).collect::<Vec<_>>(),
                 "{policy} at {position}"
             );
-            assert_eq!(asked_offsets(&broker, &tp(0))[0], position);
-            // no error was told, and the other partition's session is whole
+            assert_eq!(fetch_offsets(&broker, &tp(0))[0], position);
+            // No error was returned, and the other partition still receives records.
             produce(&broker, 1, 1);
             assert_eq!(read(&mut consumer, 1).await, [0]);
         });
     }
 }
 
-/// A position inside the log that is refused once is not out of range.
+/// The broker wrongly returns `OFFSET_OUT_OF_RANGE` once, for an offset that exists.
 #[test]
-fn f032_an_offset_that_is_refused_once_and_exists_is_read_on_after_the_reset() {
+fn f032_a_spurious_out_of_range_error_skips_nothing_under_earliest() {
     run(async {
         let broker = broker_with(&[100]);
         broker.inject(
@@ -92,12 +92,12 @@ fn f032_an_offset_that_is_refused_once_and_exists_is_read_on_after_the_reset() {
         );
         let mut consumer = consumer(&broker);
         consumer.assign_at([(tp(0), 50)]).await.unwrap();
-        // Java's policies know no "nearest": earliest goes to the start, and nothing is skipped
+        // As in Java, `earliest` resets to the log start offset and not to the nearest offset, so no record is skipped.
         assert_eq!(read(&mut consumer, 100).await, (0..100).collect::<Vec<_>>());
     });
 }
 
-/// Only the broker's word resets a position; a connection that breaks does not.
+/// Only an error code from the broker resets a position. A broken connection does not.
 #[test]
 fn f031_connections_that_break_in_a_lookup_do_not_move_a_position() {
     run(async {
@@ -120,7 +120,7 @@ fn f031_connections_that_break_in_a_lookup_do_not_move_a_position() {
 }
 
 #[test]
-fn b098_a_seek_wins_over_a_lookup_that_is_out() {
+fn b098_a_seek_overrides_an_offset_reset_in_flight() {
     run(async {
         let broker = broker_with(&[300]);
         broker.inject(
@@ -129,30 +129,30 @@ fn b098_a_seek_wins_over_a_lookup_that_is_out() {
                 .after_applying(),
         );
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        let asked = |requests: &[test_broker::RequestRecord]| {
+        let has_lookup = |requests: &[test_broker::RequestRecord]| {
             requests
                 .iter()
                 .any(|request| request.api_key == ApiKey::ListOffsets)
         };
-        broker.wait_for_requests(asked).await;
+        broker.wait_for_requests(has_lookup).await;
         consumer.seek(&tp(0), 237).await.unwrap();
         assert_eq!(read(&mut consumer, 63).await[0], 237);
         assert!(poll(&mut consumer).await.is_empty());
         assert_eq!(consumer.position(&tp(0)), Some(300));
-        assert!(!asked_offsets(&broker, &tp(0)).contains(&0));
+        assert!(!fetch_offsets(&broker, &tp(0)).contains(&0));
     });
 }
 
 #[test]
-fn f030_b111_two_seeks_and_a_seek_to_the_end_hold() {
+fn f030_b111_valid_seeks_take_effect_and_invalid_ones_fail() {
     run(async {
         let broker = broker_with(&[10, 10]);
         let mut consumer = reader_of(&broker, 2, &[]).await;
         consumer.seek(&tp(0), 5).await.unwrap();
         consumer.seek(&tp(1), 7).await.unwrap();
-        let mut given = read(&mut consumer, 8).await;
-        given.sort_unstable();
-        assert_eq!(given, [5, 6, 7, 7, 8, 8, 9, 9]);
+        let mut returned = read(&mut consumer, 8).await;
+        returned.sort_unstable();
+        assert_eq!(returned, [5, 6, 7, 7, 8, 8, 9, 9]);
         assert_eq!(consumer.seek_to_end(&tp(0)).await.unwrap(), 10);
         produce(&broker, 0, 1);
         assert_eq!(read(&mut consumer, 1).await, [10]);
@@ -163,15 +163,15 @@ fn f030_b111_two_seeks_and_a_seek_to_the_end_hold() {
             negative,
             Err(Error::NegativeOffset { offset: -1, .. })
         ));
-        let stranger = consumer.seek(&tp(7), 0).await;
+        let unassigned = consumer.seek(&tp(7), 0).await;
         assert!(
-            matches!(stranger, Err(Error::NoPosition(_))),
-            "{stranger:?}"
+            matches!(unassigned, Err(Error::NoPosition(_))),
+            "{unassigned:?}"
         );
     });
 }
 
-/// One request a leader, whatever the number of partitions.
+/// Each leader receives one ListOffsets request, however many partitions it has.
 #[test]
 fn b097_lookups_are_grouped_by_leader_and_wait_for_no_long_poll() {
     run(async {
@@ -190,7 +190,7 @@ fn b097_lookups_are_grouped_by_leader_and_wait_for_no_long_poll() {
     });
 }
 
-/// A position that is not found is waited for no longer than the limit; asking for what is known waits for nothing.
+/// A call that waits for a position fails after `default.api.timeout.ms`.
 #[test]
 fn b101_a_lookup_ends_at_its_deadline() {
     run(async {
@@ -198,8 +198,8 @@ fn b101_a_lookup_ends_at_its_deadline() {
         broker.inject(Fault::error(ResponseError::OffsetNotAvailable).on(ApiKey::ListOffsets));
         let consumer = reader_of(&broker, 1, &[("default.api.timeout.ms", "3000")]).await;
         let begun = tokio::time::Instant::now();
-        for ask in 1..=2 {
-            let found = match ask {
+        for call in 1..=2 {
+            let found = match call {
                 1 => consumer.await_position(&tp(0)).await,
                 _ => consumer.seek_to_end(&tp(0)).await,
             };
@@ -207,20 +207,20 @@ fn b101_a_lookup_ends_at_its_deadline() {
             assert!(matches!(error, Error::NoPosition(_)), "{error}");
             assert!(error.is_retriable());
             let waited = begun.elapsed();
-            assert!(waited >= ask * Duration::from_secs(3), "{waited:?}");
-            assert!(waited <= ask * Duration::from_millis(3002), "{waited:?}");
+            assert!(waited >= call * Duration::from_secs(3), "{waited:?}");
+            assert!(waited <= call * Duration::from_millis(3002), "{waited:?}");
         }
         assert_eq!(consumer.position(&tp(0)), None);
         broker.clear_faults();
         assert_eq!(consumer.await_position(&tp(0)).await.unwrap(), 0);
-        let stranger = consumer.await_position(&tp(9)).await;
-        assert!(!stranger.expect_err("not assigned").is_retriable());
+        let unassigned = consumer.await_position(&tp(9)).await;
+        assert!(!unassigned.expect_err("not assigned").is_retriable());
     });
 }
 
-/// What is known of its name is of a topic that nobody reads any more.
+/// The cached topic id belongs to the deleted topic, and must not cause a reset of the new assignment.
 #[test]
-fn f012_a_position_in_a_topic_that_was_made_anew_before_it_was_assigned_is_kept() {
+fn f012_an_offset_assigned_after_a_topic_was_recreated_is_kept() {
     run(async {
         let broker = broker_with(&[3]);
         let mut consumer = configured(&broker, &[("auto.offset.reset", "latest")]);

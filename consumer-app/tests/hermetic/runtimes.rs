@@ -1,4 +1,4 @@
-//! Where a consumer can live: its own thread, an arbiter of the service, any executor; over TCP and real time.
+//! Runs a consumer on its own thread, in a service's arbiter and under a foreign executor, over TCP and in real time.
 
 use std::pin::pin;
 use std::sync::{Arc, Mutex};
@@ -55,7 +55,7 @@ fn builder(broker: &Tcp) -> ConsumerBuilder {
         .set("auto.offset.reset", "earliest")
 }
 
-/// Reads the ten records, closes, and finds it closed.
+/// Reads the ten records, closes the consumer, and checks that it is closed.
 async fn read_and_close(mut consumer: Consumer) {
     consumer.assign([tp(0)]).await.unwrap();
     let mut read = Vec::new();
@@ -83,7 +83,7 @@ fn a_consumer_on_its_own_thread_serves_a_task_of_a_multi_threaded_runtime() {
         .unwrap();
     runtime.block_on(async {
         let consumer = builder(&broker).build().await.unwrap();
-        // the whole loop is `Send`
+        // Spawning proves that the whole poll loop is `Send`.
         tokio::spawn(read_and_close(consumer)).await.unwrap();
     });
 }
@@ -98,14 +98,14 @@ fn a_consumer_needs_no_tokio_where_it_is_polled() {
 }
 
 #[test]
-fn a_consumer_lives_in_an_arbiter_of_a_service_that_runs_actix() {
+fn a_consumer_runs_in_the_arbiter_of_an_actix_service() {
     let broker = tcp();
     let system = actix_rt::System::new();
     system.block_on(async {
         let arbiter = actix_rt::Arbiter::new();
         let consumer = builder(&broker).spawn_in(&arbiter.handle()).await.unwrap();
         read_and_close(consumer).await;
-        // the arbiter is the service's, and goes on
+        // The arbiter belongs to the service, and keeps running after the close.
         let (ran, running) = oneshot::channel();
         assert!(arbiter.spawn(async move { ran.send(()).unwrap() }));
         running.await.unwrap();
@@ -128,14 +128,14 @@ fn an_arbiter_that_has_stopped_is_an_error() {
     });
 }
 
-/// Whoever connects waits for a name server, which does not answer.
+/// A connector that blocks, like a DNS lookup without a response, until the mutex is released.
 struct Resolving(Arc<Mutex<()>>);
 
 impl Connect for Resolving {
     fn connect<'a>(&'a self, _: &'a str, _: u16) -> ConnectFuture<'a> {
-        let answer = Arc::clone(&self.0);
+        let dns = Arc::clone(&self.0);
         Box::pin(async move {
-            let resolving = tokio::task::spawn_blocking(move || drop(answer.lock()));
+            let resolving = tokio::task::spawn_blocking(move || drop(dns.lock()));
             let _ = resolving.await;
             Err(std::io::ErrorKind::TimedOut.into())
         })
@@ -144,9 +144,9 @@ impl Connect for Resolving {
 
 #[test]
 fn b200_close_does_not_wait_for_a_name_server() {
-    let answer = Arc::new(Mutex::new(()));
-    let not_yet = answer.lock().unwrap();
-    let connector = Arc::new(Resolving(Arc::clone(&answer)));
+    let dns = Arc::new(Mutex::new(()));
+    let not_yet = dns.lock().unwrap();
+    let connector = Arc::new(Resolving(Arc::clone(&dns)));
     let (closed, is_closed) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         block_on(async {
@@ -164,9 +164,9 @@ fn b200_close_does_not_wait_for_a_name_server() {
     drop(not_yet);
 }
 
-/// What cannot be started leaves nothing that was.
+/// A consumer that fails to start stops the actors that it has already started.
 #[test]
-fn assignors_that_have_nothing_in_common_leave_no_actor_behind() {
+fn incompatible_assignors_fail_the_start_and_leave_no_actor_running() {
     #[derive(Debug)]
     struct Useless;
     impl Assignor for Useless {
@@ -196,7 +196,7 @@ fn assignors_that_have_nothing_in_common_leave_no_actor_behind() {
     while Arc::strong_count(&connector) > 1 {
         assert!(
             begun.elapsed() < Duration::from_secs(60),
-            "an actor lives on"
+            "an actor is still running"
         );
         std::thread::park_timeout(Duration::from_millis(10));
     }
@@ -218,7 +218,7 @@ fn records_outlive_the_consumer_and_move_to_other_threads() {
     assert_eq!(read[0], 0);
 }
 
-/// An executor that knows nothing of tokio.
+/// A minimal executor without Tokio.
 fn block_on<F: Future>(future: F) -> F::Output {
     struct Unpark(Thread);
     impl Wake for Unpark {

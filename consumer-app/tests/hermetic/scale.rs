@@ -1,4 +1,4 @@
-//! Many partitions: what is sent, asked and named does not grow with those that have nothing, and grows no faster than those that do.
+//! With many partitions, idle ones add no requests or messages, and the cost of active ones grows at most linearly.
 
 use consumer_app::{Consumer, Metrics};
 use test_broker::{ApiKey, RequestSummary, TestBroker};
@@ -6,7 +6,7 @@ use test_broker::{ApiKey, RequestSummary, TestBroker};
 use crate::support::traffic::fetches;
 use crate::support::{broker_of, poll, produce, produce_each, reader_of, run, settle, tp};
 
-/// Partitions and nodes.
+/// The numbers of partitions and nodes to test.
 const SIZES: [(i32, i32); 6] = [
     (1, 1),
     (100, 1),
@@ -16,7 +16,7 @@ const SIZES: [(i32, i32); 6] = [
     (10_000, 6),
 ];
 
-/// A consumer of all partitions that has asked for each, and its broker.
+/// Returns a broker, and a consumer that has already fetched from each of its `count` empty partitions.
 async fn idle(nodes: i32, count: i32) -> (TestBroker, Consumer) {
     let broker = broker_of(nodes, count);
     let mut consumer = reader_of(&broker, count, &[("max.poll.records", "10000")]).await;
@@ -28,7 +28,7 @@ async fn metrics(consumer: &Consumer) -> Metrics {
     consumer.metrics().await.unwrap()
 }
 
-/// How many partitions all ListOffsets requests name.
+/// Counts the partitions in all ListOffsets requests.
 fn looked_up(broker: &TestBroker) -> usize {
     let named = |summary| match summary {
         RequestSummary::ListOffsets { partitions, .. } => partitions.len(),
@@ -42,7 +42,7 @@ fn looked_up(broker: &TestBroker) -> usize {
 }
 
 #[test]
-fn the_beginning_names_each_partition_once_and_takes_requests_per_node() {
+fn startup_lists_each_partition_once_in_a_few_requests_per_node() {
     for (count, nodes) in SIZES {
         run(async {
             let (broker, consumer) = idle(nodes, count).await;
@@ -70,7 +70,8 @@ fn the_beginning_names_each_partition_once_and_takes_requests_per_node() {
     }
 }
 
-/// What 100 records cost that come one at a time to one partition of many: messages, requests, partitions named, bytes that came.
+/// Delivers 100 records one at a time, each from one of `count` partitions. Returns the numbers of actor messages,
+/// Fetch requests, partitions in those requests, and bytes received.
 async fn cost_of_100(nodes: i32, count: i32) -> [u64; 4] {
     let (broker, mut consumer) = idle(nodes, count).await;
     broker.clear_requests();
@@ -105,7 +106,8 @@ fn a_record_costs_the_same_among_many_idle_partitions() {
     let alone = run(cost_of_100(1, 1));
     for (count, nodes) in SIZES {
         let cost = run(cost_of_100(nodes, count));
-        // each of them is named once more when it has moved, and the pieces of time are not those of one node
+        // The 10 % margin covers a partition being listed once more after its offset moves, and the other nodes' long
+        // polls.
         let most = alone.map(|alone| alone + alone / 10);
         let more = cost.iter().zip(most).any(|(&cost, most)| cost > most);
         assert!(
@@ -116,7 +118,7 @@ fn a_record_costs_the_same_among_many_idle_partitions() {
 }
 
 #[test]
-fn a_record_in_each_of_many_partitions_takes_a_response_per_node() {
+fn records_in_many_partitions_take_few_responses_per_node() {
     for (count, nodes) in SIZES {
         run(async {
             let (broker, mut consumer) = idle(nodes, count).await;
@@ -130,7 +132,7 @@ fn a_record_in_each_of_many_partitions_takes_a_response_per_node() {
             }
             let after = metrics(&consumer).await;
             let responses = after.data_bearing_responses - before.data_bearing_responses;
-            // a long poll ends with the first record, and the rest comes with the next
+            // The first record completes the long poll, and the next response brings the rest.
             assert!(
                 responses <= 3 * nodes as u64,
                 "{responses} responses for {count} partitions on {nodes} nodes"

@@ -1,5 +1,5 @@
-//! Encrypted connections and authentication, as a user sets them up and as they fail. What TLS itself does with certificates is tested
-//! where it is, in `session-actor`.
+//! TLS and SASL, as users configure them and as they fail. The `certificates` test target and `session-actor` cover the
+//! details of certificate validation.
 
 mod check;
 mod credentials;
@@ -25,13 +25,14 @@ use crate::support::{
 const MECHANISMS: [&str; 4] = ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"];
 const PASSWORD: &str = "p\"w;d";
 
-static AUTHORITY: LazyLock<Authority> = LazyLock::new(|| Authority::new("tests").unwrap());
+static CA: LazyLock<Authority> = LazyLock::new(|| Authority::new("tests").unwrap());
 
 fn certificate(validity: Validity) -> Certificate {
-    AUTHORITY.issue(&["node-1", "node-2"], validity).unwrap()
+    CA.issue(&["node-1", "node-2"], validity).unwrap()
 }
 
-/// A broker with two nodes and two partitions of topic `t` that wants to know by all mechanisms who somebody is, and knows alice.
+/// Returns a broker with two nodes and two partitions of topic `t`. It requires SASL, offers all mechanisms, and has
+/// the user `alice`.
 fn sasl_broker(
     encrypted: bool,
     settings: fn(test_broker::Builder) -> test_broker::Builder,
@@ -49,7 +50,7 @@ fn sasl_broker(
     broker
 }
 
-/// Gives tokens that are numbered, and the same until it is told to go on.
+/// A token source that returns the same token or error until the test replaces it.
 #[derive(Clone)]
 struct Tokens(Arc<Mutex<Result<String, String>>>);
 
@@ -70,13 +71,13 @@ impl TokenSource for Tokens {
     }
 }
 
-/// Alice, as `security.protocol` and `sasl.mechanism` have her.
+/// Returns a builder that authenticates as `alice` with this `security.protocol` and `sasl.mechanism`.
 fn alice(broker: &TestBroker, protocol: &str, mechanism: &str) -> ConsumerBuilder {
     let builder = builder(broker)
         .set("security.protocol", protocol)
         .set("sasl.mechanism", mechanism);
     let builder = match protocol {
-        "SASL_SSL" => builder.set("ssl.truststore.certificates", &AUTHORITY.pem()),
+        "SASL_SSL" => builder.set("ssl.truststore.certificates", &CA.pem()),
         _ => builder,
     };
     match mechanism {
@@ -92,8 +93,8 @@ fn with_password(builder: ConsumerBuilder, password: &str) -> ConsumerBuilder {
     builder.set("sasl.jaas.config", &jaas)
 }
 
-/// Why nothing can be read, which is to be told at once: waiting would not help.
-async fn refusal(builder: ConsumerBuilder) -> String {
+/// Asserts that a poll promptly returns a non-retriable connection error, and returns its message.
+async fn connection_error(builder: ConsumerBuilder) -> String {
     let mut consumer = builder.spawn_local().unwrap();
     consumer.assign([tp(0)]).await.unwrap();
     let begun = Instant::now();
@@ -135,7 +136,7 @@ fn every_mechanism_works_on_encrypted_and_on_plain_connections_for_fetching_and_
 }
 
 #[test]
-fn b194_a_password_or_token_that_is_wrong_is_told_without_being_told() {
+fn b194_a_wrong_password_or_token_is_reported_without_revealing_it() {
     for mechanism in MECHANISMS {
         run(async {
             let broker = sasl_broker(true, |settings| settings);
@@ -145,7 +146,7 @@ fn b194_a_password_or_token_that_is_wrong_is_told_without_being_told() {
                 _ => with_password(alice, "hunter2"),
             };
             assert!(!format!("{builder:?}").contains("hunter2"));
-            let error = refusal(builder).await;
+            let error = connection_error(builder).await;
             assert!(error.contains("bootstrap server node-"), "{error}");
             assert!(error.contains(mechanism), "{error}");
             assert!(error.contains("rejected the credentials"), "{error}");
@@ -155,12 +156,12 @@ fn b194_a_password_or_token_that_is_wrong_is_told_without_being_told() {
 }
 
 #[test]
-fn a_mechanism_that_the_broker_does_not_have_is_told_with_those_that_it_has() {
+fn an_unsupported_mechanism_is_reported_with_the_enabled_ones() {
     run(async {
         let broker = sasl_broker(false, |settings| {
             settings.sasl(["SCRAM-SHA-512", "OAUTHBEARER"])
         });
-        let error = refusal(alice(&broker, "SASL_PLAINTEXT", "PLAIN")).await;
+        let error = connection_error(alice(&broker, "SASL_PLAINTEXT", "PLAIN")).await;
         assert!(
             error.contains("(UNSUPPORTED_SASL_MECHANISM; enabled: SCRAM-SHA-512, OAUTHBEARER); set sasl.mechanism"),
             "{error}"
@@ -168,14 +169,14 @@ fn a_mechanism_that_the_broker_does_not_have_is_told_with_those_that_it_has() {
     });
 }
 
-/// With SCRAM a broker proves that it knows the password; with PLAIN it would be told it.
+/// With SCRAM the broker must prove that it knows the password. PLAIN has no such proof, so it is not tested.
 #[test]
-fn somebody_in_the_brokers_place_who_lets_everybody_in_is_found_out() {
+fn scram_detects_an_impostor_that_accepts_any_password() {
     run(async {
         let broker = sasl_broker(false, |settings| settings);
         broker.impersonate();
         for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {
-            let error = refusal(alice(&broker, "SASL_PLAINTEXT", mechanism)).await;
+            let error = connection_error(alice(&broker, "SASL_PLAINTEXT", mechanism)).await;
             assert!(
                 error.contains("cannot verify the broker's identity"),
                 "{error}"
@@ -185,7 +186,7 @@ fn somebody_in_the_brokers_place_who_lets_everybody_in_is_found_out() {
 }
 
 #[test]
-fn brokers_that_cannot_be_trusted_are_told_at_once_with_what_to_do() {
+fn an_untrusted_broker_certificate_is_reported_at_once_with_its_cause() {
     let stranger = Authority::new("stranger").unwrap();
     let cases = [
         (
@@ -195,7 +196,7 @@ fn brokers_that_cannot_be_trusted_are_told_at_once_with_what_to_do() {
             "ssl.truststore.location",
         ),
         (
-            AUTHORITY.issue(&["elsewhere.test"], Validity::Now).unwrap(),
+            CA.issue(&["elsewhere.test"], Validity::Now).unwrap(),
             "is for elsewhere.test, and not for node-1",
         ),
         (certificate(Validity::Over), "expired"),
@@ -207,10 +208,10 @@ fn brokers_that_cannot_be_trusted_are_told_at_once_with_what_to_do() {
                 .tls(certificate.server().unwrap())
                 .start_in_memory()
                 .unwrap();
-            let error = refusal(
+            let error = connection_error(
                 builder(&broker)
                     .set("security.protocol", "SSL")
-                    .set("ssl.truststore.certificates", &AUTHORITY.pem()),
+                    .set("ssl.truststore.certificates", &CA.pem()),
             );
             let error = error.await;
             assert!(
@@ -222,9 +223,9 @@ fn brokers_that_cannot_be_trusted_are_told_at_once_with_what_to_do() {
 }
 
 #[test]
-fn a_broker_of_another_name_is_taken_where_names_are_not_to_be_checked() {
+fn a_wrong_host_name_is_accepted_when_hostname_verification_is_off() {
     run(async {
-        let elsewhere = AUTHORITY.issue(&["elsewhere.test"], Validity::Now).unwrap();
+        let elsewhere = CA.issue(&["elsewhere.test"], Validity::Now).unwrap();
         let broker = TestBroker::builder()
             .topic("t", 1)
             .tls(elsewhere.server().unwrap())
@@ -233,7 +234,7 @@ fn a_broker_of_another_name_is_taken_where_names_are_not_to_be_checked() {
         produce(&broker, 0, 3);
         let settings = [
             ("security.protocol", "SSL"),
-            ("ssl.truststore.certificates", &*AUTHORITY.pem()),
+            ("ssl.truststore.certificates", &*CA.pem()),
             ("ssl.endpoint.identification.algorithm", ""),
         ];
         let mut consumer = reader_of(&broker, 1, &settings).await;
@@ -242,11 +243,9 @@ fn a_broker_of_another_name_is_taken_where_names_are_not_to_be_checked() {
 }
 
 #[test]
-fn a_broker_that_wants_certificates_is_shown_the_one_of_the_key_store() {
+fn mtls_uses_the_client_certificate_of_the_key_store() {
     run(async {
-        let server = certificate(Validity::Now)
-            .mutual_server(&AUTHORITY)
-            .unwrap();
+        let server = certificate(Validity::Now).mutual_server(&CA).unwrap();
         let broker = TestBroker::builder()
             .topic("t", 1)
             .tls(server)
@@ -256,14 +255,14 @@ fn a_broker_that_wants_certificates_is_shown_the_one_of_the_key_store() {
         let builder = || {
             builder(&broker)
                 .set("security.protocol", "SSL")
-                .set("ssl.truststore.certificates", &AUTHORITY.pem())
+                .set("ssl.truststore.certificates", &CA.pem())
         };
-        let error = refusal(builder()).await;
+        let error = connection_error(builder()).await;
         assert!(error.contains("requires a client certificate"), "{error}");
-        let ours = AUTHORITY.issue(&["client"], Validity::Now).unwrap();
+        let ours = CA.issue(&["client"], Validity::Now).unwrap();
         let mismatched = builder()
             .set("ssl.keystore.key", &ours.key)
-            .set("ssl.keystore.certificate.chain", &AUTHORITY.pem());
+            .set("ssl.keystore.certificate.chain", &CA.pem());
         let error = mismatched.spawn_local().unwrap_err().to_string();
         assert!(error.contains("ssl.keystore.key"), "{error}");
         let mut consumer = builder()
@@ -277,7 +276,7 @@ fn a_broker_that_wants_certificates_is_shown_the_one_of_the_key_store() {
 }
 
 #[test]
-fn both_sides_must_want_the_same_of_a_connection() {
+fn a_security_protocol_mismatch_is_explained() {
     let tls_broker = || {
         let server = certificate(Validity::Now).server().unwrap();
         TestBroker::builder()
@@ -287,7 +286,7 @@ fn both_sides_must_want_the_same_of_a_connection() {
             .unwrap()
     };
     run(async {
-        let error = refusal(builder(&tls_broker())).await;
+        let error = connection_error(builder(&tls_broker())).await;
         assert!(
             error.contains("speaks TLS on this port; set security.protocol"),
             "{error}"
@@ -297,7 +296,7 @@ fn both_sides_must_want_the_same_of_a_connection() {
         let broker = crate::support::broker(1);
         let settings = [
             ("security.protocol", "SSL"),
-            ("ssl.truststore.certificates", &*AUTHORITY.pem()),
+            ("ssl.truststore.certificates", &*CA.pem()),
             ("default.api.timeout.ms", "5000"),
         ];
         let mut consumer = reader_of(&broker, 1, &settings).await;
@@ -309,7 +308,7 @@ fn both_sides_must_want_the_same_of_a_connection() {
     });
     run(async {
         let broker = crate::support::broker(1);
-        let error = refusal(alice(&broker, "SASL_PLAINTEXT", "SCRAM-SHA-512")).await;
+        let error = connection_error(alice(&broker, "SASL_PLAINTEXT", "SCRAM-SHA-512")).await;
         assert!(error.contains("the listener does not use SASL"), "{error}");
     });
     run(async {
@@ -326,9 +325,9 @@ fn both_sides_must_want_the_same_of_a_connection() {
 }
 
 #[test]
-fn what_is_missing_for_a_mechanism_is_said_before_anything_is_connected() {
+fn incomplete_sasl_settings_are_reported_before_connecting() {
     let broker = run(async { crate::support::broker(1) });
-    let said = |builder: ConsumerBuilder| {
+    let start_error = |builder: ConsumerBuilder| {
         run(async { builder.spawn_local() })
             .unwrap_err()
             .to_string()
@@ -338,28 +337,29 @@ fn what_is_missing_for_a_mechanism_is_said_before_anything_is_connected() {
             .set("security.protocol", "SASL_PLAINTEXT")
             .set("sasl.mechanism", mechanism)
     };
-    assert!(said(sasl("OAUTHBEARER")).contains("ConsumerBuilder::token_source"));
-    assert!(said(sasl("SCRAM-SHA-512")).contains("sasl.jaas.config: missing"));
+    assert!(start_error(sasl("OAUTHBEARER")).contains("ConsumerBuilder::token_source"));
+    assert!(start_error(sasl("SCRAM-SHA-512")).contains("sasl.jaas.config: missing"));
     let endpoint = sasl("OAUTHBEARER").set(
         "sasl.oauthbearer.token.endpoint.url",
         "https://login.test/token",
     );
     assert!(
-        said(endpoint.token_source(Tokens::new("t"))).contains("ConsumerBuilder::token_source")
+        start_error(endpoint.token_source(Tokens::new("t")))
+            .contains("ConsumerBuilder::token_source")
     );
     let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required";
     let with_options = sasl("OAUTHBEARER").set(
         "sasl.jaas.config",
         &format!("{module} clientSecret=\"hunter2\";"),
     );
-    let error = said(with_options.token_source(Tokens::new("t")));
+    let error = start_error(with_options.token_source(Tokens::new("t")));
     assert!(
         error.contains("have no effect") && !error.contains("hunter2"),
         "{error}"
     );
 }
 
-/// What one consumer does for the same records, on whatever connections.
+/// Reads a fixed workload, and returns the metrics and the number of requests for it, excluding connection setup.
 async fn steady(broker: &TestBroker, builder: ConsumerBuilder) -> (Metrics, usize) {
     let mut consumer = builder.spawn_local().unwrap();
     consumer.assign(partitions(2)).await.unwrap();
@@ -380,7 +380,7 @@ async fn steady(broker: &TestBroker, builder: ConsumerBuilder) -> (Metrics, usiz
 }
 
 #[test]
-fn once_connected_a_secured_consumer_sends_what_any_other_does() {
+fn tls_and_sasl_add_no_requests_or_messages_after_the_handshake() {
     let plain = run(async {
         let broker = crate::support::broker_of(2, 2);
         steady(&broker, builder(&broker)).await

@@ -1,4 +1,4 @@
-//! Ten thousand seeks back and forth: none leaves anything behind, and each costs a few messages.
+//! Ten thousand seeks in both directions leak no resources, and each costs only a few actor messages.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use crate::support::{broker_of, fill_each, partitions, poll, reader_of, run, set
 
 const SEEKS: u64 = 10_000;
 
-/// Of each partition.
+/// The number of records in each partition.
 const RECORDS: i64 = 400;
 
-/// What is held while nothing happens, here and at the brokers.
+/// The resources that an idle consumer holds, in the client and at the brokers.
 #[derive(Debug, PartialEq, Eq)]
 struct Held {
     memory_used: u64,
@@ -25,7 +25,7 @@ struct Held {
     sessions_evicted: u64,
 }
 
-/// Everything was read, and what was asked for on the second lanes is in the sessions again.
+/// Seeks to the end, waits until all partitions are back in their fetch sessions, and returns the resources in use.
 async fn at_rest(consumer: &mut Consumer, broker: &TestBroker) -> Held {
     for partition in &consumer.assignment() {
         consumer.seek(partition, RECORDS).await.unwrap();
@@ -47,7 +47,7 @@ async fn at_rest(consumer: &mut Consumer, broker: &TestBroker) -> Held {
 }
 
 #[test]
-fn f068_ten_thousand_seeks_within_and_out_of_what_is_buffered_leave_nothing_behind() {
+fn f068_ten_thousand_seeks_inside_and_outside_the_buffer_leak_nothing() {
     run(async {
         let broker = broker_of(2, 4);
         fill_each(&broker, 0..4, RECORDS as usize, 1000);
@@ -60,7 +60,7 @@ fn f068_ten_thousand_seeks_within_and_out_of_what_is_buffered_leave_nothing_behi
         let mut seek = async |consumer: &mut Consumer| {
             let partition = tp(random.i32(0..4));
             let position = consumer.position(&partition).unwrap();
-            // 20 records are what one fetch brings, and twice that is read ahead
+            // One fetch returns 20 records, and the consumer prefetches twice that many.
             let to = match random.u8(0..3) {
                 0 => (position + random.i64(0..20)).min(RECORDS),
                 1 => (position - random.i64(0..20)).max(0),
@@ -68,11 +68,11 @@ fn f068_ten_thousand_seeks_within_and_out_of_what_is_buffered_leave_nothing_behi
             };
             consumer.seek(&partition, to).await.unwrap();
             match random.u8(0..4) {
-                // while its fetch is out
+                // The next seek happens while this one's Fetch is in flight.
                 0 => {}
-                // with its fetch done
+                // The next seek happens after this one's Fetch has completed.
                 1 => settle().await,
-                // with part of it in hand
+                // The next seek happens after part of the fetched records has been delivered.
                 _ => {
                     let polled = poll(consumer).await;
                     let own = polled.iter().find(|r| *r.topic_partition() == partition);
@@ -80,7 +80,7 @@ fn f068_ten_thousand_seeks_within_and_out_of_what_is_buffered_leave_nothing_behi
                 }
             }
         };
-        // each lane has been opened, and knows how large batches are
+        // The warm-up opens every fetch connection, and lets the consumer learn the batch size.
         poll(&mut consumer).await;
         for _ in 0..100 {
             seek(&mut consumer).await;
@@ -97,12 +97,12 @@ fn f068_ten_thousand_seeks_within_and_out_of_what_is_buffered_leave_nothing_behi
         );
         println!("seeks: {messages} messages and {requests} requests for {SEEKS}");
         assert_eq!(at_rest(&mut consumer, &broker).await, before);
-        // the seek, the five of a response, and the take that empties it
+        // A seek costs one message, its response five, and the poll that takes the records one.
         assert!(messages <= 7 * SEEKS, "{messages} messages");
         assert!(requests <= SEEKS, "{requests} requests");
 
         consumer.assign(partitions(0)).await.unwrap();
-        // what the reader holds is dropped by its next poll
+        // The next poll drops the records that the reader still holds.
         let _ = consumer.poll(Duration::ZERO).await;
         settle().await;
         assert_eq!(consumer.metrics().await.unwrap().memory_used, 0);

@@ -1,4 +1,4 @@
-//! Seek, pause, resume and assign, from wherever they come, against what a naive reader would do.
+//! Seek, pause, resume and assign, including calls from other tasks and a comparison with a simple model.
 
 mod refetching;
 
@@ -9,14 +9,14 @@ use consumer_app::TopicPartition;
 use test_broker::{ApiKey, Fault};
 
 use crate::support::delivered::Delivered;
-use crate::support::traffic::{asked_at, asked_offsets, asks, fetches};
+use crate::support::traffic::{fetch_offset_of, fetch_offsets, fetches, wait_for_fetch_at};
 use crate::support::{
     broker, broker_of, broker_with, builder, delay_next_fetch, offsets, offsets_of, partitions,
     poll, produce, read, reader_of, run, settle, tp,
 };
 
 #[test]
-fn f026_b182_a_seek_during_a_long_lease_holds_from_the_next_poll_on() {
+fn f026_b182_a_seek_applies_to_the_next_poll_despite_prefetched_records() {
     run(async {
         let broker = broker_with(&[5000, 5000]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "7")]).await;
@@ -26,7 +26,7 @@ fn f026_b182_a_seek_during_a_long_lease_holds_from_the_next_poll_on() {
             for _ in 0..random.usize(1..10) {
                 delivered.take(&poll(&mut consumer).await);
             }
-            // from another task, while this one has records in hand
+            // Another task seeks while the reader still holds fetched records.
             let (handle, to) = (consumer.handle(), random.i64(0..4900));
             let sought = tokio::task::spawn_local(async move { handle.seek(&tp(0), to).await });
             sought.await.unwrap().unwrap();
@@ -38,26 +38,27 @@ fn f026_b182_a_seek_during_a_long_lease_holds_from_the_next_poll_on() {
 }
 
 #[test]
-fn f026_a_seek_while_its_fetch_is_out_drops_the_answer() {
+fn f026_a_seek_discards_the_response_to_a_fetch_in_flight() {
     run(async {
         let broker = broker_with(&[100]);
         delay_next_fetch(&broker, Duration::from_millis(100));
         let mut consumer = reader_of(&broker, 1, &[]).await;
-        asked_at(&broker, &tp(0), 0).await;
+        wait_for_fetch_at(&broker, &tp(0), 0).await;
         consumer.seek(&tp(0), 50).await.unwrap();
         assert_eq!(read(&mut consumer, 50).await, (50..100).collect::<Vec<_>>());
         assert!(poll(&mut consumer).await.is_empty());
     });
 }
 
-/// What became fetchable does not wait behind the long poll of the others: lane 2 asks for it.
+/// The sought partition does not wait for the other partitions' long poll, because the second fetch connection serves
+/// it.
 #[test]
 fn b183_a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
     run(async {
         let broker = broker_with(&[10, 0, 0]);
         let mut consumer = reader_of(&broker, 3, &[]).await;
         read(&mut consumer, 10).await;
-        // the last one comes while lane 2 still polls, 50 ms at a time, for what was sought before
+        // The last seek happens while the second connection is still in a 50 ms poll for the previous one.
         for (to, rest, most) in [(3, 137, 2), (9, 1137, 2), (0, 1137, 2), (5, 137, 52)] {
             tokio::time::sleep(Duration::from_millis(rest)).await;
             let begun = tokio::time::Instant::now();
@@ -78,7 +79,7 @@ fn b183_a_seek_in_the_middle_of_a_long_poll_is_served_at_once() {
 }
 
 #[test]
-fn b178_what_is_paused_is_not_asked_for_and_resumed_it_is_given_without_a_fetch() {
+fn b178_a_paused_partition_keeps_its_buffered_records_until_resumed() {
     run(async {
         let broker = broker_with(&[1000, 0]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
@@ -94,31 +95,31 @@ fn b178_what_is_paused_is_not_asked_for_and_resumed_it_is_given_without_a_fetch(
             assert_eq!(offsets_of(&poll(&mut consumer).await, 1), [round]);
         }
         assert!(poll(&mut consumer).await.is_empty());
-        let asked = asked_offsets(&broker, &tp(0));
+        let fetched = fetch_offsets(&broker, &tp(0));
         produce(&broker, 0, 5);
         consumer.resume([&tp(0)]).await.unwrap();
         assert_eq!(
             read(&mut consumer, 995).await,
             (10..1005).collect::<Vec<_>>()
         );
-        let again = asked_offsets(&broker, &tp(0));
+        let again = fetch_offsets(&broker, &tp(0));
         assert!(
-            again[asked.len()..].iter().all(|&offset| offset >= 1000),
+            again[fetched.len()..].iter().all(|&offset| offset >= 1000),
             "{again:?}"
         );
     });
 }
 
 #[test]
-fn b178_b179_a_pause_before_the_first_request_and_its_end() {
+fn b178_b179_a_partition_paused_from_the_start_gets_a_position_and_resumes() {
     run(async {
         let broker = broker_with(&[3]);
         let mut consumer = reader_of(&broker, 1, &[]).await;
         consumer.pause([&tp(0)]).await.unwrap();
         assert!(poll(&mut consumer).await.is_empty());
-        // B179: its position is looked up all the same
+        // The position of a paused partition is still looked up (B179).
         assert_eq!(consumer.position(&tp(0)), Some(0));
-        assert!(asked_offsets(&broker, &tp(0)).len() <= 1);
+        assert!(fetch_offsets(&broker, &tp(0)).len() <= 1);
         broker.clear_requests();
         assert!(poll(&mut consumer).await.is_empty());
         assert!(fetches(&broker).is_empty());
@@ -127,9 +128,10 @@ fn b178_b179_a_pause_before_the_first_request_and_its_end() {
     });
 }
 
-/// F028: a resume of what is not paused changes nothing; F027: a seek on one partition leaves the other alone.
+/// Resuming a partition that is not paused changes nothing (F028), and a seek in one partition does not affect another
+/// (F027).
 #[test]
-fn f027_f028_b181_others_are_left_alone() {
+fn f027_f028_b181_seeks_and_redundant_resumes_do_not_affect_other_partitions() {
     run(async {
         let broker = broker_with(&[300, 300]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
@@ -147,7 +149,8 @@ fn f027_f028_b181_others_are_left_alone() {
     });
 }
 
-/// A pause is told with the next request that carries another partition; pausing everything around some work costs no session.
+/// A paused partition leaves the session only with a Fetch for another partition, so pausing all of them keeps the
+/// session intact.
 #[test]
 fn pausing_everything_keeps_the_session() {
     run(async {
@@ -169,11 +172,14 @@ fn pausing_everything_keeps_the_session() {
                 .count(),
             1
         );
-        assert!(all.iter().any(|(_, fetch)| asks(fetch, &tp(0)).is_some()));
+        assert!(
+            all.iter()
+                .any(|(_, fetch)| fetch_offset_of(fetch, &tp(0)).is_some())
+        );
     });
 }
 
-/// What a naive reader knows of a partition.
+/// The model's state of one partition.
 #[derive(Debug, Default, Clone, Copy)]
 struct Naive {
     position: i64,
@@ -205,7 +211,7 @@ impl Model {
 }
 
 #[test]
-fn f029_f060_f068_1000_random_steps_against_a_naive_reader() {
+fn f029_f060_f068_1000_random_calls_match_a_simple_model() {
     for seed in 0..12 {
         run(async {
             let mut random = fastrand::Rng::with_seed(seed);

@@ -39,7 +39,7 @@ async fn poll(consumer: &mut ShareConsumer) -> ShareRecords {
     consumer.poll(SECOND * 5).await.unwrap()
 }
 
-/// Polls until one is empty.
+/// Polls until a poll returns no records, and returns the delivered offsets.
 async fn drain(consumer: &mut ShareConsumer) -> Vec<i64> {
     let mut all = Vec::new();
     loop {
@@ -51,7 +51,7 @@ async fn drain(consumer: &mut ShareConsumer) -> Vec<i64> {
     }
 }
 
-/// Offset and delivery count.
+/// Returns the offset and delivery count of each record.
 fn deliveries(records: &ShareRecords) -> Vec<(i64, u16)> {
     records
         .iter()
@@ -65,7 +65,7 @@ fn acknowledge(consumer: &mut ShareConsumer, records: &ShareRecords, kind: Ackno
         .for_each(|record| consumer.acknowledge(&record, kind).unwrap());
 }
 
-/// The result of partition 0.
+/// Commits, and returns the result for partition 0.
 async fn commit(consumer: &mut ShareConsumer) -> Result<(), AcknowledgeError> {
     consumer.commit().await.unwrap()[&tp(0)].clone()
 }

@@ -1,4 +1,4 @@
-//! What a consumer does when nothing happens but data: messages between its actors, and none of them for a poll.
+//! The number of actor messages in the steady state: a few per Fetch response, and none per poll.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use record_batch::Compression;
 use test_broker::ApiKey;
 
 use crate::support::delivered::Delivered;
-use crate::support::traffic::asked_at;
+use crate::support::traffic::wait_for_fetch_at;
 use crate::support::{
     broker, broker_of, broker_with, fill_each, partitions, poll, produce, reader_of, run, settle,
     tp,
@@ -17,8 +17,8 @@ async fn metrics(consumer: &Consumer) -> Metrics {
     consumer.metrics().await.unwrap()
 }
 
-/// Reserve, its grant, the fetch, its result, idle. The take that empties it is left for the result to find, but for one where the reader
-/// was away for long.
+/// The five messages are the reservation, the grant, the fetch job, its result and the idle notice. The reader's
+/// request for records needs a message only after the reader was away for long.
 #[test]
 fn a_response_with_data_costs_5_messages() {
     run(async {
@@ -47,9 +47,9 @@ fn a_response_with_data_costs_5_messages() {
     });
 }
 
-/// A backlog: several responses for each poll, or several polls for each response.
+/// With a backlog, one poll spans several responses or one response spans several polls.
 #[test]
-fn a_backlog_costs_no_more() {
+fn a_backlog_costs_at_most_6_messages_per_response() {
     for (max_poll_records, limit) in [("500", "100000"), ("7", "10000"), ("100000", "1000000")] {
         run(async {
             let broker = broker_of(2, 4);
@@ -66,7 +66,7 @@ fn a_backlog_costs_no_more() {
             let after = metrics(&consumer).await;
             let responses = after.data_bearing_responses - before.data_bearing_responses;
             let messages = after.messages - before.messages;
-            // at the end, each node's answer without data: its fetch is not over yet
+            // The margin covers each node's last Fetch, which returns no data and is still pending.
             let allowed = 6 * responses + 2 * 6;
             assert!(
                 messages <= allowed,
@@ -77,11 +77,11 @@ fn a_backlog_costs_no_more() {
 }
 
 #[test]
-fn polls_cost_no_message_while_a_lease_lasts() {
+fn polls_of_prefetched_records_send_no_actor_message() {
     run(async {
         let broker = broker_with(&[5000, 0]);
         let mut consumer = reader_of(&broker, 2, &[("max.poll.records", "10")]).await;
-        asked_at(&broker, &tp(0), 5000).await;
+        wait_for_fetch_at(&broker, &tp(0), 5000).await;
         assert_eq!(poll(&mut consumer).await.len(), 10);
         let before = metrics(&consumer).await;
         for _ in 0..490 {
@@ -119,7 +119,8 @@ fn compressed_batches_of_one_record_cost_no_message_under_a_full_budget() {
             let counts = metrics(&consumer).await;
             assert!(!counts.budget_depleted.is_zero());
             let (messages, responses) = (counts.messages, counts.fetch_responses);
-            // Six as in any backlog; a release, a take of new partitions and two timers; the startup.
+            // Each response costs six messages as in any backlog, plus a release, a request for new partitions and two
+            // timers. The constant covers the startup.
             assert!(
                 messages <= 10 * responses + 20,
                 "{max_poll_records}: {messages} for {responses}"
@@ -142,7 +143,7 @@ fn an_idle_consumer_costs_one_request_and_its_messages_per_max_wait() {
         let after = metrics(&consumer).await;
         let requests = after.fetch_requests - before.fetch_requests;
         assert!((199..=201).contains(&requests), "{requests}");
-        // and the polls' own, which time out
+        // Each of the 20 polls that time out adds up to three messages.
         assert!(after.messages - before.messages <= 5 * requests + 3 * 20);
         assert!(broker.requests_of(ApiKey::Metadata).is_empty());
         assert_eq!(after.fetch_connections, 1);
@@ -150,9 +151,9 @@ fn an_idle_consumer_costs_one_request_and_its_messages_per_max_wait() {
     });
 }
 
-/// B034: what a request says does not grow with the partitions that are quiet.
+/// The size of a Fetch request does not grow with the number of idle partitions.
 #[test]
-fn b033_b034_2000_idle_partitions_and_a_hot_one() {
+fn b033_b034_requests_stay_small_with_2000_idle_partitions_and_a_hot_one() {
     run(async {
         let broker = broker(2001);
         let mut consumer = reader_of(&broker, 2001, &[]).await;
@@ -173,9 +174,9 @@ fn b033_b034_2000_idle_partitions_and_a_hot_one() {
             }
             let records = poll(&mut consumer).await;
             delivered.take(&records);
-            // a quiet partition's record comes with one of the next two polls
-            let came: Vec<i32> = records.iter().map(|record| record.partition()).collect();
-            waiting.retain(|quiet| !came.contains(quiet));
+            // An idle partition's record is delivered by one of the next two polls.
+            let received: Vec<i32> = records.iter().map(|record| record.partition()).collect();
+            waiting.retain(|quiet| !received.contains(quiet));
             assert!(waiting.len() <= 1, "{waiting:?}");
         }
         delivered.read_to(&mut consumer, produced).await;

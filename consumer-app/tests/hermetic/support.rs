@@ -1,4 +1,4 @@
-//! A consumer and the embedded broker on one paused clock, joined by in-memory pipes, and what tests ask of them.
+//! Shared helpers that run a consumer and the test broker on one paused clock, connected by in-memory pipes.
 
 pub(crate) mod crafted;
 pub(crate) mod delivered;
@@ -75,12 +75,12 @@ pub(crate) fn delay_next_fetch(broker: &TestBroker, delay: Duration) {
     broker.inject(fault.after_applying().times(1));
 }
 
-/// A broker with one node and topic `t` of so many partitions.
+/// Returns a broker with one node, whose topic `t` has this many partitions.
 pub(crate) fn broker(partitions: i32) -> TestBroker {
     broker_of(1, partitions)
 }
 
-/// A broker with so many nodes and topic `t` of so many partitions, whose leaders go round robin.
+/// Returns a cluster of `nodes` nodes, over which the leaders of topic `t` are spread round-robin.
 pub(crate) fn broker_of(nodes: i32, partitions: i32) -> TestBroker {
     TestBroker::builder()
         .nodes(nodes)
@@ -89,15 +89,15 @@ pub(crate) fn broker_of(nodes: i32, partitions: i32) -> TestBroker {
         .expect("a broker")
 }
 
-/// Runs a test on one thread with a paused clock, in a `LocalSet`: time passes only when everybody waits. Jitter follows from
-/// `SEED` in the environment, 1 if it is not there, so that a run can be repeated.
+/// Runs a test in a `LocalSet` on one thread. The clock is paused, so time advances only when all tasks wait. The
+/// environment variable `SEED` (default 1) determines the jitter, which makes runs repeatable.
 pub(crate) fn run<F: Future>(test: F) -> F::Output {
     let seed = std::env::var("SEED").ok();
     fastrand::seed(seed.map_or(1, |seed| seed.parse().expect("SEED is a number")));
     testing::run(test)
 }
 
-/// Lets everybody do what can be done without a wait, and a millisecond pass.
+/// Runs all tasks until they wait, and advances the clock by one millisecond.
 pub(crate) async fn settle() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
@@ -107,18 +107,18 @@ pub(crate) fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-/// The first partitions of topic `t`.
+/// Returns the first `count` partitions of topic `t`.
 pub(crate) fn partitions(count: i32) -> Vec<TopicPartition> {
     (0..count).map(tp).collect()
 }
 
-/// Appends so many small records to a partition of topic `t`, as one batch.
+/// Appends one batch of `count` small records to a partition of topic `t`.
 pub(crate) fn produce(broker: &TestBroker, partition: i32, count: usize) {
     let values = (0..count).map(|value| format!("value {value}"));
     broker.produce("t", partition, values).expect("appended");
 }
 
-/// Appends so many batches of one record of so many bytes each to a partition of topic `t`.
+/// Appends `batches` batches, each with one record of `size` bytes, to a partition of topic `t`.
 pub(crate) fn produce_batches(broker: &TestBroker, partition: i32, batches: usize, size: usize) {
     for _ in 0..batches {
         broker
@@ -127,7 +127,7 @@ pub(crate) fn produce_batches(broker: &TestBroker, partition: i32, batches: usiz
     }
 }
 
-/// Offsets of the records, in the order in which they were given.
+/// Returns the offsets of the records, in delivery order.
 pub(crate) fn offsets(records: &Records) -> Vec<i64> {
     records.iter().map(|record| record.offset()).collect()
 }
@@ -138,7 +138,7 @@ pub(crate) fn offsets_of(records: &Records, partition: i32) -> Vec<i64> {
     own.map(|record| record.offset()).collect()
 }
 
-/// One poll, long enough for anything that needs no pause.
+/// Polls once with a timeout of 5 s, and panics on an error.
 pub(crate) async fn poll(consumer: &mut Consumer) -> Records {
     consumer
         .poll(Duration::from_secs(5))
@@ -146,7 +146,7 @@ pub(crate) async fn poll(consumer: &mut Consumer) -> Records {
         .expect("records")
 }
 
-/// Polls until an error comes; no more than 20 polls, which give no record.
+/// Polls until an error is returned. Panics if a record is delivered first, or after 20 polls.
 pub(crate) async fn poll_error(consumer: &mut Consumer) -> Error {
     for _ in 0..20 {
         match consumer.poll(Duration::from_secs(5)).await {
@@ -154,17 +154,17 @@ pub(crate) async fn poll_error(consumer: &mut Consumer) -> Error {
             Ok(records) => assert!(records.is_empty(), "records in place of an error"),
         }
     }
-    panic!("no error came");
+    panic!("no poll returned an error");
 }
 
-/// Polls until `count` offsets have come, and gives them. Fails after 40 polls of 5 s in a row that gave nothing.
+/// Polls until `count` records have been delivered, and returns their offsets. Panics after 40 consecutive empty polls.
 pub(crate) async fn read(consumer: &mut Consumer, count: usize) -> Vec<i64> {
     let mut read = Vec::new();
     let mut empty = 0;
     while read.len() < count {
         let records = poll(consumer).await;
         empty = if records.is_empty() { empty + 1 } else { 0 };
-        assert!(empty < 40, "only {} of {count} records came", read.len());
+        assert!(empty < 40, "only {} of {count} records arrived", read.len());
         read.extend(offsets(&records));
     }
     read

@@ -1,4 +1,4 @@
-//! The application on one thread, the actors on another, in real time: what holds between them holds whatever the interleaving.
+//! The application and the actors run on different threads in real time, so these tests cover arbitrary interleavings.
 
 use std::future::Future;
 use std::time::Duration;
@@ -15,9 +15,9 @@ fn on_threads<F: Future>(test: F) -> F::Output {
         .block_on(test)
 }
 
-/// No poll that begins after a seek or a pause has completed gives what it excludes, however much is in hand.
+/// A poll that starts after a seek or a pause has completed returns no stale records, however many the reader holds.
 #[test]
-fn f026_b182_seeks_and_pauses_from_another_thread_than_the_actors() {
+fn f026_b182_seeks_and_pauses_apply_to_the_next_poll_across_threads() {
     on_threads(async {
         let broker = broker_of(2, 3);
         produce_each(&broker, 0..3, 5000);
@@ -52,9 +52,9 @@ fn f026_b182_seeks_and_pauses_from_another_thread_than_the_actors() {
     });
 }
 
-/// Polls that are dropped while their answer is on its way from the other thread.
+/// Polls are cancelled while the actors' thread is handing records to them.
 #[test]
-fn f060_polls_are_dropped_while_another_thread_answers() {
+fn f060_cancelled_polls_lose_no_record_across_threads() {
     on_threads(async {
         let broker = broker_of(2, 2);
         let mut consumer = builder(&broker)
@@ -77,7 +77,7 @@ fn f060_polls_are_dropped_while_another_thread_answers() {
                 () = timer => {}
                 records = consumer.poll(Duration::from_secs(5)) => delivered.take(&records.unwrap()),
             }
-            // timers are coarse: now and then a poll may take its time
+            // Timers are coarse, so an occasional longer poll ensures progress.
             if random.u8(0..4) == 0 {
                 delivered.take(&consumer.poll(Duration::from_millis(20)).await.unwrap());
             }

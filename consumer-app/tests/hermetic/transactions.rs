@@ -1,4 +1,5 @@
-//! Transactions as a reader meets them (KIP-98): what is not committed is not given, and costs nothing else.
+//! Transactions (KIP-98): under `read_committed`, aborted and open transactions are not delivered, and cause no errors
+//! or extra requests.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use record_batch::Compression;
 use test_broker::{ApiKey, BatchBuilder, Fault, TestBroker};
 
 use crate::support::crafted::{self, FETCH_BY_NAME};
-use crate::support::traffic::{asked_offsets, fetches};
+use crate::support::traffic::{fetch_offsets, fetches};
 use crate::support::vectors;
 use crate::support::{
     broker, broker_with, configured, offsets, older_broker, poll, produce, read, reader_of, run, tp,
@@ -24,7 +25,7 @@ async fn isolated(broker: &TestBroker, from: i64, level: &str) -> Consumer {
     consumer
 }
 
-/// Writes transactions by hand: offsets follow one another.
+/// Builds transactional batches and markers with consecutive offsets.
 struct Log {
     next: i64,
     bytes: BytesMut,
@@ -76,7 +77,7 @@ async fn values(consumer: &mut Consumer, end: i64) -> Vec<String> {
 }
 
 #[test]
-fn f004_b093_a_marker_whose_data_is_elsewhere_is_stepped_over() {
+fn f004_b093_a_marker_without_its_transactions_data_is_skipped() {
     run(async {
         let broker = broker(1);
         broker
@@ -85,7 +86,7 @@ fn f004_b093_a_marker_whose_data_is_elsewhere_is_stepped_over() {
         produce(&broker, 0, 1);
         let mut consumer = committed(&broker, 7).await;
         assert_eq!(read(&mut consumer, 1).await, [8]);
-        // the beginning of the transaction was deleted, what follows its marker is sound
+        // Retention deletes this transaction's data but not its marker. The records after the marker are delivered.
         Log::at(9)
             .data(5, &["gone"])
             .end(5, false)
@@ -120,7 +121,7 @@ fn b013_b014_b088_a_response_without_a_record_ends_the_poll_early() {
 }
 
 #[test]
-fn b089_b090_b091_interleaved_transactions_over_several_batches() {
+fn b089_b090_b091_interleaved_transactions_deliver_only_committed_records() {
     run(async {
         let broker = broker(1);
         Log::at(0)
@@ -133,9 +134,9 @@ fn b089_b090_b091_interleaved_transactions_over_several_batches() {
             .end(2, true)
             .append_to(&broker);
         let mut consumer = committed(&broker, 0).await;
-        let given = values(&mut consumer, 7).await;
-        assert_eq!(given, ["commit1-1", "commit1-2", "commit2-1"]);
-        // an open transaction holds everything behind it
+        let returned = values(&mut consumer, 7).await;
+        assert_eq!(returned, ["commit1-1", "commit1-2", "commit2-1"]);
+        // An open transaction holds back all later records.
         Log::at(7)
             .data(3, &["open"])
             .data(1, &["later"])
@@ -149,7 +150,7 @@ fn b089_b090_b091_interleaved_transactions_over_several_batches() {
 }
 
 #[test]
-fn f006_b096_the_codec_does_not_matter_and_read_uncommitted_sees_everything() {
+fn f006_b096_only_read_uncommitted_delivers_aborted_records_in_any_codec() {
     for codec in [
         Compression::None,
         Compression::Gzip,
@@ -180,7 +181,7 @@ fn f006_b096_the_codec_does_not_matter_and_read_uncommitted_sees_everything() {
     }
 }
 
-/// Seen with Redpanda: the list of aborted transactions is not in the order of their offsets.
+/// Redpanda has been seen to return the aborted transactions out of offset order.
 #[test]
 fn f005_b091_the_list_of_aborted_transactions_may_come_in_any_order() {
     for list in [[(9, 0), (5, 4)], [(5, 4), (9, 0)]] {
@@ -190,24 +191,24 @@ fn f005_b091_the_list_of_aborted_transactions_may_come_in_any_order() {
             let log = log.data(5, &["d", "e", "f"]).end(5, false);
             let bytes = log.append_to(&broker);
             let list = list.map(|(id, first)| crafted::aborted(id, first)).to_vec();
-            let told = crafted::partition_data(0, 8)
+            let entry = crafted::partition_data(0, 8)
                 .with_records(Some(bytes))
                 .with_aborted_transactions(Some(list));
-            let answer = crafted::fetch_answer(0, vec![told]);
+            let response = crafted::fetch_response(0, vec![entry]);
             broker.inject(
-                Fault::answer_body(crafted::body(&answer, FETCH_BY_NAME))
+                Fault::answer_body(crafted::body(&response, FETCH_BY_NAME))
                     .on(ApiKey::Fetch)
                     .times(1),
             );
             let mut consumer = committed(&broker, 0).await;
             assert_eq!(values(&mut consumer, 8).await, Vec::<String>::new());
-            assert_eq!(asked_offsets(&broker, &tp(0))[..2], [0, 8]);
+            assert_eq!(fetch_offsets(&broker, &tp(0))[..2], [0, 8]);
         });
     }
 }
 
 #[test]
-fn f007_a_transaction_of_a_megabyte_that_was_aborted_is_no_error() {
+fn f007_a_large_aborted_transaction_is_skipped_without_an_error() {
     run(async {
         let broker = broker(1);
         let value = "x".repeat(1000);
@@ -222,11 +223,11 @@ fn f007_a_transaction_of_a_megabyte_that_was_aborted_is_no_error() {
             ("max.partition.fetch.bytes", "10000"),
         ];
         let mut consumer = reader_of(&broker, 1, &settings).await;
-        let mut given = Vec::new();
+        let mut returned = Vec::new();
         while consumer.position(&tp(0)) != Some(1002) {
-            given.extend(offsets(&poll(&mut consumer).await));
+            returned.extend(offsets(&poll(&mut consumer).await));
         }
-        assert_eq!(given, [1001]);
+        assert_eq!(returned, [1001]);
         assert_eq!(consumer.known_end(&tp(0)), Some(1002));
     });
 }
@@ -248,7 +249,7 @@ fn b092_a_second_abort_marker_does_not_hide_a_later_commit() {
 }
 
 #[test]
-fn b094_positions_over_two_responses() {
+fn b094_the_position_passes_aborted_records_and_reading_continues() {
     run(async {
         let broker = broker(1);
         let mut log = Log::at(0);
@@ -266,10 +267,10 @@ fn b094_positions_over_two_responses() {
 }
 
 #[test]
-fn b095_an_emptied_control_batch_in_between_gives_nothing() {
+fn b095_an_emptied_control_batch_is_skipped() {
     run(async {
         let broker = broker_with(&[1]);
-        // compaction left the header of a marker
+        // Compaction has left only the batch header of a marker.
         let marker = BatchBuilder::end_transaction(5, 0, true)
             .base_offset(1)
             .build();
@@ -282,18 +283,18 @@ fn b095_an_emptied_control_batch_in_between_gives_nothing() {
         for level in ["read_committed", "read_uncommitted"] {
             let fault = broker.inject(Fault::records(bytes.clone()).partition("t", 0).times(1));
             let mut consumer = isolated(&broker, 1, level).await;
-            let mut given = Vec::new();
-            while given.is_empty() {
-                given = offsets(&poll(&mut consumer).await);
+            let mut returned = Vec::new();
+            while returned.is_empty() {
+                returned = offsets(&poll(&mut consumer).await);
             }
-            assert_eq!(given, [2], "{level}");
+            assert_eq!(returned, [2], "{level}");
             broker.remove_fault(fault);
         }
     });
 }
 
 #[test]
-fn the_isolation_level_is_asked_for_in_every_request() {
+fn every_fetch_carries_the_isolation_level() {
     run(async {
         let broker = broker_with(&[1]);
         for (level, sent) in [("read_committed", 1), ("read_uncommitted", 0)] {
@@ -309,9 +310,10 @@ fn the_isolation_level_is_asked_for_in_every_request() {
     });
 }
 
-/// What is given back during a pause is read again from its beginning, markers included.
+/// A pause returns the reader's batches to the buffer. They are later read again from their start, including the
+/// markers.
 #[test]
-fn b092_a_pause_does_not_make_committed_records_aborted_ones() {
+fn b092_committed_records_are_not_treated_as_aborted_after_a_pause() {
     run(async {
         let broker = broker(1);
         Log::at(0)
@@ -334,8 +336,9 @@ fn b092_a_pause_does_not_make_committed_records_aborted_ones() {
     });
 }
 
-/// While lane 2 asks for a partition, lane 1 only keeps it in the session. Where a transaction is open, the high watermark is no place for that:
-/// a broker answers at once whoever asks there for committed records.
+/// While the second fetch connection serves a partition, the session keeps that partition at a placeholder offset.
+/// During an open transaction this must not be the high watermark, because a broker responds at once to a
+/// `read_committed` Fetch there.
 #[test]
 fn an_open_transaction_does_not_end_the_long_polls_of_others() {
     run(async {
@@ -345,7 +348,7 @@ fn an_open_transaction_does_not_end_the_long_polls_of_others() {
             .end(1, true)
             .data(5, &["open"])
             .append_to(&broker);
-        // time passes between two requests
+        // Without latency, a busy loop would stop the paused clock.
         broker.inject(Fault::delay(Duration::from_millis(1)).on(ApiKey::Fetch));
         let mut consumer = reader_of(&broker, 2, &[("isolation.level", "read_committed")]).await;
         assert_eq!(read(&mut consumer, 1).await, [0]);
@@ -356,8 +359,9 @@ fn an_open_transaction_does_not_end_the_long_polls_of_others() {
             assert_eq!(read(&mut consumer, 1).await, [0]);
             consumer.poll(Duration::from_millis(900)).await.unwrap();
         }
-        // each second a seek, what it brings, and short polls of lane 2 until the long poll ends that knows nothing of it
-        let asked = fetches(&broker).len();
-        assert!(asked <= 150, "{asked} requests in 10 s");
+        // Each second has one seek, the Fetch for it, and short polls on the second connection until the session's long
+        // poll ends.
+        let requests = fetches(&broker).len();
+        assert!(requests <= 150, "{requests} requests in 10 s");
     });
 }

@@ -1,11 +1,11 @@
-//! Positions are held against the logs of new leaders (KIP-320).
+//! Log truncation detection (KIP-320): positions are validated against the log of a new leader.
 
 use std::time::Duration;
 
 use consumer_app::{Consumer, EpochEnd, Error, OffsetAndMetadata, PartitionError};
 use test_broker::{ApiKey, BatchBuilder, Fault, RequestRecord, ResponseError, TestBroker};
 
-use crate::support::traffic::{asked_at, asked_offsets, asks, count, fetches};
+use crate::support::traffic::{count, fetch_offset_of, fetch_offsets, fetches, wait_for_fetch_at};
 use crate::support::{
     broker_of, builder, configured, consumer, offsets, poll, poll_error, produce, produce_each,
     produce_many, read, reader_of, run, tp,
@@ -13,7 +13,7 @@ use crate::support::{
 
 const ENDS: ApiKey = ApiKey::OffsetForLeaderEpoch;
 
-/// A leader that lacks what is behind `end` takes the place of the one before.
+/// Moves the leadership to `node`, whose log lacks the records from offset `end` on.
 fn elect_uncleanly(broker: &TestBroker, node: i32, end: i64) {
     broker.truncate("t", 0, end).unwrap();
     broker.move_leader("t", 0, node).unwrap();
@@ -45,9 +45,9 @@ fn partition_error(error: Error) -> PartitionError {
     }
 }
 
-/// In which order: the leader is asked about the epoch before it is asked for records.
+/// The new leader receives OffsetForLeaderEpoch before its first Fetch.
 #[test]
-fn b115_a_new_leader_with_all_of_the_log_is_read_on_after_one_question() {
+fn b115_reading_continues_at_a_new_leader_after_one_validation() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
@@ -69,9 +69,9 @@ fn b115_a_new_leader_with_all_of_the_log_is_read_on_after_one_question() {
     });
 }
 
-/// Where the records at those offsets are others now, none of them is missed, and none is taken for one that was read.
+/// The new leader has different records from offset 7 on, and all of them must be delivered.
 #[test]
-fn b113_with_a_policy_a_truncated_log_is_read_on_from_where_the_logs_part() {
+fn b113_with_a_reset_policy_reading_resumes_at_the_divergence_offset() {
     for reset in ["earliest", "latest"] {
         run(async {
             let broker = broker_of(2, 1);
@@ -95,14 +95,14 @@ fn b113_with_a_policy_a_truncated_log_is_read_on_from_where_the_logs_part() {
                 .collect();
             assert_eq!(values, expected, "{reset}");
             assert_eq!(consumer.position(&tp(0)), Some(11));
-            // nothing was looked up
+            // The reset policy was not applied.
             assert_eq!(count(&broker, 2, ApiKey::ListOffsets), 0);
         });
     }
 }
 
 #[test]
-fn b113_without_a_policy_a_truncation_is_told_with_all_that_is_known_of_it() {
+fn b113_without_a_reset_policy_a_truncation_is_reported_with_its_offsets() {
     run(async {
         let broker = broker_of(2, 1);
         produce_many(&broker, 0, 10, 1);
@@ -112,7 +112,7 @@ fn b113_without_a_policy_a_truncation_is_told_with_all_that_is_known_of_it() {
         elect_uncleanly(&broker, 2, 7);
         produce(&broker, 0, 20);
         let expected = truncated(10, Some((0, 7)));
-        // it comes again, and the position stays
+        // Each poll returns the error again, and the position does not move.
         for _ in 0..3 {
             let error = poll_error(&mut consumer).await;
             assert!(!error.is_retriable());
@@ -129,9 +129,9 @@ fn b113_without_a_policy_a_truncation_is_told_with_all_that_is_known_of_it() {
     });
 }
 
-/// The epoch is gone from the leader's log, and with it all records.
+/// The leader's log has no such epoch, so it cannot return a divergence offset.
 #[test]
-fn b114_an_epoch_that_the_leader_does_not_know_resets_or_is_told_without_an_end() {
+fn b114_an_unknown_epoch_resets_or_is_reported_without_a_divergence_offset() {
     for reset in ["earliest", "none"] {
         run(async {
             let broker = broker_of(2, 1);
@@ -154,7 +154,7 @@ fn b114_an_epoch_that_the_leader_does_not_know_resets_or_is_told_without_an_end(
 }
 
 #[test]
-fn what_was_buffered_is_given_before_the_truncation_is_acted_upon() {
+fn buffered_records_are_delivered_before_a_truncation_is_handled() {
     for reset in ["earliest", "none"] {
         run(async {
             let broker = broker_of(2, 1);
@@ -162,7 +162,7 @@ fn what_was_buffered_is_given_before_the_truncation_is_acted_upon() {
             let settings = [("auto.offset.reset", reset), ("max.poll.records", "3")];
             let mut consumer = configured(&broker, &settings);
             consumer.assign_at([(tp(0), 0)]).await.unwrap();
-            asked_at(&broker, &tp(0), 10).await;
+            wait_for_fetch_at(&broker, &tp(0), 10).await;
             elect_uncleanly(&broker, 2, 7);
             produce(&broker, 0, 2);
             tokio::time::sleep(Duration::from_secs(2)).await;
@@ -177,7 +177,7 @@ fn what_was_buffered_is_given_before_the_truncation_is_acted_upon() {
     }
 }
 
-/// Until the leader has answered, it is not asked for records.
+/// The new leader receives no Fetch until the validation has succeeded.
 #[test]
 fn b117_a_partition_whose_validation_fails_is_not_fetched_and_not_reset() {
     run(async {
@@ -205,7 +205,7 @@ fn b117_a_partition_whose_validation_fails_is_not_fetched_and_not_reset() {
 }
 
 #[test]
-fn b117_a_refused_validation_is_told_and_goes_on_when_it_is_allowed() {
+fn b117_an_unauthorized_validation_is_reported_and_retried() {
     run(async {
         let broker = broker_of(2, 1);
         produce(&broker, 0, 10);
@@ -234,7 +234,7 @@ fn b117_a_refused_validation_is_told_and_goes_on_when_it_is_allowed() {
 }
 
 #[test]
-fn b116_a_broker_that_consumers_cannot_ask_about_epochs_is_believed() {
+fn b116_validation_is_skipped_without_offset_for_leader_epoch_v3() {
     for versions in [None, Some(0..=2)] {
         run(async {
             let broker = TestBroker::builder().nodes(2).topic("t", 1);
@@ -254,9 +254,9 @@ fn b116_a_broker_that_consumers_cannot_ask_about_epochs_is_believed() {
     }
 }
 
-/// One question for all partitions that moved to a node, not one each.
+/// One OffsetForLeaderEpoch request covers all partitions that moved to a node.
 #[test]
-fn b118_partitions_that_move_together_are_asked_about_together() {
+fn b118_partitions_that_move_together_are_validated_together() {
     run(async {
         let broker = broker_of(2, 40);
         let mut consumer = consumer(&broker);
@@ -272,15 +272,15 @@ fn b118_partitions_that_move_together_are_asked_about_together() {
             produce(&broker, partition, 1);
         }
         read(&mut consumer, 40).await;
-        let questions = count(&broker, 2, ENDS);
-        // those that node 2 led before hear of their new epochs on their own
-        assert!((1..=4).contains(&questions), "{questions}");
+        let validations = count(&broker, 2, ENDS);
+        // The partitions that node 2 already led learn their new epochs separately, which can add requests.
+        assert!((1..=4).contains(&validations), "{validations}");
         assert_eq!(count(&broker, 1, ENDS), 0);
     });
 }
 
 #[test]
-fn b113_a_stored_offset_is_validated_before_the_first_record_is_given() {
+fn b113_a_seek_with_an_epoch_is_validated_before_the_first_fetch() {
     run(async {
         let broker = broker_of(2, 1);
         produce_many(&broker, 0, 10, 1);
@@ -289,19 +289,20 @@ fn b113_a_stored_offset_is_validated_before_the_first_record_is_given() {
         let mut consumer = reader_of(&broker, 1, &[]).await;
         consumer.seek_with_epoch(&tp(0), 10, 0).await.unwrap();
         assert_eq!(read(&mut consumer, 10).await, (5..15).collect::<Vec<_>>());
-        // the seek may come before the leader is known; whichever came first, 10 was never asked for
-        assert!(!asked_offsets(&broker, &tp(0)).contains(&10));
-        // of the same epoch and with all of the log nothing changes
+        // Offset 10 is never fetched, whether the seek or the metadata comes first.
+        assert!(!fetch_offsets(&broker, &tp(0)).contains(&10));
+        // A position that the leader's log confirms does not move.
         consumer.seek_with_epoch(&tp(0), 8, 1).await.unwrap();
         assert_eq!(read(&mut consumer, 7).await, (8..15).collect::<Vec<_>>());
-        let refused = consumer.seek_with_epoch(&tp(0), -1, 1).await;
-        assert!(matches!(refused, Err(Error::NegativeOffset { .. })));
+        let rejected = consumer.seek_with_epoch(&tp(0), -1, 1).await;
+        assert!(matches!(rejected, Err(Error::NegativeOffset { .. })));
     });
 }
 
-/// Java's `seek(TopicPartition, OffsetAndMetadata)`: what `committed` gave can be given back, with its epoch.
+/// As with Java's `seek(TopicPartition, OffsetAndMetadata)`, the result of `committed` can be passed to a seek,
+/// including its leader epoch.
 #[test]
-fn b106_b113_a_committed_offset_that_is_sought_is_validated() {
+fn b106_b113_a_seek_to_a_committed_offset_is_validated() {
     run(async {
         let broker = broker_of(2, 1);
         produce_many(&broker, 0, 10, 1);
@@ -322,7 +323,7 @@ fn b106_b113_a_committed_offset_that_is_sought_is_validated() {
         let sought = consumer.seek_with_metadata(&tp(0), &committed);
         sought.await.unwrap();
         assert_eq!(consumer.position(&tp(0)), Some(10));
-        // the epoch is that of the position from now on, the metadata is not
+        // The next commit has the leader epoch of the seek, but not its metadata.
         consumer.commit().await.unwrap();
         let again = consumer.committed([&tp(0)]).await.unwrap();
         let again = again[&tp(0)].clone().unwrap();
@@ -337,8 +338,8 @@ fn b106_b113_a_committed_offset_that_is_sought_is_validated() {
         sought.await.unwrap();
         assert_eq!(read(&mut consumer, 10).await, (5..15).collect::<Vec<_>>());
         assert_eq!(count(&broker, 2, ENDS), 1);
-        assert!(!asked_offsets(&broker, &tp(0)).contains(&10));
-        // without an epoch there is nothing to ask
+        assert!(!fetch_offsets(&broker, &tp(0)).contains(&10));
+        // An offset without a leader epoch is not validated.
         let plain = OffsetAndMetadata::from(10);
         let sought = consumer.seek_with_metadata(&tp(0), &plain);
         sought.await.unwrap();
@@ -346,16 +347,16 @@ fn b106_b113_a_committed_offset_that_is_sought_is_validated() {
         assert_eq!(count(&broker, 2, ENDS), 1);
 
         let before_all = OffsetAndMetadata::from(-1);
-        let refused = consumer.seek_with_metadata(&tp(0), &before_all).await;
-        assert!(matches!(refused, Err(Error::NegativeOffset { .. })));
+        let rejected = consumer.seek_with_metadata(&tp(0), &before_all).await;
+        assert!(matches!(rejected, Err(Error::NegativeOffset { .. })));
         let unassigned = consumer.seek_with_metadata(&tp(1), &plain).await;
         assert!(matches!(unassigned, Err(Error::NoPosition { .. })));
     });
 }
 
-/// Java's client asks under the epoch that metadata told, and so does this one.
+/// The result of a validation is ignored if the application has sought elsewhere since the request was sent.
 #[test]
-fn a_seek_while_the_leader_is_asked_wins() {
+fn a_seek_overrides_a_validation_in_flight() {
     run(async {
         let broker = broker_of(2, 1);
         produce_many(&broker, 0, 10, 1);
@@ -374,12 +375,13 @@ fn a_seek_while_the_leader_is_asked_wins() {
         let again = fetches(&broker);
         let again = again
             .iter()
-            .filter(|(_, fetch)| asks(fetch, &tp(0)) == Some(5));
+            .filter(|(_, fetch)| fetch_offset_of(fetch, &tp(0)) == Some(5));
         assert!(again.count() >= 1);
     });
 }
 
-/// The commit has the epoch of the last record, and whoever goes on there has the leader asked about it before the first fetch.
+/// A commit includes the leader epoch of the last record. The next consumer validates that offset before its first
+/// Fetch.
 #[test]
 fn f034_b119_a_committed_position_in_a_truncated_log_is_not_trusted() {
     for reset in ["earliest", "none"] {
@@ -409,12 +411,12 @@ fn f034_b119_a_committed_position_in_a_truncated_log_is_not_trusted() {
             if reset == "none" {
                 let error = poll_error(&mut second).await;
                 assert_eq!(partition_error(error), truncated(10, Some((0, 9))));
-                assert_eq!(asked_offsets(&broker, &tp(0)), [0; 0]);
+                assert_eq!(fetch_offsets(&broker, &tp(0)), [0; 0]);
             } else {
                 assert_eq!(read(&mut second, 5).await, (9..14).collect::<Vec<_>>());
-                assert_eq!(asked_offsets(&broker, &tp(0))[0], 9);
+                assert_eq!(fetch_offsets(&broker, &tp(0))[0], 9);
             }
-            // nothing was reset
+            // The reset policy was not applied.
             assert_eq!(count(&broker, 2, ApiKey::ListOffsets), 0);
         });
     }

@@ -1,4 +1,4 @@
-//! Brokers of other ages: which versions of an API are spoken.
+//! API version negotiation with older and newer brokers.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -10,13 +10,13 @@ use crate::support::delivered::Delivered;
 use crate::support::traffic::{count, fetches};
 use crate::support::{older_broker, poll_error, produce, produce_each, reader_of, run};
 
-/// Leaves an API out.
+/// An empty version range, which removes an API from the broker.
 #[expect(clippy::reversed_empty_ranges, reason = "an empty range is meant")]
 const NO_VERSION: RangeInclusive<i16> = 1..=0;
 
-/// KIP-511, KIP-896: each API in whatever versions a broker has.
+/// KIP-511, KIP-896: the consumer uses each API within the version range that the broker supports.
 #[test]
-fn f044_brokers_of_every_age() {
+fn f044_records_are_read_with_old_and_new_api_versions() {
     let cases = [
         (ApiKey::Fetch, 4, 4),
         (ApiKey::Fetch, 4, 6),
@@ -59,7 +59,7 @@ fn f044_brokers_of_every_age() {
             }
             let used = broker.requests_of(api);
             let used: Vec<_> = used.iter().map(|r| r.api_version).collect();
-            // ApiVersions is tried at our newest first
+            // ApiVersions is exempt because the consumer tries its own newest version first.
             let sound = used.iter().all(|v| (least..=most).contains(v));
             assert!(sound || api == ApiKey::ApiVersions, "{api:?} {used:?}");
             assert!(
@@ -72,7 +72,7 @@ fn f044_brokers_of_every_age() {
 }
 
 #[test]
-fn f044_b192_no_version_in_common_is_an_error_that_names_them() {
+fn f044_b192_an_api_without_a_common_version_is_named_in_the_error() {
     run(async {
         let broker = older_broker(1, ApiKey::Metadata, NO_VERSION);
         let mut consumer = reader_of(&broker, 1, &[]).await;

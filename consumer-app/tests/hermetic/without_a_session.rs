@@ -1,19 +1,19 @@
-//! A broker that has no slot for a session: each request names every partition, so there should be few of them, and nothing may be later
-//! for it.
+//! A broker without a free fetch session slot. Each request then lists every partition, so the consumer should send few
+//! requests without delaying any record.
 
 use std::time::Duration;
 
 use consumer_app::Consumer;
 use test_broker::{SessionCacheConfig, TestBroker};
 
-use crate::support::traffic::{asks, fetches};
+use crate::support::traffic::{fetch_offset_of, fetches};
 use crate::support::{
     builder, offsets_of, partitions, poll, produce, produce_each, reader_of, run, settle, tp,
 };
 
 const PARTITIONS: i32 = 24;
 
-/// A broker with so many slots for sessions.
+/// Returns a broker whose fetch session cache has `slots` slots.
 fn broker(slots: usize) -> TestBroker {
     let mut cache = SessionCacheConfig::default();
     cache.slots = slots;
@@ -25,8 +25,9 @@ fn broker(slots: usize) -> TestBroker {
         .unwrap()
 }
 
-/// A consumer that has read a record of each partition but the last, and was refused a session long ago.
-async fn refused(broker: &TestBroker, keys: &[(&str, &str)]) -> Consumer {
+/// Returns a consumer that has read one record from each partition but the last, and has had no fetch session for 100
+/// s.
+async fn sessionless(broker: &TestBroker, keys: &[(&str, &str)]) -> Consumer {
     let mut builder = builder(broker);
     for (key, value) in keys {
         builder = builder.set(key, value);
@@ -45,12 +46,12 @@ async fn refused(broker: &TestBroker, keys: &[(&str, &str)]) -> Consumer {
     consumer
 }
 
-/// Two minutes at `fetch.max.wait.ms` 500 were 240 requests of 24 partitions.
+/// With ordinary 500 ms long polls, these two minutes would cost 240 requests of 24 partitions each.
 #[test]
 fn an_application_that_is_busy_for_long_costs_few_requests() {
     run(async {
         let broker = broker(0);
-        let mut consumer = refused(&broker, &[("max.poll.records", "1")]).await;
+        let mut consumer = sessionless(&broker, &[("max.poll.records", "1")]).await;
         produce_each(&broker, 0..PARTITIONS, 1);
         settle().await;
         broker.clear_requests();
@@ -60,17 +61,21 @@ fn an_application_that_is_busy_for_long_costs_few_requests() {
             tokio::time::sleep(Duration::from_secs(5)).await;
         }
         assert_eq!(read, PARTITIONS as usize);
-        let asked = fetches(&broker);
-        // one each 10 s, and what comes of the attempts at a session, a minute apart
-        assert!(asked.len() <= 12 + 2 * 2 + 1, "{} requests", asked.len());
+        let requests = fetches(&broker);
+        // The limit allows one long poll per 10 s, plus the attempts to create a session, which are a minute apart.
+        assert!(
+            requests.len() <= 12 + 2 * 2 + 1,
+            "{} requests",
+            requests.len()
+        );
     });
 }
 
 #[test]
-fn what_comes_is_given_at_once() {
+fn new_records_are_delivered_without_delay() {
     run(async {
         let broker = broker(0);
-        let mut consumer = refused(&broker, &[]).await;
+        let mut consumer = sessionless(&broker, &[]).await;
         for round in 0..20 {
             tokio::time::sleep(Duration::from_millis(1_370)).await;
             let begun = tokio::time::Instant::now();
@@ -82,60 +87,69 @@ fn what_comes_is_given_at_once() {
     });
 }
 
-/// It waits neither for lane 1, which is out for long, nor for long at all when it is empty at first.
+/// A resumed partition does not wait for the pending long poll, even if it has no records at first.
 #[test]
-fn what_becomes_fetchable_does_not_wait_for_lane_1() {
+fn a_resumed_partition_does_not_wait_for_the_pending_long_poll() {
     run(async {
         let broker = broker(0);
-        let mut consumer = refused(&broker, &[]).await;
+        let mut consumer = sessionless(&broker, &[]).await;
         for round in 0..10 {
             let partition = round % 5;
             tokio::time::sleep(Duration::from_millis(3_700)).await;
             consumer.pause([&tp(partition)]).await.unwrap();
             consumer.seek_to_end(&tp(partition)).await.unwrap();
             consumer.resume([&tp(partition)]).await.unwrap();
-            // lane 2 has asked and was told that there is nothing
+            // By now the second fetch connection has found the partition empty.
             tokio::time::sleep(Duration::from_millis(20)).await;
             let begun = tokio::time::Instant::now();
             produce(&broker, partition, 1);
             assert_eq!(offsets_of(&poll(&mut consumer).await, partition).len(), 1);
             assert!(begun.elapsed() <= Duration::from_millis(2), "{round}");
         }
-        // and lane 1 takes it back: lane 2 has nothing to ask for in the end
+        // Eventually the first connection fetches all partitions again, and the second is idle.
         tokio::time::sleep(Duration::from_secs(60)).await;
         broker.clear_requests();
         tokio::time::sleep(Duration::from_secs(60)).await;
-        let asked = fetches(&broker);
-        assert!(asked.len() <= 10, "{} requests", asked.len());
-        assert!(asked.iter().all(|(_, fetch)| asks(fetch, &tp(0)).is_some()));
+        let requests = fetches(&broker);
+        assert!(requests.len() <= 10, "{} requests", requests.len());
+        assert!(
+            requests
+                .iter()
+                .all(|(_, fetch)| fetch_offset_of(fetch, &tp(0)).is_some())
+        );
     });
 }
 
 #[test]
-fn a_session_is_had_as_soon_as_there_is_a_slot_at_the_next_attempt() {
+fn the_next_attempt_creates_a_session_once_a_slot_is_free() {
     run(async {
         let broker = broker(1);
         let mut first = reader_of(&broker, PARTITIONS, &[]).await;
         settle().await;
-        let mut second = refused(&broker, &[]).await;
+        let mut second = sessionless(&broker, &[]).await;
         first.close(Duration::from_secs(1)).await.unwrap();
         broker.clear_requests();
-        // attempts are a minute apart by now
+        // The attempts to create a session are a minute apart by now.
         tokio::time::sleep(Duration::from_secs(61)).await;
-        let asked = fetches(&broker);
-        let given = asked.iter().any(|(_, fetch)| fetch.session_epoch > 0);
-        assert!(given, "{} requests, none in a session", asked.len());
+        let requests = fetches(&broker);
+        let has_session = requests.iter().any(|(_, fetch)| fetch.session_epoch > 0);
+        assert!(
+            has_session,
+            "{} requests, none in a session",
+            requests.len()
+        );
         assert!(poll(&mut second).await.is_empty());
         second.close(Duration::from_secs(1)).await.unwrap();
     });
 }
 
-/// With `fetch.min.bytes` above 1, the end of the wait is what brings a few bytes.
+/// With `fetch.min.bytes` above 1, a few bytes arrive only when the long poll ends, so the consumer must not lengthen
+/// it.
 #[test]
-fn a_broker_that_is_to_collect_bytes_waits_no_longer_than_it_is_told() {
+fn fetch_max_wait_is_kept_when_fetch_min_bytes_is_set() {
     run(async {
         let broker = broker(0);
-        let mut consumer = refused(&broker, &[("fetch.min.bytes", "100000")]).await;
+        let mut consumer = sessionless(&broker, &[("fetch.min.bytes", "100000")]).await;
         let begun = tokio::time::Instant::now();
         produce(&broker, 3, 1);
         assert_eq!(offsets_of(&poll(&mut consumer).await, 3).len(), 1);

@@ -38,7 +38,7 @@ fn frequent_refreshes_do_not_abort_a_slow_offset_lookup() {
 
 #[test]
 fn slow_metadata_requests_are_not_sent_twice() {
-    // with several brokers, the first request fails over before the latency is known
+    // With several brokers, the first request fails over because the latency is not known yet.
     for (nodes, requests) in [(1, 5), (3, 6)] {
         let (log, ()) = logged(|| {
             run(async {
@@ -99,7 +99,7 @@ fn a_lookup_names_only_the_partitions_that_have_the_error() {
         let unknown = (vec![tp(7)], ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         assert_eq!(failure([0, 7]).await, unknown);
 
-        // a partition that has recovered does not shorten the timeout of another
+        // A partition that has recovered does not shorten the timeout of another.
         broker.inject(fail(ResponseError::UnknownTopicOrPartition, 1).times(1));
         let start = Instant::now();
         let unavailable = (vec![tp(0)], ErrorCode::OFFSET_NOT_AVAILABLE);

@@ -1,4 +1,4 @@
-//! Members that come and go: nothing is lost, and nothing comes twice if nobody is killed.
+//! While members join and leave, no record is lost. No record is delivered twice unless a member is killed.
 
 use std::time::Duration;
 
@@ -17,9 +17,9 @@ fn member(broker: &TestBroker, protocol: Protocol) -> ConsumerBuilder {
     };
     let builder = manual(broker, protocol).set("max.poll.records", "7");
     let builder = match protocol {
-        // the broker says it
+        // Under KIP-848 the broker sets these timeouts.
         Protocol::Consumer => builder,
-        // whoever left and is remembered by a coordinator that had not written it down is waited for so long
+        // A new coordinator may still list a member that has left, and waits this long for it.
         Protocol::Eager | Protocol::Cooperative => builder
             .set("session.timeout.ms", "6000")
             .set("heartbeat.interval.ms", "1000"),
@@ -33,15 +33,17 @@ async fn start(broker: &TestBroker, protocol: Protocol) -> Consumer {
     consumer
 }
 
-/// One poll of each, taken down as it comes.
+/// Polls each member once, and adds the records to the tally.
 async fn round(members: &mut [Consumer], tally: &mut Tally) {
     for member in members {
         tally.take(&member.poll(Duration::from_millis(50)).await.unwrap());
     }
 }
 
-/// Members come and leave for virtual minutes while records are produced. Whoever leaves closes; with `kills`, some are dropped in
-/// place of that, others expelled, and the coordinator moves. Returns how many different records were read, of how many, and how many came again.
+/// Lets members join and leave for minutes of simulated time while records are produced. A leaving member closes
+/// cleanly. With `kills`, some members are dropped or expelled instead, and the coordinator moves.
+///
+/// Returns the numbers of distinct records read, of records produced, and of records delivered more than once.
 async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usize) {
     let mut random = fastrand::Rng::with_seed(seed);
     let broker = TestBroker::builder()
@@ -78,7 +80,7 @@ async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usi
                     broker.expel_member("g", id);
                 }
             }
-            // a coordinator forgets what it had not written down: who was joining is a stranger to the next one
+            // The new coordinator has only the persisted state, so it does not know members that were still joining.
             3 if kills => {
                 let node = random.i32(1..3);
                 broker.move_coordinator("g", node).unwrap();
@@ -97,7 +99,7 @@ async fn churn(seed: u64, protocol: Protocol, kills: bool) -> (usize, usize, usi
 }
 
 #[test]
-fn b144_b148_everything_comes_exactly_once_while_members_come_and_leave() {
+fn b144_b148_each_record_is_delivered_once_while_members_join_and_leave() {
     for protocol in Protocol::ALL {
         for seed in 0..10 {
             let (read, produced, again) = run(churn(seed, protocol, false));

@@ -7,7 +7,7 @@ use test_broker::{ApiKey, Fault, ProducerRecord, ResponseError, TestBroker};
 use tokio::time::Instant;
 
 use super::support::{
-    Protocol, asked, committed, each, group_error, joined, manual, member_id, owns,
+    Protocol, committed, each, group_error, joined, manual, member_id, owns, request_count,
 };
 use crate::support::{broker, partitions, produce, read, run};
 
@@ -72,7 +72,7 @@ fn a_commit_that_exceeds_the_brokers_batch_size_is_split() {
                     .values()
                     .all(|stored| stored.metadata == next.metadata)
             );
-            let requests = asked(&broker, ApiKey::OffsetCommit);
+            let requests = request_count(&broker, ApiKey::OffsetCommit);
             assert!(requests <= most_requests, "{requests}");
         });
     }

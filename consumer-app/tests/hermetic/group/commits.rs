@@ -6,8 +6,8 @@ use consumer_app::{GroupError, OffsetAndMetadata};
 use test_broker::{ApiKey, Fault, ResponseError};
 
 use super::support::{
-    Listener, Protocol, asked, automatic, commits_of, committed, each, each_of, group_error,
-    joined, joins, leaves, manual, member_id, members, read, story,
+    Listener, Protocol, automatic, commits_of, committed, each, each_of, group_error, joined,
+    joins, leaves, manual, member_id, members, offset_requests, read, request_count,
 };
 use crate::support::{broker, broker_of, broker_with, poll, produce, run, settle, tp};
 
@@ -27,16 +27,19 @@ fn b134_offset_metadata_and_epoch_are_read_back_as_committed() {
         let found = consumer.committed(&[tp(0), tp(1)]).await.unwrap();
         assert_eq!(found[&tp(0)].as_ref(), Some(&offset));
         assert_eq!(found[&tp(1)].as_ref(), Some(&empty));
-        let told = broker.committed("g", "t", 0).unwrap();
-        assert_eq!((told.leader_epoch, &*told.metadata), (0, "dot \u{2022}"));
+        let stored = broker.committed("g", "t", 0).unwrap();
+        assert_eq!(
+            (stored.leader_epoch, &*stored.metadata),
+            (0, "dot \u{2022}")
+        );
         assert_eq!(consumer.all_committed().await.unwrap().len(), 2);
         consumer.close(Duration::from_secs(1)).await.unwrap();
     });
 }
 
-/// 1,000 commits at once, without waiting for one of them.
+/// Starts 1,000 commits without awaiting any of them.
 #[test]
-fn b130_of_many_commits_an_older_one_never_overwrites_a_newer_one() {
+fn b130_an_older_commit_never_overwrites_a_newer_one() {
     each(|protocol| async move {
         let broker = broker(1);
         let consumer = joined(manual(&broker, protocol), 1).await;
@@ -49,7 +52,7 @@ fn b130_of_many_commits_an_older_one_never_overwrites_a_newer_one() {
                 settle().await;
             }
         }
-        // the last is waited for first: what is committed then stays
+        // The last commit is awaited first, and the earlier ones must not overwrite its offset.
         commits.pop().unwrap().await.unwrap();
         assert_eq!(committed(&broker, 0), Some(999));
         for commit in commits {
@@ -64,7 +67,7 @@ fn b130_of_many_commits_an_older_one_never_overwrites_a_newer_one() {
 }
 
 #[test]
-fn b129_b130_1000_commits_and_the_coordinator_is_lost() {
+fn b129_b130_1000_pending_commits_survive_the_loss_of_the_coordinator() {
     each(|protocol| async move {
         let broker = broker_of(2, 1);
         let consumer = joined(manual(&broker, protocol), 1).await;
@@ -84,7 +87,7 @@ fn b129_b130_1000_commits_and_the_coordinator_is_lost() {
 }
 
 #[test]
-fn b123_b127_b154_a_commit_survives_what_passes() {
+fn b123_b127_b154_a_commit_is_retried_after_retriable_errors() {
     for error in [
         ResponseError::NotCoordinator,
         ResponseError::CoordinatorNotAvailable,
@@ -102,7 +105,7 @@ fn b123_b127_b154_a_commit_survives_what_passes() {
             consumer.commit().await.unwrap();
             assert_eq!(broker.fault_hits(fault), 2, "{error:?}");
             assert_eq!(committed(&broker, 0), Some(3), "{error:?}");
-            // the membership is none the worse for it
+            // The error does not affect the membership.
             assert_eq!(consumer.assignment(), [tp(0)]);
             assert_eq!(joins(&broker), 0);
             consumer.close(Duration::from_secs(1)).await.unwrap();
@@ -111,7 +114,7 @@ fn b123_b127_b154_a_commit_survives_what_passes() {
 }
 
 #[test]
-fn b127_what_does_not_pass_is_told_as_what_it_is() {
+fn b127_permanent_commit_errors_map_to_their_variants() {
     for (error, is_failed) in [
         (ResponseError::OffsetMetadataTooLarge, false),
         (ResponseError::InvalidCommitOffsetSize, false),
@@ -125,8 +128,8 @@ fn b127_what_does_not_pass_is_told_as_what_it_is() {
             let consumer = joined(manual(&broker, protocol), 1).await;
             let fault = Fault::error(error).on(ApiKey::OffsetCommit).times(1);
             broker.inject(fault);
-            let told = group_error(consumer.commit_offsets([(tp(0), 0)]).await);
-            match told {
+            let reported = group_error(consumer.commit_offsets([(tp(0), 0)]).await);
+            match reported {
                 GroupError::CommitFailed { .. } => assert!(is_failed, "{error:?}"),
                 GroupError::OffsetRefused { partition, .. } => {
                     assert!(!is_failed, "{error:?}");
@@ -138,9 +141,10 @@ fn b127_what_does_not_pass_is_told_as_what_it_is() {
     }
 }
 
-/// KIP-62, KIP-848: nothing of the old membership is left, but for the id where it is the member's own.
+/// The member discards its old assignment and positions. It keeps its member id after `ILLEGAL_GENERATION`, and always
+/// under KIP-848, where the client generates the id.
 #[test]
-fn f021_b132_a_member_that_a_commit_finds_out_of_the_group_joins_again() {
+fn f021_b132_a_member_rejoins_when_a_commit_reveals_its_removal() {
     for (error, protocols, keeps_id) in [
         (
             ResponseError::UnknownMemberId,
@@ -167,7 +171,7 @@ fn f021_b132_a_member_that_a_commit_finds_out_of_the_group_joins_again() {
                 broker.inject(Fault::error(error).on(ApiKey::OffsetCommit).times(1));
             }
             group_error(consumer.commit().await);
-            // from where the group committed, which is nothing, that is from the start
+            // The group has no committed offset, so the member starts at the beginning.
             assert_eq!(read(&mut consumer, 2).await, [(tp(0), 0), (tp(0), 1)]);
             assert_eq!(member_id(&broker) == id, keeps_id, "{error:?}");
             assert!(joins(&broker) > 0);
@@ -176,7 +180,7 @@ fn f021_b132_a_member_that_a_commit_finds_out_of_the_group_joins_again() {
 }
 
 #[test]
-fn f021_b146_a_commit_of_a_member_that_was_kicked_out_fails_and_commits_nothing() {
+fn f021_b146_a_commit_of_a_removed_member_fails_and_stores_nothing() {
     each(|protocol| async move {
         let broker = broker_with(&[2]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
@@ -190,7 +194,7 @@ fn f021_b146_a_commit_of_a_member_that_was_kicked_out_fails_and_commits_nothing(
 }
 
 #[test]
-fn f018_what_is_not_assigned_is_not_committed() {
+fn f018_a_commit_with_an_unassigned_partition_is_rejected() {
     each(|protocol| async move {
         let broker = broker(4);
         broker.set_committed("g", "t", 3, 200).unwrap();
@@ -212,14 +216,14 @@ fn f018_what_is_not_assigned_is_not_committed() {
             assert_eq!(*partition, foreign);
             assert!(error.to_string().contains(&foreign.to_string()));
         }
-        // nor was the rest of it
-        assert_eq!(asked(&broker, ApiKey::OffsetCommit), 0);
+        // The assigned partition in the same call was not committed either.
+        assert_eq!(request_count(&broker, ApiKey::OffsetCommit), 0);
         assert_eq!(committed(&broker, 3), Some(200));
     });
 }
 
 #[test]
-fn b122_b135_only_what_was_processed_is_committed_automatically() {
+fn b122_b135_auto_commit_covers_only_processed_records() {
     each(|protocol| async move {
         let broker = broker_with(&[30]);
         let builder = automatic(&broker, protocol).set("max.poll.records", "10");
@@ -228,14 +232,14 @@ fn b122_b135_only_what_was_processed_is_committed_automatically() {
         while consumer.position(&tp(0)) != Some(10) {
             consumer.poll(Duration::from_millis(100)).await.unwrap();
         }
-        // at work with them
+        // The application is still processing the first ten records.
         tokio::time::sleep(Duration::from_secs(30)).await;
         let before = commits_of(&broker, 0);
         assert!(before.iter().all(|&offset| offset == 0), "{before:?}");
         assert_eq!(poll(&mut consumer).await.len(), 10);
         tokio::time::sleep(Duration::from_secs(6)).await;
         assert_eq!(committed(&broker, 0), Some(10));
-        // a poll that is dropped begins all the same
+        // Each poll marks the previous poll's records as processed.
         assert_eq!(poll(&mut consumer).await.len(), 10);
         tokio::time::sleep(Duration::from_secs(6)).await;
         assert_eq!(committed(&broker, 0), Some(20));
@@ -244,9 +248,10 @@ fn b122_b135_only_what_was_processed_is_committed_automatically() {
     });
 }
 
-/// Who commits what is in hand says that it is processed: an automatic commit does not take that back.
+/// A manual commit can be ahead of the records that auto-commit considers processed. Auto-commit must not move the
+/// offset back.
 #[test]
-fn b122_b130_an_automatic_commit_never_takes_back_what_was_committed_by_hand() {
+fn b122_b130_auto_commit_never_undoes_a_manual_commit() {
     each(|protocol| async move {
         let broker = broker_with(&[30]);
         let builder = automatic(&broker, protocol).set("max.poll.records", "10");
@@ -269,12 +274,12 @@ fn b126_without_a_position_nothing_is_committed() {
         broker.inject(Fault::silence().on(ApiKey::ListOffsets));
         let _consumer = joined(automatic(&broker, protocol), 1).await;
         tokio::time::sleep(Duration::from_secs(20)).await;
-        assert_eq!(asked(&broker, ApiKey::OffsetCommit), 0);
+        assert_eq!(request_count(&broker, ApiKey::OffsetCommit), 0);
     });
 }
 
 #[test]
-fn b124_one_automatic_commit_at_a_time() {
+fn b124_only_one_auto_commit_is_in_flight_at_a_time() {
     each(|protocol| async move {
         let broker = broker_with(&[2]);
         let builder = automatic(&broker, protocol).set("auto.commit.interval.ms", "100");
@@ -284,13 +289,13 @@ fn b124_one_automatic_commit_at_a_time() {
         settle().await;
         broker.clear_requests();
         tokio::time::sleep(Duration::from_secs(7)).await;
-        let sent = asked(&broker, ApiKey::OffsetCommit);
+        let sent = request_count(&broker, ApiKey::OffsetCommit);
         assert!((18..=21).contains(&sent), "{sent}");
     });
 }
 
 #[test]
-fn b125_an_automatic_commit_that_failed_for_now_is_made_anew_with_the_newest_offset() {
+fn b125_a_failed_auto_commit_is_retried_with_the_newest_offset() {
     each(|protocol| async move {
         let broker = broker_with(&[3]);
         let mut consumer = joined(
@@ -307,14 +312,14 @@ fn b125_an_automatic_commit_that_failed_for_now_is_made_anew_with_the_newest_off
         read(&mut consumer, 1).await;
         broker.clear_requests();
         tokio::time::sleep(Duration::from_millis(400)).await;
-        assert_eq!(asked(&broker, ApiKey::OffsetCommit), 0);
+        assert_eq!(request_count(&broker, ApiKey::OffsetCommit), 0);
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(commits_of(&broker, 0), [2]);
     });
 }
 
 #[test]
-fn b136_close_commits_what_was_given() {
+fn b136_close_commits_the_delivered_records() {
     each(|protocol| async move {
         let broker = broker_with(&[10]);
         let mut consumer = joined(automatic(&broker, protocol), 1).await;
@@ -324,9 +329,9 @@ fn b136_close_commits_what_was_given() {
     });
 }
 
-/// As if the process had been killed: what was in hand comes again.
+/// Dropping the consumer acts like a crash: the records of the last poll are redelivered.
 #[test]
-fn b139_what_was_not_processed_is_not_committed_by_a_drop() {
+fn b139_dropping_the_consumer_does_not_commit_the_last_poll() {
     each(|protocol| async move {
         let broker = broker_with(&[10]);
         let mut consumer = joined(automatic(&broker, protocol), 1).await;
@@ -340,7 +345,7 @@ fn b139_what_was_not_processed_is_not_committed_by_a_drop() {
 }
 
 #[test]
-fn f062_the_last_commit_finds_the_coordinator_again() {
+fn f062_the_commit_on_close_rediscovers_the_coordinator() {
     for error in [
         ResponseError::NotCoordinator,
         ResponseError::CoordinatorNotAvailable,
@@ -358,24 +363,24 @@ fn f062_the_last_commit_finds_the_coordinator_again() {
                 ApiKey::FindCoordinator,
                 ApiKey::OffsetCommit,
             ];
-            assert_eq!(story(&broker), expected, "{error:?}");
+            assert_eq!(offset_requests(&broker), expected, "{error:?}");
             assert_eq!(leaves(&broker), 1);
         });
     }
 }
 
 #[test]
-fn b105_b106_b198_partitions_assigned_by_hand_start_where_the_group_committed() {
+fn b105_b106_b198_a_manual_assignment_starts_at_the_committed_offsets() {
     each(|protocol| async move {
         let broker = broker_with(&[10, 10]);
         broker.set_committed("g", "t", 0, 4).unwrap();
         let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
         consumer.assign([tp(0), tp(1)]).await.unwrap();
-        let mut came = read(&mut consumer, 16).await;
-        came.sort();
-        assert_eq!(came[0], (tp(0), 4));
-        assert_eq!(came[6], (tp(1), 0));
-        // as one that takes no part in the group, any partition's
+        let mut received = read(&mut consumer, 16).await;
+        received.sort();
+        assert_eq!(received[0], (tp(0), 4));
+        assert_eq!(received[6], (tp(1), 0));
+        // A consumer with manual assignment commits without a member id or generation.
         consumer.commit_offsets([(tp(0), 5)]).await.unwrap();
         assert_eq!(committed(&broker, 0), Some(5));
         for request in broker.requests_of(ApiKey::OffsetCommit) {
@@ -397,7 +402,7 @@ fn b105_b106_b198_partitions_assigned_by_hand_start_where_the_group_committed() 
 }
 
 #[test]
-fn b108_without_a_committed_offset_and_a_reset_policy_the_partition_is_named() {
+fn b108_a_partition_without_a_commit_or_reset_policy_is_reported() {
     each(|protocol| async move {
         let broker = broker(2);
         broker.set_committed("g", "t", 0, 0).unwrap();
@@ -405,23 +410,26 @@ fn b108_without_a_committed_offset_and_a_reset_policy_the_partition_is_named() {
         let builder = manual(&broker, protocol).set("auto.offset.reset", "none");
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
-        let mut told = Vec::new();
-        let mut came = 0;
+        let mut reported = Vec::new();
+        let mut received = 0;
         for _ in 0..20 {
             match consumer.poll(Duration::from_millis(200)).await {
-                Ok(records) => came += records.len(),
-                Err(error) => told.push(error.to_string()),
+                Ok(records) => received += records.len(),
+                Err(error) => reported.push(error.to_string()),
             }
         }
-        assert_eq!(came, 1);
-        assert!(told.iter().all(|told| told.contains("t-1")), "{told:?}");
-        assert!(!told.is_empty());
+        assert_eq!(received, 1);
+        assert!(
+            reported.iter().all(|error| error.contains("t-1")),
+            "{reported:?}"
+        );
+        assert!(!reported.is_empty());
     });
 }
 
-/// What it gave is of before, and others have gone on since.
+/// The member's position is stale, because another member has committed further in the meantime.
 #[test]
-fn f018_who_was_thrown_out_does_not_commit_what_it_was_given_before() {
+fn f018_a_removed_member_cannot_commit_its_stale_position() {
     run(async {
         let broker = broker_with(&[10]);
         let listener = Listener::default();
@@ -430,13 +438,13 @@ fn f018_who_was_thrown_out_does_not_commit_what_it_was_given_before() {
         assert_eq!(read(&mut consumer, 1).await, [(tp(0), 0)]);
         assert!(broker.expel_member("g", &member_id(&broker)));
         broker.set_committed("g", "t", 0, 7).unwrap();
-        // the heartbeat tells it that it is out; it comes back when its application has heard of it
+        // A heartbeat reveals the removal. The member rejoins only after a poll has called its listener.
         tokio::time::sleep(Duration::from_secs(6)).await;
         assert_eq!(members(&broker), 0);
         let error = group_error(consumer.commit().await);
         assert!(matches!(error, GroupError::CommitFailed { .. }), "{error}");
         assert_eq!(committed(&broker, 0), Some(7));
-        // told of the loss, it goes on where the others are
+        // After `lost`, the member resumes at the group's committed offset.
         assert_eq!(read(&mut consumer, 1).await, [(tp(0), 7)]);
         let calls = listener.calls().into_iter().map(|(call, _)| call);
         let calls: Vec<_> = calls.filter(|call| *call != "assigned").collect();
@@ -445,23 +453,24 @@ fn f018_who_was_thrown_out_does_not_commit_what_it_was_given_before() {
 }
 
 #[test]
-fn a_commit_is_of_the_moment_at_which_it_is_asked_for() {
+fn a_commit_uses_the_positions_at_the_time_of_the_call() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
         read(&mut consumer, 2).await;
         let commit = consumer.commit();
-        // from what the reader has in hand, so that no actor runs in between
+        // This poll is served from records that the reader holds, so no actor runs between it and the commit.
         assert_eq!(poll(&mut consumer).await.len(), 1);
         commit.await.unwrap();
         assert_eq!(committed(&broker, 0), Some(2), "{protocol:?}");
-        // another call before them, so that the buffer is awake before the coordinator
+        // The `resume` makes the buffer actor run before the coordinator actor. The commit must still ignore the later
+        // seek.
         drop(consumer.resume([&tp(0)]));
         drop(consumer.commit());
         drop(consumer.seek(&tp(0), 0));
         tokio::time::sleep(Duration::from_secs(2)).await;
         assert_eq!(committed(&broker, 0), Some(3), "{protocol:?}");
-        // and what comes before it counts
+        // A seek before the commit does change the committed offset.
         drop(consumer.seek(&tp(0), 1));
         consumer.commit().await.unwrap();
         assert_eq!(committed(&broker, 0), Some(1), "{protocol:?}");
@@ -469,7 +478,7 @@ fn a_commit_is_of_the_moment_at_which_it_is_asked_for() {
 }
 
 #[test]
-fn what_was_called_before_a_close_is_done_before_it() {
+fn close_first_completes_earlier_calls() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
@@ -481,9 +490,9 @@ fn what_was_called_before_a_close_is_done_before_it() {
     });
 }
 
-/// Without a listener it goes at once, and what is in work comes again.
+/// A member with a listener keeps its partitions while it processes records, so it can still commit them.
 #[test]
-fn a_listener_keeps_what_is_in_work_until_the_next_poll() {
+fn a_member_with_a_listener_can_commit_during_a_rebalance() {
     struct Silent;
     impl consumer_app::RebalanceListener for Silent {}
 
@@ -493,7 +502,7 @@ fn a_listener_keeps_what_is_in_work_until_the_next_poll() {
         let mut one = joined(builder, 1).await;
         read(&mut one, 2).await;
         let mut two = joined(manual(&broker, protocol), 0).await;
-        // a rebalance that takes all from the first is under way in an eager group, while it works
+        // In an eager group, the rebalance now waits to revoke all partitions of the first member.
         tokio::time::sleep(Duration::from_secs(10)).await;
         one.commit().await.unwrap();
         assert_eq!(committed(&broker, 0), Some(2));
@@ -502,9 +511,10 @@ fn a_listener_keeps_what_is_in_work_until_the_next_poll() {
     });
 }
 
-/// A broker that cannot read a request closes the connection, and whatever else goes on there fails.
+/// The check is local because a broker closes the connection on a request that it cannot parse, which fails the other
+/// requests on it.
 #[test]
-fn b134_metadata_that_no_request_can_carry_is_refused_at_once() {
+fn b134_commit_metadata_too_long_to_encode_is_rejected_at_once() {
     each(|protocol| async move {
         let broker = broker(1);
         let consumer = joined(manual(&broker, protocol), 1).await;

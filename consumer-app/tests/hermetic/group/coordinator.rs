@@ -1,4 +1,4 @@
-//! A coordinator that dies, moves, loads, refuses, or talks nonsense.
+//! A coordinator that dies, moves, is loading, rejects requests or sends malformed responses.
 
 use std::time::Duration;
 
@@ -6,15 +6,15 @@ use consumer_app::{Consumer, Error, GroupError};
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use super::support::{
-    Protocol, asked, automatic, committed, each, each_of, heartbeats, joined, joins, leaves,
-    manual, member_id, members, read,
+    Protocol, automatic, committed, each, each_of, heartbeats, joined, joins, leaves, manual,
+    member_id, members, read, request_count,
 };
 use crate::support::{broker, broker_of, broker_with, produce, run, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
-/// Reads what is there, works with the group for a minute, reads what came.
-async fn works(consumer: &mut Consumer, broker: &TestBroker) {
+/// Asserts that the member can read three new records and commit them.
+async fn assert_reads_and_commits(consumer: &mut Consumer, broker: &TestBroker) {
     produce(broker, 0, 3);
     let next = read(consumer, 3).await;
     assert!(next.is_sorted());
@@ -23,19 +23,19 @@ async fn works(consumer: &mut Consumer, broker: &TestBroker) {
 }
 
 #[test]
-fn b129_b154_the_coordinator_is_killed_and_another_node_takes_its_place() {
+fn b129_b154_the_membership_survives_a_coordinator_failover() {
     each(|protocol| async move {
         let broker = broker_of(3, 1);
         let node = broker.coordinator("g").unwrap();
         let home = node % 3 + 1;
         broker.move_leader("t", 0, home).unwrap();
         let mut consumer = joined(manual(&broker, protocol), 1).await;
-        works(&mut consumer, &broker).await;
+        assert_reads_and_commits(&mut consumer, &broker).await;
         let id = member_id(&broker);
         broker.clear_requests();
         broker.move_coordinator("g", home).unwrap();
         broker.kill_node(node).await.unwrap();
-        works(&mut consumer, &broker).await;
+        assert_reads_and_commits(&mut consumer, &broker).await;
         consumer.poll(Duration::from_secs(60)).await.unwrap();
         assert_eq!(member_id(&broker), id);
         assert_eq!(joins(&broker), 0, "the membership is kept");
@@ -43,7 +43,7 @@ fn b129_b154_the_coordinator_is_killed_and_another_node_takes_its_place() {
 }
 
 #[test]
-fn b154_the_coordinator_moves_or_loads_and_the_member_stays() {
+fn b154_the_membership_survives_a_moving_or_loading_coordinator() {
     each(|protocol| async move {
         let broker = broker_of(2, 1);
         let node = broker.coordinator("g").unwrap();
@@ -51,22 +51,22 @@ fn b154_the_coordinator_moves_or_loads_and_the_member_stays() {
         let id = member_id(&broker);
         broker.clear_requests();
         broker.move_coordinator("g", 3 - node).unwrap();
-        works(&mut consumer, &broker).await;
+        assert_reads_and_commits(&mut consumer, &broker).await;
         broker.set_coordinator_loading("g", true);
         consumer.poll(Duration::from_secs(10)).await.unwrap();
-        // no flood while it loads
-        let heartbeats = heartbeats(&broker) + asked(&broker, ApiKey::FindCoordinator);
+        // The member backs off while the coordinator is loading.
+        let heartbeats = heartbeats(&broker) + request_count(&broker, ApiKey::FindCoordinator);
         assert!(heartbeats < 60, "{heartbeats}");
         broker.set_coordinator_loading("g", false);
-        works(&mut consumer, &broker).await;
+        assert_reads_and_commits(&mut consumer, &broker).await;
         assert_eq!(member_id(&broker), id);
         assert_eq!(joins(&broker), 0);
     });
 }
 
-/// Each API of the group answers twice with what passes: the member joins all the same.
+/// Each group API returns a retriable error twice, and the member still joins.
 #[test]
-fn b142_b154_what_passes_while_joining() {
+fn b142_b154_a_member_joins_despite_retriable_errors() {
     use ResponseError::{
         CoordinatorLoadInProgress, CoordinatorNotAvailable, FencedMemberEpoch, IllegalGeneration,
         NotCoordinator, RebalanceInProgress, StaleMemberEpoch, UnknownMemberId,
@@ -134,7 +134,7 @@ fn b142_b154_what_passes_while_joining() {
                 let mut consumer = joined(manual(&broker, protocol), 1).await;
                 consumer.poll(Duration::from_secs(20)).await.unwrap();
                 assert_eq!(broker.fault_hits(fault), 2, "{api:?} {error:?}");
-                works(&mut consumer, &broker).await;
+                assert_reads_and_commits(&mut consumer, &broker).await;
             });
         }
     }
@@ -156,28 +156,28 @@ fn each_rejection_is_reported_and_the_member_retries_with_backoff() {
             let fault = broker.inject(Fault::error(error).on(protocol.membership()[0]));
             let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
             consumer.subscribe(["t"]).await.unwrap();
-            let mut told = Vec::new();
+            let mut reported = Vec::new();
             for _ in 0..20 {
                 if let Err(error) = consumer.poll(STEP).await {
-                    told.push(error);
+                    reported.push(error);
                 }
             }
-            // after 0, 100, 300, 700 and 1,500 ms
-            assert!((4..=5).contains(&told.len()), "{error:?}: {told:?}");
-            assert_eq!(joins(&broker), told.len());
-            for told in told {
-                assert!(matches!(told, Error::Group(_)), "{error:?}: {told}");
-                assert!(told.to_string().contains('g'));
+            // The member tries to join after 0, 100, 300, 700 and 1,500 ms.
+            assert!((4..=5).contains(&reported.len()), "{error:?}: {reported:?}");
+            assert_eq!(joins(&broker), reported.len());
+            for reported in reported {
+                assert!(matches!(reported, Error::Group(_)), "{error:?}: {reported}");
+                assert!(reported.to_string().contains('g'));
             }
             broker.remove_fault(fault);
-            works(&mut consumer, &broker).await;
+            assert_reads_and_commits(&mut consumer, &broker).await;
         });
     }
 }
 
-/// Nothing that a broker says ends the process, hangs or loses the membership for good.
+/// No malformed coordinator response causes a panic, a hang or a permanent loss of membership.
 #[test]
-fn f017_answers_that_make_no_sense() {
+fn f017_a_member_recovers_from_malformed_coordinator_responses() {
     let bodies: [&[u8]; 4] = [
         &[],
         &[0xff; 8],
@@ -203,7 +203,7 @@ fn f017_answers_that_make_no_sense() {
                 consumer.subscribe(["t"]).await.unwrap();
                 let mut commits = 0;
                 for _ in 0..600 {
-                    // what it says may be an error that lasts
+                    // The garbage may decode as a fatal error, which only a new subscription clears.
                     if consumer.poll(STEP).await.is_err() {
                         consumer.subscribe(["t"]).await.unwrap();
                     }
@@ -217,17 +217,17 @@ fn f017_answers_that_make_no_sense() {
                 }
                 assert_eq!(broker.fault_hits(fault), 3, "{api:?} {body:x?}");
                 produce(&broker, 0, 1);
-                let mut came = 0;
+                let mut received = 0;
                 for _ in 0..600 {
                     match consumer.poll(STEP).await {
-                        Ok(records) => came += records.len(),
+                        Ok(records) => received += records.len(),
                         Err(_) => consumer.subscribe(["t"]).await.unwrap(),
                     }
-                    if came > 0 {
+                    if received > 0 {
                         break;
                     }
                 }
-                assert!(came > 0, "{api:?} {body:x?}");
+                assert!(received > 0, "{api:?} {body:x?}");
             });
         }
     }
@@ -261,20 +261,20 @@ fn f061_b200_close_ends_in_time_whatever_the_coordinator_does() {
 }
 
 #[test]
-fn f023_b152_of_two_members_with_one_instance_id_the_older_one_ends_with_an_error() {
+fn f023_b152_a_duplicate_instance_id_fences_the_older_classic_member() {
     each_of(&Protocol::CLASSIC, |protocol| async move {
         let broker = broker_with(&[1]);
         let builder = || manual(&broker, protocol).set("group.instance.id", "i");
         let mut older = joined(builder(), 1).await;
         read(&mut older, 1).await;
         let mut newer = joined(builder(), 1).await;
-        let mut told = None;
+        let mut reported = None;
         for _ in 0..80 {
             if let Err(error) = older.poll(STEP).await {
-                told = Some(error);
+                reported = Some(error);
             }
         }
-        match told {
+        match reported {
             Some(Error::Group(error)) => {
                 assert!(matches!(*error, GroupError::Fenced { .. }), "{error}");
                 assert!(error.to_string().contains("group.instance.id i"));
@@ -284,42 +284,42 @@ fn f023_b152_of_two_members_with_one_instance_id_the_older_one_ends_with_an_erro
         assert!(older.assignment().is_empty());
         broker.clear_requests();
         older.close(Duration::from_secs(1)).await.unwrap();
-        works(&mut newer, &broker).await;
+        assert_reads_and_commits(&mut newer, &broker).await;
         newer.poll(Duration::from_secs(60)).await.unwrap();
         assert_eq!(leaves(&broker), 0);
         assert_eq!(joins(&broker), 0);
     });
 }
 
-/// KIP-848: it is the newer one that the coordinator refuses, until the older one has left or its session is over.
+/// Under KIP-848 the coordinator rejects the newer member, until the older one has left or its session has expired.
 #[test]
-fn f023_b152_of_two_members_with_one_instance_id_the_newer_one_is_refused_by_kip_848() {
+fn f023_b152_a_duplicate_instance_id_rejects_the_newer_kip_848_member() {
     run(async {
         let broker = broker(1);
         let builder = || manual(&broker, Protocol::Consumer).set("group.instance.id", "i");
         let mut older = joined(builder(), 1).await;
         let mut newer = builder().spawn_local().unwrap();
         newer.subscribe(["t"]).await.unwrap();
-        let told = loop {
+        let reported = loop {
             match newer.poll(STEP).await {
                 Ok(records) => assert!(records.is_empty()),
                 Err(error) => break error.to_string(),
             }
         };
-        assert!(told.contains("group.instance.id"), "{told}");
-        works(&mut older, &broker).await;
+        assert!(reported.contains("group.instance.id"), "{reported}");
+        assert_reads_and_commits(&mut older, &broker).await;
         older.poll(Duration::from_secs(60)).await.unwrap();
         assert_eq!(members(&broker), 1);
-        // for a while: its place is kept, and taken by whoever comes with its name
+        // A static member leaves only temporarily, and the next member with its instance id takes over its assignment.
         older.close(Duration::from_secs(5)).await.unwrap();
         newer.subscribe(["t"]).await.unwrap();
-        works(&mut newer, &broker).await;
+        assert_reads_and_commits(&mut newer, &broker).await;
     });
 }
 
-/// None of the actors runs before the future is gone.
+/// The future of `subscribe` is dropped before any actor runs.
 #[test]
-fn a_failure_ends_with_the_next_subscription_even_if_nobody_waits_for_it() {
+fn a_new_subscription_clears_a_failure_even_if_it_is_not_awaited() {
     run(async {
         let broker = broker(1);
         let builder = || manual(&broker, Protocol::Consumer).set("group.instance.id", "i");
@@ -327,18 +327,18 @@ fn a_failure_ends_with_the_next_subscription_even_if_nobody_waits_for_it() {
         let mut newer = builder().spawn_local().unwrap();
         newer.subscribe(["t"]).await.unwrap();
         while newer.poll(STEP).await.is_ok() {}
-        // the retries leave another error for the next poll
+        // The retries leave another error for the next poll.
         tokio::time::sleep(10 * STEP).await;
         older.close(Duration::from_secs(5)).await.unwrap();
         drop(newer.subscribe(["t"]));
-        // a poll begins when that is done
-        works(&mut newer, &broker).await;
+        // The next poll waits for the new subscription, so it does not return the old error.
+        assert_reads_and_commits(&mut newer, &broker).await;
     });
 }
 
-/// What was given up while it failed says nothing about what is read by hand.
+/// The errors of a failed subscription do not affect a later manual assignment.
 #[test]
-fn b147_a_failure_ends_with_its_subscription() {
+fn b147_unsubscribe_clears_a_membership_failure() {
     run(async {
         let broker = broker_with(&[2]);
         let builder = || manual(&broker, Protocol::Consumer).set("group.instance.id", "i");

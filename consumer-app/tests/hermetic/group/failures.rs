@@ -14,7 +14,8 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Instant, sleep};
 
 use super::support::{
-    Listener, Protocol, asked, automatic, each, each_of, joined, joins, manual, members, read,
+    Listener, Protocol, automatic, each, each_of, joined, joins, manual, members, read,
+    request_count,
 };
 use crate::support::pipes::Pipe;
 use crate::support::{broker, broker_with, poll_error, produce, run, tp};
@@ -157,7 +158,7 @@ fn leaving_while_the_member_id_is_in_flight_leaves_no_pending_member() {
                 first.unsubscribe().await.unwrap();
             }
             joined(manual(&broker, protocol), 1).await;
-            assert_eq!(asked(&broker, ApiKey::LeaveGroup), 1);
+            assert_eq!(request_count(&broker, ApiKey::LeaveGroup), 1);
         });
     }
 }
@@ -194,8 +195,8 @@ fn an_idle_coordinator_connection_is_closed_and_reopened() {
             sleep(idle * SECOND).await;
             broker.clear_requests();
             consumer.commit_offsets([(tp(0), 0)]).await.unwrap();
-            assert_eq!(asked(&broker, ApiKey::ApiVersions), connections);
-            assert_eq!(asked(&broker, ApiKey::FindCoordinator), 0);
+            assert_eq!(request_count(&broker, ApiKey::ApiVersions), connections);
+            assert_eq!(request_count(&broker, ApiKey::FindCoordinator), 0);
         }
     });
 }
@@ -227,7 +228,7 @@ impl AsyncRead for Broken {
 
 #[test]
 fn a_failed_consumer_leaves_its_group() {
-    // the connections of the metadata actor and of the coordinator
+    // The two APIs break the connections of the metadata actor and the coordinator actor.
     for api in [ApiKey::Metadata, ApiKey::OffsetFetch] {
         each(|protocol| async move {
             let broker = broker(1);

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::support::{
-    Listener, Protocol, Tally, asked, committed, each, group_error, manual, member_id, read,
+    Listener, Protocol, Tally, committed, each, group_error, manual, member_id, read, request_count,
 };
 use crate::support::{broker, produce, run, tp};
 
@@ -33,7 +33,7 @@ async fn working(broker: &TestBroker, builder: ConsumerBuilder) -> Consumer {
     consumer
 }
 
-/// A second member, which has waited in vain for a partition.
+/// Returns a second member that has subscribed, and has received no partition within the time of a rebalance.
 async fn waiting(broker: &TestBroker, protocol: Protocol) -> Consumer {
     let second = subscribed(manual(broker, protocol)).await;
     sleep(REBALANCE).await;
@@ -131,7 +131,7 @@ fn partitions_are_held_for_max_poll_interval_at_most() {
                 GroupError::PartitionsRevoked { partitions, .. } => {
                     assert_eq!(partitions, [tp(0), tp(1)])
                 }
-                // it rejoins only after its listener has been called
+                // A member with a listener rejoins only after a poll has called it.
                 GroupError::CommitFailed { .. } if has_listener => {}
                 error => panic!("{error}"),
             }
@@ -203,15 +203,15 @@ fn a_cooperative_member_rejoins_only_after_assigned_has_returned() {
         broker.clear_requests();
         consumer.enforce_rebalance("test").unwrap();
         sleep(REBALANCE).await;
-        assert_eq!(asked(&broker, ApiKey::JoinGroup), 0);
+        assert_eq!(request_count(&broker, ApiKey::JoinGroup), 0);
         gate.add_permits(2);
         consumer.poll(SECOND).await.unwrap();
-        assert_eq!(asked(&broker, ApiKey::JoinGroup), 1);
+        assert_eq!(request_count(&broker, ApiKey::JoinGroup), 1);
     });
 }
 
 #[test]
-fn a_commit_that_nobody_awaits_leaves_the_error_to_the_next_one() {
+fn a_commit_that_is_not_awaited_leaves_its_error_to_the_next_one() {
     each(|protocol| async move {
         let broker = broker(2);
         let mut first = working(&broker, manual(&broker, protocol)).await;

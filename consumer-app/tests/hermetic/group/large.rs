@@ -14,7 +14,7 @@ const MEMBERS: usize = 200;
 const PARTITIONS: i32 = 1_000;
 
 #[test]
-fn a_group_of_200_members_and_1000_partitions_settles_and_is_left_alone() {
+fn a_group_of_200_members_and_1000_partitions_becomes_and_stays_stable() {
     each(|protocol| async move {
         let broker = TestBroker::builder()
             .topic("t", PARTITIONS)
@@ -33,7 +33,7 @@ fn a_group_of_200_members_and_1000_partitions_settles_and_is_left_alone() {
                 consumer
             }));
         }
-        // every partition is somebody's, and everybody has as many
+        // The group has settled when each member has five partitions.
         let settled = |group: &test_broker::GroupDescription| {
             let mut sizes = group.members.iter().map(|member| member.assignment.len());
             group.members.len() == MEMBERS && sizes.all(|size| size == 5)
@@ -42,7 +42,7 @@ fn a_group_of_200_members_and_1000_partitions_settles_and_is_left_alone() {
         let limit = Duration::from_secs(300);
         tokio::time::timeout(limit, settling)
             .await
-            .expect("it settles");
+            .expect("the group becomes stable");
         let generation = broker.group("g").unwrap().generation;
         tokio::time::sleep(Duration::from_secs(120)).await;
         assert_eq!(broker.group("g").unwrap().generation, generation);
@@ -57,9 +57,9 @@ fn a_group_of_200_members_and_1000_partitions_settles_and_is_left_alone() {
     });
 }
 
-/// Metadata is asked for every `metadata.max.age.ms`, and a few times where something changes.
+/// The consumer requests metadata once per `metadata.max.age.ms`, plus a few times for the change.
 #[test]
-fn a_pattern_over_300_topics_of_which_one_grows_by_200_partitions() {
+fn a_pattern_over_300_topics_finds_new_partitions_with_few_requests() {
     const TOPICS: usize = 300;
     const ADDED: i32 = 200;
     const MAX_AGE: Duration = Duration::from_secs(5);
@@ -76,13 +76,13 @@ fn a_pattern_over_300_topics_of_which_one_grows_by_200_partitions() {
         let mut consumer = builder.spawn_local().unwrap();
         let begin = Instant::now();
         consumer.subscribe_pattern("orders-.*").await.unwrap();
-        let mut came = BTreeSet::new();
-        read_until(&mut consumer, &mut came, 2 * TOPICS).await;
+        let mut received = BTreeSet::new();
+        read_until(&mut consumer, &mut received, 2 * TOPICS).await;
         broker.add_partitions("orders-7", 1 + ADDED).unwrap();
         for partition in 1..=ADDED {
             broker.produce("orders-7", partition, ["c"]).unwrap();
         }
-        read_until(&mut consumer, &mut came, 2 * TOPICS + 200).await;
+        read_until(&mut consumer, &mut received, 2 * TOPICS + 200).await;
         assert_eq!(consumer.assignment().len(), TOPICS + 200);
         for _ in 0..100 {
             assert!(
@@ -94,26 +94,26 @@ fn a_pattern_over_300_topics_of_which_one_grows_by_200_partitions() {
             );
         }
         let regular = begin.elapsed().as_secs() / MAX_AGE.as_secs();
-        let asked = broker.requests_of(ApiKey::Metadata).len() as u64;
+        let requests = broker.requests_of(ApiKey::Metadata).len() as u64;
         assert!(
-            asked <= regular + 10,
-            "{protocol:?}: {asked} requests, {regular} regular ones"
+            requests <= regular + 10,
+            "{protocol:?}: {requests} requests, {regular} regular ones"
         );
     });
 }
 
-/// Polls until so many different records have come, none of them twice.
+/// Polls until `count` distinct records have been delivered, and fails on a duplicate.
 async fn read_until(
     consumer: &mut Consumer,
-    came: &mut BTreeSet<(TopicPartition, i64)>,
+    received: &mut BTreeSet<(TopicPartition, i64)>,
     count: usize,
 ) {
-    while came.len() < count {
+    while received.len() < count {
         let records = consumer.poll(Duration::from_secs(1)).await.unwrap();
         for record in &records {
             let place = (record.topic_partition().clone(), record.offset());
-            assert!(came.insert(place), "twice: {record:?}");
+            assert!(received.insert(place), "twice: {record:?}");
         }
     }
-    assert_eq!(came.len(), count);
+    assert_eq!(received.len(), count);
 }

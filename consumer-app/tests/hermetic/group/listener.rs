@@ -1,4 +1,4 @@
-//! What a listener is told, when, and what it may do.
+//! When a rebalance listener is called, with which partitions, and what it may do in a callback.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,14 +24,14 @@ async fn subscribed(broker: &TestBroker, protocol: Protocol, listener: &Listener
 }
 
 #[test]
-fn b174_b176_each_change_is_told_once_and_in_order() {
+fn b174_b176_each_assignment_change_is_reported_once_and_in_order() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker(2);
-        let told = Listener::default();
-        let mut one = subscribed(&broker, protocol, &told).await;
+        let listener = Listener::default();
+        let mut one = subscribed(&broker, protocol, &listener).await;
         owns(&mut one, 2).await;
         one.poll(STEP).await.unwrap();
-        assert_eq!(told.calls(), [("assigned", vec![0, 1])]);
+        assert_eq!(listener.calls(), [("assigned", vec![0, 1])]);
         let others = Listener::default();
         let mut two = subscribed(&broker, protocol, &others).await;
         for _ in 0..100 {
@@ -41,10 +41,10 @@ fn b174_b176_each_change_is_told_once_and_in_order() {
         let kept = one.assignment()[0].partition();
         let moved = two.assignment()[0].partition();
         assert_eq!(kept + moved, 1);
-        // assigned is called with nothing, revoked is not
-        let calls = told.calls();
-        let told_of: Vec<_> = calls.iter().filter(|(_, all)| !all.is_empty()).collect();
-        assert_eq!(told_of, [&("revoked", vec![moved])]);
+        // `assigned` may be called with no partitions, but `revoked` never is.
+        let calls = listener.calls();
+        let changes: Vec<_> = calls.iter().filter(|(_, all)| !all.is_empty()).collect();
+        assert_eq!(changes, [&("revoked", vec![moved])]);
         assert!(
             calls
                 .iter()
@@ -56,13 +56,13 @@ fn b174_b176_each_change_is_told_once_and_in_order() {
         one.subscribe(["t"]).await.unwrap();
         settle().await;
         let _ = one.poll(STEP).await.unwrap();
-        assert_eq!(told.calls()[0], ("revoked", vec![kept]));
+        assert_eq!(listener.calls()[0], ("revoked", vec![kept]));
         two.close(Duration::from_secs(5)).await.unwrap();
         assert_eq!(others.calls().last(), Some(&("revoked", vec![moved])));
         let mut all = Vec::new();
         for _ in 0..100 {
             one.poll(STEP).await.unwrap();
-            all.extend(told.calls());
+            all.extend(listener.calls());
         }
         assert_eq!(one.assignment().len(), 2, "{all:?}");
     });
@@ -70,22 +70,22 @@ fn b174_b176_each_change_is_told_once_and_in_order() {
 
 #[test]
 fn b177_a_seek_in_assigned_comes_before_the_first_record() {
-    for hurries in [false, true] {
+    for drops_futures in [false, true] {
         each(|protocol| async move {
             let broker = broker_with(&[10, 10]);
-            let told = Listener {
+            let listener = Listener {
                 seeks_to: Some(7),
-                hurries,
+                drops_futures,
                 ..Listener::default()
             };
-            let mut consumer = subscribed(&broker, protocol, &told).await;
-            let mut came = read(&mut consumer, 6).await;
-            came.sort();
+            let mut consumer = subscribed(&broker, protocol, &listener).await;
+            let mut received = read(&mut consumer, 6).await;
+            received.sort();
             let expected = [0, 1].map(|p| [7, 8, 9].map(|offset| (tp(p), offset)));
-            assert_eq!(came, expected.concat());
-            // what comes before was not even asked for
-            let asked = crate::support::traffic::asked_offsets(&broker, &tp(0));
-            assert!(asked.iter().all(|&offset| offset >= 7), "{asked:?}");
+            assert_eq!(received, expected.concat());
+            // Offsets before the seek were never fetched.
+            let fetched = crate::support::traffic::fetch_offsets(&broker, &tp(0));
+            assert!(fetched.iter().all(|&offset| offset >= 7), "{fetched:?}");
         });
     }
 }
@@ -94,11 +94,11 @@ fn b177_a_seek_in_assigned_comes_before_the_first_record() {
 fn b172_b179_a_pause_in_assigned_comes_before_the_first_record() {
     each(|protocol| async move {
         let broker = broker_with(&[10]);
-        let told = Listener {
+        let listener = Listener {
             pauses: true,
             ..Listener::default()
         };
-        let mut consumer = subscribed(&broker, protocol, &told).await;
+        let mut consumer = subscribed(&broker, protocol, &listener).await;
         for _ in 0..20 {
             assert!(consumer.poll(STEP).await.unwrap().is_empty());
         }
@@ -109,15 +109,15 @@ fn b172_b179_a_pause_in_assigned_comes_before_the_first_record() {
 }
 
 #[test]
-fn what_revoked_commits_is_committed_though_it_does_not_wait_for_it() {
+fn a_commit_in_revoked_is_stored_even_if_it_is_not_awaited() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker_with(&[100, 100]);
-        let told = Listener {
+        let listener = Listener {
             commits_on_revoke: true,
-            hurries: true,
+            drops_futures: true,
             ..Listener::default()
         };
-        let mut one = subscribed(&broker, protocol, &told).await;
+        let mut one = subscribed(&broker, protocol, &listener).await;
         read(&mut one, 40).await;
         let mut two = subscribed(&broker, protocol, &Listener::default()).await;
         while two.assignment().is_empty() {
@@ -125,41 +125,42 @@ fn what_revoked_commits_is_committed_though_it_does_not_wait_for_it() {
             two.poll(STEP).await.unwrap();
         }
         let moved = two.assignment()[0].partition();
-        let at = told.positions()[0].expect("a position");
+        let at = listener.positions()[0].expect("a position");
         assert!(at > 0);
         assert_eq!(committed(&broker, moved), Some(at), "{protocol:?}");
     });
 }
 
 #[test]
-fn f020_b151_b171_b177_revoked_sees_and_commits_where_the_next_owner_starts() {
+fn f020_b151_b171_b177_the_next_owner_starts_at_the_offset_committed_in_revoked() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker_with(&[100, 100]);
-        let told = Listener {
+        let listener = Listener {
             commits_on_revoke: true,
             ..Listener::default()
         };
-        let mut one = subscribed(&broker, protocol, &told).await;
+        let mut one = subscribed(&broker, protocol, &listener).await;
         read(&mut one, 40).await;
         let mut two = subscribed(&broker, protocol, &Listener::default()).await;
-        let mut came = [Vec::new(), Vec::new()];
+        let mut received = [Vec::new(), Vec::new()];
         for _ in 0..400 {
-            for (member, came) in [&mut one, &mut two].into_iter().zip(&mut came) {
+            for (member, received) in [&mut one, &mut two].into_iter().zip(&mut received) {
                 let records = member.poll(STEP).await.unwrap();
-                came.extend(records.iter().map(|r| (r.partition(), r.offset())));
+                received.extend(records.iter().map(|r| (r.partition(), r.offset())));
             }
         }
         let moved = two.assignment()[0].partition();
-        let at = told.positions()[0].expect("a position");
-        assert_eq!(told.commits(), [Ok(())]);
+        let at = listener.positions()[0].expect("a position");
+        assert_eq!(listener.commits(), [Ok(())]);
         assert_eq!(committed(&broker, moved), Some(at));
         let others: Vec<_> = (at..100).map(|offset| (moved, offset)).collect();
-        assert_eq!(came[1], others);
-        // nothing of it after it was revoked, and no gap in what stays
-        let own: Vec<_> = came[0].iter().filter(|(p, _)| *p != moved).collect();
+        assert_eq!(received[1], others);
+        // The first member receives no records of the moved partition after its revocation, and reads the other one to
+        // its end.
+        let own: Vec<_> = received[0].iter().filter(|(p, _)| *p != moved).collect();
         assert!(own.iter().map(|(_, offset)| *offset).is_sorted());
         assert!(
-            came[0]
+            received[0]
                 .iter()
                 .all(|(p, offset)| *p != moved || *offset < at)
         );
@@ -167,25 +168,25 @@ fn f020_b151_b171_b177_revoked_sees_and_commits_where_the_next_owner_starts() {
     });
 }
 
-/// KIP-62's session: whoever is expelled lost its partitions, and can commit nothing of them.
+/// A member that was removed from the group has lost its partitions, and cannot commit their offsets.
 #[test]
-fn b174_lost_after_the_session_is_over() {
+fn b174_lost_is_called_after_removal_from_the_group() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
-        let told = Listener {
+        let listener = Listener {
             commits_on_revoke: true,
             ..Listener::default()
         };
-        let mut consumer = subscribed(&broker, protocol, &told).await;
+        let mut consumer = subscribed(&broker, protocol, &listener).await;
         read(&mut consumer, 2).await;
-        told.calls();
+        listener.calls();
         assert!(broker.expel_member("g", &member_id(&broker)));
-        // the next heartbeat says so, and nothing is given before the listener has heard of it
+        // The next heartbeat reveals the removal. No record is delivered before `lost` has been called.
         tokio::time::sleep(Duration::from_secs(6)).await;
         let records = consumer.poll(Duration::from_secs(5)).await.unwrap();
-        assert_eq!(told.calls(), [("lost", vec![0]), ("assigned", vec![0])]);
-        assert_eq!(told.positions(), [Some(2)]);
-        let result = told.commits().remove(0);
+        assert_eq!(listener.calls(), [("lost", vec![0]), ("assigned", vec![0])]);
+        assert_eq!(listener.positions(), [Some(2)]);
+        let result = listener.commits().remove(0);
         assert!(result.unwrap_err().contains("no longer in the group"));
         assert_eq!(committed(&broker, 0), None);
         assert_eq!(offsets_of(&records, 0), [0]);
@@ -193,15 +194,15 @@ fn b174_lost_after_the_session_is_over() {
 }
 
 #[test]
-fn f060_b143_a_callback_goes_on_over_polls_that_are_dropped() {
+fn f060_b143_a_callback_continues_across_cancelled_polls() {
     each(|protocol| async move {
         let broker = broker_with(&[3]);
         let gate = Arc::new(Semaphore::new(0));
-        let told = Listener {
+        let listener = Listener {
             gate: Some(Arc::clone(&gate)),
             ..Listener::default()
         };
-        let mut consumer = subscribed(&broker, protocol, &told).await;
+        let mut consumer = subscribed(&broker, protocol, &listener).await;
         let mut ticks = 0;
         let first = loop {
             tokio::select! {
@@ -216,44 +217,44 @@ fn f060_b143_a_callback_goes_on_over_polls_that_are_dropped() {
             }
         };
         assert!(ticks >= 500);
-        assert_eq!(told.calls(), [("assigned", vec![0])]);
+        assert_eq!(listener.calls(), [("assigned", vec![0])]);
         assert_eq!(offsets_of(&first, 0), [0]);
         gate.add_permits(10);
     });
 }
 
 #[test]
-fn b198_close_calls_revoked_and_what_it_commits_is_committed() {
+fn b198_close_calls_revoked_and_stores_its_commit() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
-        let told = Listener {
+        let listener = Listener {
             commits_on_revoke: true,
             ..Listener::default()
         };
-        let mut consumer = subscribed(&broker, protocol, &told).await;
+        let mut consumer = subscribed(&broker, protocol, &listener).await;
         read(&mut consumer, 3).await;
-        told.calls();
+        listener.calls();
         consumer.close(Duration::from_secs(5)).await.unwrap();
-        assert_eq!(told.calls(), [("revoked", vec![0])]);
-        assert_eq!(told.commits(), [Ok(())]);
+        assert_eq!(listener.calls(), [("revoked", vec![0])]);
+        assert_eq!(listener.commits(), [Ok(())]);
         assert_eq!(committed(&broker, 0), Some(3));
         assert!(members(&broker) == 0);
     });
 }
 
-/// The coordinator does not answer, so what was given is not committed in time: whoever works on it hears that it is lost.
+/// The coordinator does not respond to the final commit, so the listener receives `lost` instead of `revoked`.
 #[test]
-fn b198_close_calls_lost_when_its_time_is_over() {
+fn b198_close_calls_lost_when_it_times_out() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
-        let told = Listener::default();
-        let builder = automatic(&broker, protocol).rebalance_listener(told.clone());
+        let listener = Listener::default();
+        let builder = automatic(&broker, protocol).rebalance_listener(listener.clone());
         let mut consumer = joined(builder, 1).await;
         read(&mut consumer, 3).await;
-        told.calls();
+        listener.calls();
         broker.inject(Fault::silence().on(ApiKey::OffsetCommit));
         consumer.close(Duration::from_secs(5)).await.unwrap();
-        assert_eq!(told.calls(), [("lost", vec![0])]);
+        assert_eq!(listener.calls(), [("lost", vec![0])]);
     });
 }
 
@@ -261,11 +262,11 @@ fn b198_close_calls_lost_when_its_time_is_over() {
 fn b200_close_from_another_task_lets_the_poll_in_progress_call_the_listener() {
     each(|protocol| async move {
         let broker = broker(1);
-        let told = Listener::default();
-        let mut consumer = subscribed(&broker, protocol, &told).await;
+        let listener = Listener::default();
+        let mut consumer = subscribed(&broker, protocol, &listener).await;
         owns(&mut consumer, 1).await;
         consumer.poll(STEP).await.unwrap();
-        told.calls();
+        listener.calls();
         let handle = consumer.handle();
         let poll = tokio::task::spawn_local(async move {
             let result = consumer.poll(Duration::from_secs(600)).await.map(drop);
@@ -280,22 +281,22 @@ fn b200_close_from_another_task_lets_the_poll_in_progress_call_the_listener() {
             matches!(result, Err(consumer_app::Error::Closed)),
             "{result:?}"
         );
-        assert_eq!(told.calls(), [("revoked", vec![0])]);
+        assert_eq!(listener.calls(), [("revoked", vec![0])]);
         assert!(members(&broker) == 0);
     });
 }
 
-/// The callback never ends: whoever closes waits no longer than it said.
+/// The `revoked` callback never returns, but `close` keeps its timeout.
 #[test]
-fn b200_close_ends_in_time_with_a_listener_that_does_not() {
+fn b200_close_keeps_its_timeout_when_the_listener_hangs() {
     each(|protocol| async move {
         let broker = broker(1);
         let gate = Arc::new(Semaphore::new(1));
-        let told = Listener {
+        let listener = Listener {
             gate: Some(gate),
             ..Listener::default()
         };
-        let mut consumer = subscribed(&broker, protocol, &told).await;
+        let mut consumer = subscribed(&broker, protocol, &listener).await;
         owns(&mut consumer, 1).await;
         consumer.poll(STEP).await.unwrap();
         let begun = tokio::time::Instant::now();
@@ -303,7 +304,7 @@ fn b200_close_ends_in_time_with_a_listener_that_does_not() {
             Duration::from_secs(30),
             consumer.close(Duration::from_secs(3)),
         );
-        closed.await.expect("it ends").unwrap();
+        closed.await.expect("close returns").unwrap();
         assert!(
             begun.elapsed() <= Duration::from_millis(3_600),
             "{:?}",
@@ -312,18 +313,18 @@ fn b200_close_ends_in_time_with_a_listener_that_does_not() {
     });
 }
 
-/// It waits for workers that need their time, and commits what they did.
+/// The listener waits 45 s for its workers, and then commits their progress.
 #[test]
-fn b200_close_gives_a_listener_all_the_time_that_it_was_given() {
+fn b200_close_waits_for_a_slow_listener_within_its_timeout() {
     each(|protocol| async move {
         let broker = broker_with(&[3]);
         let gate = Arc::new(Semaphore::new(1));
-        let told = Listener {
+        let listener = Listener {
             gate: Some(Arc::clone(&gate)),
             commits_on_revoke: true,
             ..Listener::default()
         };
-        let mut consumer = subscribed(&broker, protocol, &told).await;
+        let mut consumer = subscribed(&broker, protocol, &listener).await;
         owns(&mut consumer, 1).await;
         read(&mut consumer, 1).await;
         let workers = async {
@@ -332,7 +333,7 @@ fn b200_close_gives_a_listener_all_the_time_that_it_was_given() {
         };
         let (closed, ()) = tokio::join!(consumer.close(Duration::from_secs(120)), workers);
         closed.unwrap();
-        assert_eq!(told.commits(), [Ok(())]);
+        assert_eq!(listener.commits(), [Ok(())]);
         assert!(committed(&broker, 0).is_some());
     });
 }
@@ -346,9 +347,9 @@ impl RebalanceListener for Panics {
     }
 }
 
-/// Whoever catches the panic of a poll can go on: that call of the listener is over.
+/// An application that catches the panic can keep polling. The callback that panicked is not repeated.
 #[test]
-fn b173_a_listener_that_panics_leaves_a_consumer_that_works() {
+fn b173_the_consumer_stays_usable_after_a_listener_panics() {
     each(|protocol| async move {
         let broker = broker_with(&[3]);
         let builder = manual(&broker, protocol).rebalance_listener(Panics(false.into()));
@@ -367,29 +368,29 @@ fn b173_a_listener_that_panics_leaves_a_consumer_that_works() {
     });
 }
 
-/// KIP-429: nobody else waits longer than max.poll.interval.ms, and the slow one gives no record of it meanwhile.
+/// KIP-429: a blocked `revoked` callback delays the other members by at most `max.poll.interval.ms`.
 #[test]
-fn b175_a_slow_revoked_holds_nobody_up_for_longer_than_the_rebalance_timeout() {
+fn b175_a_slow_revoked_delays_the_group_only_until_the_rebalance_timeout() {
     each(|protocol| async move {
         let broker = broker_with(&[1000, 1000]);
         let gate = Arc::new(Semaphore::new(1));
-        let told = Listener {
+        let listener = Listener {
             gate: Some(gate),
             ..Listener::default()
         };
         let builder = manual(&broker, protocol)
             .set("max.poll.interval.ms", "10000")
             .set("max.poll.records", "1")
-            .rebalance_listener(told.clone());
+            .rebalance_listener(listener.clone());
         let mut slow = builder.spawn_local().unwrap();
         slow.subscribe(["t"]).await.unwrap();
         read(&mut slow, 1).await;
         let polls = tokio::task::spawn_local(async move {
-            let mut given = 0;
+            let mut returned = 0;
             for _ in 0..300 {
-                given += slow.poll(STEP).await.unwrap().len();
+                returned += slow.poll(STEP).await.unwrap().len();
             }
-            given
+            returned
         });
         let mut quick = manual(&broker, protocol).spawn_local().unwrap();
         quick.subscribe(["t"]).await.unwrap();

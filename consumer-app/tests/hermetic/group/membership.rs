@@ -1,4 +1,4 @@
-//! Joining, dividing partitions, leaving.
+//! Joining a group, dividing its partitions, and leaving it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use super::support::{Protocol, each, each_of, manual, members, owns, read};
 use crate::support::{broker, produce, produce_each, run, tp};
 
 #[test]
-fn one_member_reads_everything_and_the_next_goes_on_where_it_committed() {
+fn the_next_member_resumes_at_the_committed_offsets() {
     each(|protocol| async move {
         let broker = broker(3);
         produce_each(&broker, 0..3, 10);
@@ -30,7 +30,7 @@ fn one_member_reads_everything_and_the_next_goes_on_where_it_committed() {
     });
 }
 
-/// Has both poll until their assignments have so many partitions.
+/// Polls both members until their assignments have the expected sizes.
 async fn divide(one: &mut Consumer, two: &mut Consumer, sizes: (usize, usize)) {
     for _ in 0..100 {
         if (one.assignment().len(), two.assignment().len()) == sizes {
@@ -66,7 +66,7 @@ fn two_members_divide_the_partitions_and_one_takes_all_when_the_other_leaves() {
 }
 
 #[test]
-fn each_assignor_divides_them() {
+fn each_assignor_divides_the_partitions_between_two_members() {
     for (key, assignor) in [
         ("partition.assignment.strategy", "roundrobin"),
         ("partition.assignment.strategy", "sticky"),
@@ -84,15 +84,15 @@ fn each_assignor_divides_them() {
     }
 }
 
-/// Both poll each 100 ms; the time is that of the broker's clock, without noise.
+/// The remaining member polls every 100 ms. The clock is simulated, so the measured time is exact.
 #[test]
-fn what_a_member_had_that_leaves_is_read_on_within_two_heartbeats() {
+fn a_leaving_members_partitions_are_taken_over_within_two_heartbeats() {
     each(|protocol| async move {
         let heartbeat = match protocol {
             Protocol::Eager | Protocol::Cooperative => Duration::from_secs(3),
             Protocol::Consumer => Duration::from_secs(5),
         };
-        // one round of a classic group begins with the next heartbeat; what follows it takes no time here, but for a poll or two
+        // A classic rebalance starts at the next heartbeat, and then takes only a poll or two.
         let limit = match protocol {
             Protocol::Eager | Protocol::Cooperative => heartbeat + Duration::from_millis(300),
             Protocol::Consumer => 2 * heartbeat,
@@ -105,7 +105,7 @@ fn what_a_member_had_that_leaves_is_read_on_within_two_heartbeats() {
             owns(&mut one, 4).await;
             two.subscribe(["t"]).await.unwrap();
             divide(&mut one, &mut two, (2, 2)).await;
-            // wherever in its interval the heartbeat is
+            // The member leaves at a different point of the heartbeat interval in each round.
             for _ in 0..wait {
                 one.poll(heartbeat / 10).await.unwrap();
             }
@@ -140,7 +140,7 @@ fn b180_a_pause_lasts_as_long_as_the_assignment() {
         one.pause(&[tp(0), tp(1)]).await.unwrap();
         let mut two = manual(&broker, protocol).spawn_local().unwrap();
         two.subscribe(["t"]).await.unwrap();
-        // nothing comes to the one, and the other one's is not paused
+        // The first member receives no records, and its pause does not move with the partition.
         while (one.assignment().len(), two.assignment().len()) != (1, 1) {
             let records = one.poll(Duration::from_millis(200)).await.unwrap();
             assert!(records.is_empty());
@@ -150,9 +150,9 @@ fn b180_a_pause_lasts_as_long_as_the_assignment() {
         assert_eq!(one.paused(), std::slice::from_ref(&kept));
         assert_eq!(two.paused(), []);
         two.close(Duration::from_secs(5)).await.unwrap();
-        // what comes back is not paused any more, what stayed is
-        let came = read(&mut one, 5).await;
-        assert!(came.iter().all(|(partition, _)| *partition != kept));
+        // The partition that returns is no longer paused, while the one that stayed still is.
+        let received = read(&mut one, 5).await;
+        assert!(received.iter().all(|(partition, _)| *partition != kept));
         owns(&mut one, 2).await;
         assert_eq!(one.paused(), std::slice::from_ref(&kept));
         one.resume([&kept]).await.unwrap();

@@ -1,11 +1,13 @@
-//! What the coordinator counts, by all protocols.
+//! The coordinator metrics, under every group protocol.
 
 use std::time::Duration;
 
 use consumer_app::{Consumer, GroupCounts, Metrics};
 use test_broker::{ApiKey, Fault, ResponseError};
 
-use super::support::{Listener, Protocol, asked, each, each_of, heartbeats, joined, manual, owns};
+use super::support::{
+    Listener, Protocol, each, each_of, heartbeats, joined, manual, owns, request_count,
+};
 use crate::support::{broker, broker_with, run};
 
 const COORDINATOR: &str = "consumer-coordinator-metrics";
@@ -25,7 +27,7 @@ fn joins_heartbeats_and_commits_are_counted_as_the_broker_counts_them() {
         assert_eq!(group.heartbeats.total, heartbeats(&broker) as u64);
         assert!(group.heartbeats.total >= 4, "{group:?}");
         let classic = u64::from(protocol != Protocol::Consumer);
-        // the first JoinGroup is answered with an id (KIP-394)
+        // The first JoinGroup only returns a member id (KIP-394), and is not counted.
         assert_eq!(group.joins.total, classic);
         assert_eq!(group.syncs.total, classic);
         assert_eq!(group.rebalances.total, 1);
@@ -51,7 +53,7 @@ fn commits_are_counted_and_timed() {
         }
         let metrics = metrics(&consumer).await;
         assert_eq!(metrics.get(COORDINATOR, "commit-total"), Some(2.0));
-        assert_eq!(asked(&broker, ApiKey::OffsetCommit), 2);
+        assert_eq!(request_count(&broker, ApiKey::OffsetCommit), 2);
         let avg = metrics.get(COORDINATOR, "commit-latency-avg").unwrap();
         let max = metrics.get(COORDINATOR, "commit-latency-max").unwrap();
         assert!((200.0..210.0).contains(&avg), "{avg}");
@@ -60,7 +62,7 @@ fn commits_are_counted_and_timed() {
 }
 
 #[test]
-fn a_second_member_makes_a_rebalance() {
+fn a_second_member_increases_the_rebalance_count() {
     each(|protocol| async move {
         let broker = broker(2);
         let mut one = joined(manual(&broker, protocol), 2).await;
@@ -83,16 +85,16 @@ fn a_second_member_makes_a_rebalance() {
 }
 
 #[test]
-fn a_refused_join_is_a_failed_rebalance() {
+fn a_rejected_sync_group_counts_as_a_failed_rebalance() {
     each_of(&Protocol::CLASSIC, |protocol| async move {
         let broker = broker(1);
-        let refusal = Fault::error(ResponseError::CoordinatorLoadInProgress);
-        broker.inject(refusal.on(ApiKey::SyncGroup).times(2));
+        let loading = Fault::error(ResponseError::CoordinatorLoadInProgress);
+        broker.inject(loading.on(ApiKey::SyncGroup).times(2));
         let consumer = joined(manual(&broker, protocol), 1).await;
         let group = metrics(&consumer).await.group.unwrap();
         assert_eq!(group.failed_rebalances, 2);
         assert_eq!((group.rebalances.total, group.syncs.total), (1, 1));
-        // the pauses between the attempts are a part of it
+        // The rebalance time includes the backoff between the attempts.
         let longest = group.rebalances.recent.max.unwrap();
         assert!(longest >= 100.0, "{group:?}");
         assert_eq!(group.rebalance_time.as_secs_f64() * 1000.0, longest);
@@ -104,11 +106,11 @@ fn calls_of_the_listener_are_timed() {
     run(async {
         let broker = broker(1);
         let gate = std::sync::Arc::new(tokio::sync::Semaphore::new(0));
-        let told = Listener {
+        let listener = Listener {
             gate: Some(std::sync::Arc::clone(&gate)),
             ..Listener::default()
         };
-        let builder = manual(&broker, Protocol::Cooperative).rebalance_listener(told);
+        let builder = manual(&broker, Protocol::Cooperative).rebalance_listener(listener);
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
         tokio::task::spawn_local(async move {

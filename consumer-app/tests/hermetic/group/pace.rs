@@ -1,4 +1,4 @@
-//! Applications that are slow, asleep, or busy with a long lease.
+//! `max.poll.interval.ms` and heartbeats, with applications that are slow, asleep or working through a large fetch.
 
 use std::time::Duration;
 
@@ -6,24 +6,24 @@ use consumer_app::{Consumer, GroupError};
 use test_broker::{ApiKey, TestBroker};
 
 use super::support::{
-    Listener, Protocol, asked, automatic, committed, each, each_of, group_error, heartbeats,
-    joined, joins, leaves, manual, member_id, members, owns, read,
+    Listener, Protocol, automatic, committed, each, each_of, group_error, heartbeats, joined,
+    joins, leaves, manual, member_id, members, owns, read, request_count,
 };
 use crate::support::{broker, broker_with, offsets_of, produce_batches, tp};
 
 #[test]
-fn f024_b145_whoever_does_not_poll_in_time_leaves_and_comes_back_with_the_next_poll() {
+fn f024_b145_a_member_that_exceeds_the_poll_interval_leaves_until_its_next_poll() {
     each(|protocol| async move {
         let broker = broker_with(&[10]);
-        let told = Listener::default();
+        let listener = Listener::default();
         let builder = manual(&broker, protocol)
             .set("max.poll.interval.ms", "6000")
-            .rebalance_listener(told.clone());
+            .rebalance_listener(listener.clone());
         let mut consumer = joined(builder, 1).await;
         read(&mut consumer, 2).await;
         consumer.commit().await.unwrap();
         read(&mut consumer, 1).await;
-        told.calls();
+        listener.calls();
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(members(&broker), 1);
         tokio::time::sleep(Duration::from_secs(5)).await;
@@ -33,9 +33,9 @@ fn f024_b145_whoever_does_not_poll_in_time_leaves_and_comes_back_with_the_next_p
         assert!(matches!(error, GroupError::CommitFailed { .. }), "{error}");
         assert!(error.to_string().contains("max.poll.interval.ms"));
         assert_eq!(committed(&broker, 0), Some(2));
-        // what was given and not committed comes again, and nothing else before it
+        // The member resumes at the committed offset, so the uncommitted record is redelivered.
         assert_eq!(read(&mut consumer, 2).await, [(tp(0), 2), (tp(0), 3)]);
-        assert_eq!(told.calls(), [("lost", vec![0]), ("assigned", vec![0])]);
+        assert_eq!(listener.calls(), [("lost", vec![0]), ("assigned", vec![0])]);
         assert_eq!(members(&broker), 1);
         consumer.commit().await.unwrap();
         assert_eq!(committed(&broker, 0), Some(4));
@@ -43,7 +43,7 @@ fn f024_b145_whoever_does_not_poll_in_time_leaves_and_comes_back_with_the_next_p
 }
 
 #[test]
-fn f024_to_wait_for_records_is_to_poll() {
+fn f024_waiting_inside_a_poll_does_not_exceed_the_poll_interval() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");
@@ -63,7 +63,7 @@ fn f024_to_wait_for_records_is_to_poll() {
 }
 
 #[test]
-fn f024_a_poll_that_is_dropped_ends_then_and_not_when_it_began() {
+fn f024_the_poll_interval_starts_when_a_poll_is_cancelled() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");
@@ -78,9 +78,10 @@ fn f024_a_poll_that_is_dropped_ends_then_and_not_when_it_began() {
     });
 }
 
-/// Its poll is neither dropped nor driven: the application hangs, and its partitions are for others.
+/// The poll's future is neither dropped nor polled again. The application is stuck, so the member must give up its
+/// partitions.
 #[test]
-fn f024_a_poll_that_nobody_drives_is_over_with_its_time() {
+fn f024_the_poll_interval_starts_at_the_timeout_of_an_abandoned_poll() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");
@@ -95,9 +96,10 @@ fn f024_a_poll_that_nobody_drives_is_over_with_its_time() {
     });
 }
 
-/// KIP-447: a transaction that commits what was read of a partition must be refused once that is another member's.
+/// KIP-447: the broker must reject a transactional commit for a partition that has moved to another member. The group
+/// metadata therefore keeps the generation of the last poll.
 #[test]
-fn who_a_member_is_to_its_producer_changes_with_a_poll() {
+fn group_metadata_changes_only_during_a_poll() {
     each(|protocol| async move {
         let broker = broker_with(&[5, 5]);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "20000");
@@ -109,18 +111,21 @@ fn who_a_member_is_to_its_producer_changes_with_a_poll() {
         owns(&mut two, 1).await;
         let before = one.group_metadata().await.unwrap();
         let generation = broker.group("g").unwrap().generation;
-        assert!(before.generation_id < generation, "it works: {before:?}");
+        assert!(
+            before.generation_id < generation,
+            "the generation changed without a poll: {before:?}"
+        );
         one.poll(Duration::ZERO).await.unwrap();
         let after = one.group_metadata().await.unwrap();
         assert!(after.generation_id > before.generation_id, "{after:?}");
-        // thrown out, which it has not heard yet
+        // The member exceeds `max.poll.interval.ms`, but its group metadata does not change without a poll.
         tokio::time::sleep(Duration::from_secs(30)).await;
         assert_eq!(one.group_metadata().await.unwrap(), after);
     });
 }
 
 #[test]
-fn f024_whoever_subscribes_late_has_its_time_from_then_on() {
+fn f024_the_poll_interval_starts_at_the_subscription() {
     each(|protocol| async move {
         let broker = broker(1);
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "6000");
@@ -132,9 +137,10 @@ fn f024_whoever_subscribes_late_has_its_time_from_then_on() {
     });
 }
 
-/// 50,000 records of one lease, one at a time, 10 ms each: longer than max.poll.interval.ms, and seen through all the same.
+/// The application reads 50,000 prefetched records, one per 10 ms, which takes far longer than `max.poll.interval.ms`.
+/// It stays in the group, and still notices a rebalance and a seek.
 #[test]
-fn a_long_lease_hides_neither_a_rebalance_nor_a_seek() {
+fn a_large_prefetch_delays_neither_a_rebalance_nor_a_seek() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker(2);
         let values = |count: usize| (0..count).map(|_| "v");
@@ -143,15 +149,15 @@ fn a_long_lease_hides_neither_a_rebalance_nor_a_seek() {
         let builder = manual(&broker, protocol).set("max.poll.interval.ms", "5000");
         let mut one = joined(builder, 2).await;
         let id = member_id(&broker);
-        let fetches = asked(&broker, ApiKey::Fetch);
+        let fetches = request_count(&broker, ApiKey::Fetch);
         for _ in 0..40_000 {
             assert_eq!(one.poll(Duration::from_secs(1)).await.unwrap().len(), 1);
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        assert_eq!(member_id(&broker), id, "400 s are over");
+        assert_eq!(member_id(&broker), id, "the member rejoined");
         one.commit().await.unwrap();
-        // all of it came with what was fetched at first: long polls of fetch.max.wait.ms since, and no more
-        let more = asked(&broker, ApiKey::Fetch) - fetches;
+        // The first response contained all records, so the later requests are only idle long polls.
+        let more = request_count(&broker, ApiKey::Fetch) - fetches;
         assert!(more <= 802, "{more}");
         let mut two = manual(&broker, protocol).spawn_local().unwrap();
         two.subscribe(["t"]).await.unwrap();
@@ -162,7 +168,7 @@ fn a_long_lease_hides_neither_a_rebalance_nor_a_seek() {
         let mut polls = 0;
         while one.assignment().len() == 2 {
             let records = one.poll(Duration::from_secs(1)).await.unwrap();
-            // what this poll gives is its own: it is not taken away in the middle
+            // A poll returns only records of partitions that are still assigned when it returns.
             let own = one.assignment();
             for record in &records {
                 assert!(own.contains(record.topic_partition()));
@@ -203,9 +209,9 @@ async fn asleep(consumer: &Consumer, broker: &TestBroker, protocol: Protocol) {
     broker.clear_requests();
     tokio::time::sleep(Duration::from_secs(120)).await;
     let expected = match protocol {
-        // heartbeat.interval.ms is 3 s
+        // `heartbeat.interval.ms` is 3 s.
         Protocol::Eager | Protocol::Cooperative => 38..=41,
-        // the broker says 5 s
+        // The broker sets an interval of 5 s.
         Protocol::Consumer => 23..=25,
     };
     let heartbeats = heartbeats(broker);
@@ -216,7 +222,7 @@ async fn asleep(consumer: &Consumer, broker: &TestBroker, protocol: Protocol) {
 }
 
 #[test]
-fn heartbeats_go_on_while_the_buffer_is_full_and_the_application_sleeps() {
+fn heartbeats_continue_while_the_buffer_is_full_and_the_application_sleeps() {
     each(|protocol| async move {
         let broker = broker(2);
         produce_batches(&broker, 0, 400, 10_000);

@@ -6,7 +6,7 @@ use consumer_app::Consumer;
 use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 use tokio::time::sleep;
 
-use super::support::{Listener, Protocol, asked, automatic, committed, each, manual};
+use super::support::{Listener, Protocol, automatic, committed, each, manual, request_count};
 use crate::support::{older_broker, produce, read, tp};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -128,7 +128,7 @@ fn a_commit_on_revocation_drops_the_old_position() {
 }
 
 #[test]
-fn a_retry_does_not_reach_the_successor() {
+fn a_retried_commit_does_not_reach_the_recreated_topic() {
     each_broker(|broker, protocol| async move {
         let mut consumer = manual(&broker, protocol).spawn_local().unwrap();
         consumer.assign([tp(0)]).await.unwrap();
@@ -137,7 +137,7 @@ fn a_retry_does_not_reach_the_successor() {
         broker.inject(loading.on(ApiKey::OffsetCommit).times(3));
         let commit = consumer.commit();
         sleep(SECOND / 20).await;
-        assert_eq!(asked(&broker, ApiKey::OffsetCommit), 1);
+        assert_eq!(request_count(&broker, ApiKey::OffsetCommit), 1);
         recreate(&broker);
         commit.await.unwrap();
         assert_nothing_skipped(&broker);
@@ -157,7 +157,7 @@ fn only_a_commit_by_name_costs_a_metadata_request() {
         let commits = broker.requests_of(ApiKey::OffsetCommit);
         let checks = if commits[0].api_version == 10 { 0 } else { 20 };
         assert_eq!(
-            (commits.len(), asked(&broker, ApiKey::Metadata)),
+            (commits.len(), request_count(&broker, ApiKey::Metadata)),
             (20, checks)
         );
         assert_eq!(committed(&broker, 0), Some(10));

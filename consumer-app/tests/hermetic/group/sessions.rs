@@ -1,24 +1,25 @@
-//! What a rebalance costs those partitions that stay, and what a group costs a poll: nothing.
+//! A rebalance does not disturb the fetching of retained partitions, and group membership adds no actor messages to a
+//! poll.
 
 use std::time::Duration;
 
 use test_broker::ApiKey;
 
 use super::support::{Protocol, automatic, each, each_of, joined, manual, owns, read};
-use crate::support::traffic::{asked_at, asked_offsets, sessions};
+use crate::support::traffic::{fetch_offsets, sessions, wait_for_fetch_at};
 use crate::support::{broker, broker_with, poll, produce_each, settle, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
 #[test]
-fn f008_a_revocation_costs_the_partitions_that_stay_nothing() {
+fn f008_retained_partitions_keep_their_buffer_and_session_in_a_revocation() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
         let broker = broker(4);
         produce_each(&broker, 0..4, 200);
         let mut one = joined(manual(&broker, protocol), 4).await;
         read(&mut one, 20).await;
         for partition in 0..4 {
-            asked_at(&broker, &tp(partition), 200).await;
+            wait_for_fetch_at(&broker, &tp(partition), 200).await;
         }
         broker.clear_requests();
         let mut two = manual(&broker, protocol)
@@ -39,18 +40,18 @@ fn f008_a_revocation_costs_the_partitions_that_stay_nothing() {
             assert!(polls < 300);
         }
         let two = joining.await.unwrap();
-        // the long poll that was under way ends, and what follows forgets what was taken away
+        // The pending long poll ends, and the next Fetch removes the revoked partitions from the session.
         tokio::time::sleep(Duration::from_secs(1)).await;
         let kept = one.assignment();
         assert_eq!((kept.len(), two.assignment().len()), (2, 2));
         for partition in &kept {
-            let asked = asked_offsets(&broker, partition);
+            let fetched = fetch_offsets(&broker, partition);
             assert!(
-                asked.iter().all(|&offset| offset >= 200),
-                "{partition}: {asked:?}"
+                fetched.iter().all(|&offset| offset >= 200),
+                "{partition}: {fetched:?}"
             );
         }
-        // of the one that stays: its session is the one it had, without what was taken away
+        // The first member keeps its fetch session, and forgets exactly the revoked partitions.
         let mut requests = broker.requests_of(ApiKey::Fetch);
         requests.retain(|request| request.client_id.as_deref() != Some("two"));
         let fetches: Vec<_> = requests
@@ -65,7 +66,7 @@ fn f008_a_revocation_costs_the_partitions_that_stay_nothing() {
         assert_eq!(ids.len(), 1);
         assert!(
             fetches.iter().all(|fetch| fetch.session_epoch != 0),
-            "no session anew"
+            "the session was recreated"
         );
         let mut forgotten: Vec<_> = fetches
             .iter()
@@ -76,7 +77,7 @@ fn f008_a_revocation_costs_the_partitions_that_stay_nothing() {
         moved.sort();
         assert_eq!(forgotten, moved);
         assert!(sessions(&broker).len() == 1);
-        // and everything that stays is given without a gap
+        // The retained partitions are read to their end.
         let mut rest = read(&mut one, 1).await;
         while one.position(&kept[0]) != Some(200) || one.position(&kept[1]) != Some(200) {
             rest.extend(read(&mut one, 1).await);
@@ -86,14 +87,14 @@ fn f008_a_revocation_costs_the_partitions_that_stay_nothing() {
 }
 
 #[test]
-fn polls_of_a_member_cost_no_message_while_a_lease_lasts() {
+fn a_members_polls_of_prefetched_records_send_no_actor_message() {
     each(|protocol| async move {
         let broker = broker_with(&[5000]);
         let builder = automatic(&broker, protocol).set("max.poll.records", "10");
         let mut consumer = builder.spawn_local().unwrap();
         consumer.subscribe(["t"]).await.unwrap();
         while poll(&mut consumer).await.is_empty() {}
-        asked_at(&broker, &tp(0), 5000).await;
+        wait_for_fetch_at(&broker, &tp(0), 5000).await;
         settle().await;
         let before = consumer.metrics().await.unwrap();
         for _ in 0..490 {

@@ -107,7 +107,7 @@ fn an_automatic_commit_does_not_undo_the_commit_of_a_record() {
         assert_eq!(committed(&broker, 0), Some(10));
         sleep(WHILE).await;
         assert_eq!(committed(&broker, 0), Some(10));
-        // nor one of chosen offsets that it meets in the queue
+        // An automatic commit also does not undo a commit of explicit offsets that is still queued.
         broker.set_coordinator_loading("g", true);
         let commit = consumer.commit_offsets(records.next_offsets());
         sleep(WHILE).await;
@@ -120,7 +120,8 @@ fn an_automatic_commit_does_not_undo_the_commit_of_a_record() {
 
 #[test]
 fn one_warning_is_logged_when_automatic_commits_pass_held_records() {
-    // auto commit, auto store, holds its records, commits them itself, further polls
+    // Each case lists: auto-commit, auto-store, whether records are held, whether they are committed manually, and the
+    // number of further polls.
     for (case, warnings) in [
         ((true, true, true, false, 3), 1),
         ((true, true, true, false, 0), 1),

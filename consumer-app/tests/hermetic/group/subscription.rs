@@ -1,4 +1,4 @@
-//! Subscribing, unsubscribing, patterns, static members, and who a member is.
+//! Subscribing, unsubscribing, patterns, static membership and group metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,15 +8,15 @@ use test_broker::{ApiKey, Fault};
 use tokio::sync::Semaphore;
 
 use super::support::{
-    Listener, Protocol, asked, automatic, committed, each, each_of, group_error, joined, joins,
-    leaves, manual, member_id, members, owns, read,
+    Listener, Protocol, automatic, committed, each, each_of, group_error, joined, joins, leaves,
+    manual, member_id, members, owns, read, request_count,
 };
 use crate::support::{broker, broker_with, consumer, produce, run, settle, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
 #[test]
-fn b021_b149_the_assignment_fits_the_last_subscription() {
+fn b021_b149_the_assignment_follows_the_latest_subscription() {
     each(|protocol| async move {
         let broker = broker(1);
         for topic in ["u", "v"] {
@@ -26,9 +26,9 @@ fn b021_b149_the_assignment_fits_the_last_subscription() {
         produce(&broker, 0, 3);
         let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
         consumer.subscribe(["t", "u"]).await.unwrap();
-        let mut came = 0;
-        while came < 5 {
-            came += consumer.poll(STEP).await.unwrap().len();
+        let mut received = 0;
+        while received < 5 {
+            received += consumer.poll(STEP).await.unwrap().len();
         }
         consumer.subscribe(["t", "v"]).await.unwrap();
         let expected = ["t", "v"].map(Into::into).into();
@@ -36,12 +36,12 @@ fn b021_b149_the_assignment_fits_the_last_subscription() {
             consumer.subscription(),
             Some(Subscription::Topics(expected))
         );
-        let mut came = Vec::new();
-        while came.len() < 2 {
+        let mut received = Vec::new();
+        while received.len() < 2 {
             let records = consumer.poll(STEP).await.unwrap();
-            came.extend(records.iter().map(|r| r.topic().to_owned()));
+            received.extend(records.iter().map(|r| r.topic().to_owned()));
         }
-        assert_eq!(came, ["v", "v"]);
+        assert_eq!(received, ["v", "v"]);
         let mut topics: Vec<_> = consumer
             .assignment()
             .iter()
@@ -49,7 +49,7 @@ fn b021_b149_the_assignment_fits_the_last_subscription() {
             .collect();
         topics.sort();
         assert_eq!(topics, ["t", "v"]);
-        // what was given up was committed, by the polls that followed
+        // The offsets of the topic that left the subscription were committed.
         assert_eq!(broker.committed("g", "u", 0).unwrap().offset, 2);
         for topics in [vec!["u"], vec!["v", "u"], vec!["t"], vec!["u", "t"]] {
             consumer.subscribe(topics).await.unwrap();
@@ -62,7 +62,7 @@ fn b021_b149_the_assignment_fits_the_last_subscription() {
 }
 
 #[test]
-fn b147_b170_unsubscribe_leaves_and_subscribe_joins_anew() {
+fn b147_b170_unsubscribe_leaves_and_subscribe_rejoins() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let mut consumer = joined(automatic(&broker, protocol), 1).await;
@@ -78,7 +78,7 @@ fn b147_b170_unsubscribe_leaves_and_subscribe_joins_anew() {
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!(leaves(&broker), 1);
         assert!(members(&broker) == 0);
-        let at = committed(&broker, 0).expect("what was processed is committed");
+        let at = committed(&broker, 0).expect("the processed records are committed");
         consumer.subscribe(["t"]).await.unwrap();
         let (_, first) = read(&mut consumer, 1).await[0];
         assert_eq!(first, at);
@@ -94,38 +94,38 @@ fn b147_b170_unsubscribe_leaves_and_subscribe_joins_anew() {
     });
 }
 
-/// Its listener is called by a poll, and the group does not wait for that.
+/// Only a poll can call the listener, and the member leaves without waiting for one.
 #[test]
-fn b147_who_unsubscribes_and_does_not_poll_leaves_all_the_same() {
+fn b147_unsubscribe_leaves_the_group_without_a_further_poll() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
-        let told = Listener::default();
-        let builder = automatic(&broker, protocol).rebalance_listener(told.clone());
+        let listener = Listener::default();
+        let builder = automatic(&broker, protocol).rebalance_listener(listener.clone());
         let mut consumer = joined(builder, 1).await;
         read(&mut consumer, 2).await;
-        told.calls();
+        listener.calls();
         consumer.unsubscribe().await.unwrap();
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert_eq!((leaves(&broker), members(&broker)), (1, 0));
         assert!(committed(&broker, 0).is_some());
-        assert!(told.calls().is_empty());
+        assert!(listener.calls().is_empty());
         assert!(consumer.poll(STEP).await.is_err());
-        assert_eq!(told.calls(), [("revoked", vec![0])]);
+        assert_eq!(listener.calls(), [("revoked", vec![0])]);
     });
 }
 
-/// A poll that comes is waited for, however long its listener takes.
+/// If a poll follows, the member waits for its listener, however long that takes.
 #[test]
-fn b147_who_unsubscribes_and_polls_leaves_when_its_listener_is_done() {
+fn b147_unsubscribe_followed_by_a_poll_leaves_after_the_listener_returns() {
     each(|protocol| async move {
         let broker = broker_with(&[5]);
         let gate = Arc::new(Semaphore::new(1));
-        let told = Listener {
+        let listener = Listener {
             gate: Some(Arc::clone(&gate)),
             commits_on_revoke: true,
             ..Listener::default()
         };
-        let builder = manual(&broker, protocol).rebalance_listener(told.clone());
+        let builder = manual(&broker, protocol).rebalance_listener(listener.clone());
         let mut consumer = joined(builder, 1).await;
         read(&mut consumer, 1).await;
         consumer.unsubscribe().await.unwrap();
@@ -136,23 +136,23 @@ fn b147_who_unsubscribes_and_polls_leaves_when_its_listener_is_done() {
         };
         let (polled, ()) = tokio::join!(consumer.poll(STEP), workers);
         assert!(matches!(polled, Err(Error::NothingAssigned)));
-        assert_eq!(told.commits(), [Ok(())]);
+        assert_eq!(listener.commits(), [Ok(())]);
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!((leaves(&broker), members(&broker)), (1, 0));
     });
 }
 
-/// The same, in a poll whose listener takes its time.
+/// Another task unsubscribes while a poll is in progress, and the member waits for the slow listener.
 #[test]
-fn who_unsubscribes_leaves_when_its_listener_is_done() {
+fn unsubscribe_during_a_poll_leaves_after_the_listener_returns() {
     each(|protocol| async move {
         let broker = broker(1);
         let gate = Arc::new(Semaphore::new(1));
-        let told = Listener {
+        let listener = Listener {
             gate: Some(Arc::clone(&gate)),
             ..Listener::default()
         };
-        let builder = manual(&broker, protocol).rebalance_listener(told.clone());
+        let builder = manual(&broker, protocol).rebalance_listener(listener.clone());
         let mut consumer = joined(builder, 1).await;
         let handle = consumer.handle();
         let polling = tokio::task::spawn_local(async move {
@@ -196,17 +196,17 @@ fn b024_subscribe_and_assign_do_not_mix() {
     });
 }
 
-/// None of the actors runs before the futures are gone.
+/// The futures are dropped before any actor runs.
 #[test]
-fn a_subscription_holds_even_if_nobody_waits_for_it() {
+fn subscription_changes_apply_even_if_they_are_not_awaited() {
     each(|protocol| async move {
         let broker = broker_with(&[2]);
         let mut consumer = automatic(&broker, protocol).spawn_local().unwrap();
-        for leave_in_words in [true, false] {
+        for calls_unsubscribe in [true, false] {
             drop(consumer.subscribe(["t"]));
             read(&mut consumer, 1).await;
             produce(&broker, 0, 1);
-            if leave_in_words {
+            if calls_unsubscribe {
                 drop(consumer.unsubscribe());
             } else {
                 drop(consumer.subscribe(Vec::<String>::new()));
@@ -218,9 +218,9 @@ fn a_subscription_holds_even_if_nobody_waits_for_it() {
     });
 }
 
-/// What the group had assigned is gone before what is assigned by hand comes, and not after.
+/// The group's assignment is removed before the manual assignment is applied, even if neither call is awaited.
 #[test]
-fn who_unsubscribes_and_assigns_by_hand_need_not_wait_in_between() {
+fn assign_can_follow_an_unsubscribe_that_is_not_awaited() {
     each(|protocol| async move {
         let broker = broker_with(&[0, 2]);
         let mut consumer = joined(automatic(&broker, protocol), 2).await;
@@ -232,9 +232,9 @@ fn who_unsubscribes_and_assigns_by_hand_need_not_wait_in_between() {
     });
 }
 
-/// It begins where it is told, also with what the group had assigned and was read.
+/// A partition that the group had assigned keeps neither its position nor its pause.
 #[test]
-fn what_is_assigned_by_hand_after_a_subscription_begins_from_nothing() {
+fn a_manual_assignment_inherits_no_state_from_the_subscription() {
     each(|protocol| async move {
         let broker = broker_with(&[10]);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
@@ -247,9 +247,9 @@ fn what_is_assigned_by_hand_after_a_subscription_begins_from_nothing() {
     });
 }
 
-/// The group was being asked where to begin.
+/// The subscription's OffsetFetch is still in flight when the manual assignment replaces it.
 #[test]
-fn a_position_that_was_sought_for_a_subscription_is_sought_anew() {
+fn a_manual_assignment_repeats_the_subscriptions_pending_offset_fetch() {
     each(|protocol| async move {
         let broker = broker_with(&[2]);
         let slow = Fault::delay(Duration::from_secs(2));
@@ -261,9 +261,9 @@ fn a_position_that_was_sought_for_a_subscription_is_sought_anew() {
     });
 }
 
-/// Where it was sought is where the application has processed to.
+/// The commit on `unsubscribe` uses the position of the preceding seek.
 #[test]
-fn a_seek_comes_before_the_commit_of_who_leaves() {
+fn a_seek_applies_before_the_commit_on_unsubscribe() {
     each(|protocol| async move {
         let broker = broker_with(&[3]);
         let builder = automatic(&broker, protocol).set("auto.commit.interval.ms", "3600000");
@@ -277,9 +277,9 @@ fn a_seek_comes_before_the_commit_of_who_leaves() {
     });
 }
 
-/// Whatever else the actors have to do.
+/// The commit comes first even if an earlier call changes the order in which the actors run.
 #[test]
-fn what_was_processed_is_committed_before_what_is_assigned_by_hand_replaces_it() {
+fn processed_records_are_committed_before_a_manual_assignment_applies() {
     for other_call in [false, true] {
         each(|protocol| async move {
             let broker = broker_with(&[3, 0]);
@@ -299,7 +299,7 @@ fn what_was_processed_is_committed_before_what_is_assigned_by_hand_replaces_it()
 }
 
 #[test]
-fn without_a_group_there_is_nothing_to_subscribe_to_or_to_commit_for() {
+fn group_calls_fail_without_a_group_id() {
     run(async {
         let broker = broker(1);
         let consumer = consumer(&broker);
@@ -313,7 +313,7 @@ fn without_a_group_there_is_nothing_to_subscribe_to_or_to_commit_for() {
 }
 
 #[test]
-fn b153_what_is_no_pattern_changes_nothing() {
+fn b153_an_invalid_pattern_leaves_the_consumer_unsubscribed() {
     each_of(&Protocol::CLASSIC, |protocol| async move {
         let broker = broker(1);
         let consumer = manual(&broker, protocol).spawn_local().unwrap();
@@ -324,21 +324,21 @@ fn b153_what_is_no_pattern_changes_nothing() {
 }
 
 #[test]
-fn b153_a_pattern_finds_topics_that_come_later() {
+fn b153_a_pattern_matches_topics_created_later() {
     each(|protocol| async move {
         let broker = broker(1);
         broker.create_topic("orders-1", 2).unwrap();
         let builder = manual(&broker, protocol).set("metadata.max.age.ms", "2000");
         let mut consumer = builder.spawn_local().unwrap();
         let error = match consumer.subscribe_pattern("orders-(").await {
-            // it is the broker's to judge
+            // Under KIP-848 the broker validates the pattern, so a poll returns the error.
             Ok(()) => loop {
                 match consumer.poll(STEP).await {
                     Ok(records) => assert!(records.is_empty()),
-                    told => break group_error(told),
+                    result => break group_error(result),
                 }
             },
-            told => group_error(told),
+            result => group_error(result),
         };
         assert!(
             matches!(error, GroupError::InvalidPattern { .. }),
@@ -359,13 +359,13 @@ fn b153_a_pattern_finds_topics_that_come_later() {
         owns(&mut consumer, 7).await;
         broker.delete_topic("orders-2").unwrap();
         owns(&mut consumer, 4).await;
-        // which was no error, and nobody's question brought it back
+        // The deletion caused no error, and no Metadata request recreated the topic.
         assert!(broker.topic_id("orders-2").is_err());
     });
 }
 
 #[test]
-fn f025_one_join_in_a_quiet_cluster() {
+fn f025_unchanged_metadata_causes_no_rejoin() {
     each(|protocol| async move {
         let broker = broker(1);
         broker.create_topic("u", 1).unwrap();
@@ -377,14 +377,14 @@ fn f025_one_join_in_a_quiet_cluster() {
         for _ in 0..300 {
             consumer.poll(STEP).await.unwrap();
         }
-        assert!(asked(&broker, ApiKey::Metadata) >= 5);
+        assert!(request_count(&broker, ApiKey::Metadata) >= 5);
         assert_eq!(joins(&broker), 0);
     });
 }
 
-/// The members of a group of KIP-848 have no say in it.
+/// Only the classic protocol is tested, because a KIP-848 member cannot trigger a rebalance.
 #[test]
-fn enforced_rebalances_are_rebalances_and_the_metadata_tells_who_a_member_is() {
+fn enforce_rebalance_advances_the_generation_in_the_group_metadata() {
     each_of(&Protocol::CLASSIC, |protocol| async move {
         let broker = broker(1);
         let mut consumer = joined(manual(&broker, protocol), 1).await;
@@ -406,7 +406,7 @@ fn enforced_rebalances_are_rebalances_and_the_metadata_tells_who_a_member_is() {
     });
 }
 
-/// KIP-345: a static member that comes back within its session has what it had, and nobody is asked.
+/// KIP-345: a static member that restarts within its session timeout regains its partitions in the same generation.
 #[test]
 fn b152_b198_a_static_member_restarts_without_a_rebalance() {
     each(|protocol| async move {
@@ -433,9 +433,9 @@ fn b152_b198_a_static_member_restarts_without_a_rebalance() {
     });
 }
 
-/// KIP-1092.
+/// KIP-1092 lets `close` choose whether the member leaves the group.
 #[test]
-fn b198_whether_to_leave_can_be_said() {
+fn b198_close_honours_leave_option() {
     for (instance, option, is_to_leave) in [
         (None, LeaveOption::Default, true),
         (None, LeaveOption::LeaveGroup, true),
@@ -456,8 +456,8 @@ fn b198_whether_to_leave_can_be_said() {
                 .close_with(Duration::from_secs(5), option)
                 .await
                 .unwrap();
-            let told = leaves(&broker) == 1;
-            assert_eq!(told, is_to_leave, "{instance:?} {option:?}");
+            let sent_leave = leaves(&broker) == 1;
+            assert_eq!(sent_leave, is_to_leave, "{instance:?} {option:?}");
             let left = members(&broker) == 0;
             assert_eq!(left, is_to_leave, "{instance:?} {option:?}");
             assert_eq!(committed(&broker, 0), Some(1));
@@ -465,10 +465,10 @@ fn b198_whether_to_leave_can_be_said() {
     }
 }
 
-/// A partition that is added to a topic begins where `auto.offset.reset` says when it is found: with `latest` behind what was
-/// produced until then. `by_duration` (KIP-1106) is the setting with which nothing of it is lost.
+/// A new partition starts at the offset that `auto.offset.reset` selects when the consumer discovers it. `latest` skips
+/// the records produced until then, and `by_duration` (KIP-1106) does not.
 #[test]
-fn f036_the_first_records_of_a_partition_that_is_added_come_with_a_reset_by_duration() {
+fn f036_a_reset_by_duration_delivers_the_first_records_of_a_new_partition() {
     each(|protocol| async move {
         for (reset, first) in [("latest", 10), ("by_duration:PT1H", 0)] {
             let broker = broker(1);
@@ -481,18 +481,18 @@ fn f036_the_first_records_of_a_partition_that_is_added_come_with_a_reset_by_dura
             owns(&mut consumer, 1).await;
             broker.add_partitions("t", 2).unwrap();
             produce(&broker, 1, 10);
-            let mut came = Vec::new();
+            let mut received = Vec::new();
             let mut is_found = false;
-            while came.last() != Some(&10) {
+            while received.last() != Some(&10) {
                 let records = consumer.poll(STEP).await.unwrap();
-                came.extend(records.iter().map(|record| record.offset()));
+                received.extend(records.iter().map(|record| record.offset()));
                 if !is_found && consumer.position(&tp(1)).is_some() {
                     is_found = true;
                     produce(&broker, 1, 1);
                 }
             }
             assert_eq!(
-                came,
+                received,
                 (first..11).collect::<Vec<_>>(),
                 "{protocol:?}, {reset}"
             );

@@ -1,4 +1,4 @@
-//! Members, what they read, and a listener that tells what it was told.
+//! Helpers for group tests: members, request counts, a record tally and a recording listener.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -11,25 +11,25 @@ use test_broker::{ApiKey, RequestSummary, TestBroker};
 
 use crate::support::{builder, run, tp};
 
-/// How a group comes to its assignments.
+/// The rebalance protocol of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Protocol {
-    /// The classic protocol, in which everybody gives up everything first.
+    /// The classic protocol, in which every member revokes all of its partitions first.
     Eager,
-    /// The classic protocol, in which only what moves is given up (KIP-429).
+    /// The classic protocol, in which only the partitions that move are revoked (KIP-429).
     Cooperative,
     /// The broker assigns (KIP-848).
     Consumer,
 }
 
 impl Protocol {
-    /// Those in which a member leads.
+    /// The protocols in which a member computes the assignment.
     pub(crate) const CLASSIC: [Self; 2] = [Self::Eager, Self::Cooperative];
-    /// Those in which a member keeps what stays its own.
+    /// The protocols in which a member keeps the partitions that do not move.
     pub(crate) const INCREMENTAL: [Self; 2] = [Self::Cooperative, Self::Consumer];
     pub(crate) const ALL: [Self; 3] = [Self::Eager, Self::Cooperative, Self::Consumer];
 
-    /// The requests by which a member joins and stays one.
+    /// Returns the APIs with which a member joins and stays in the group.
     pub(crate) const fn membership(self) -> &'static [ApiKey] {
         match self {
             Self::Eager | Self::Cooperative => {
@@ -48,18 +48,18 @@ pub(crate) fn each<F: Future>(test: impl Fn(Protocol) -> F) {
 /// Runs a test with some of the protocols.
 pub(crate) fn each_of<F: Future>(protocols: &[Protocol], test: impl Fn(Protocol) -> F) {
     for protocol in protocols {
-        // seen if the test fails
+        // The output shows which protocol failed.
         println!("{protocol:?}");
         run(test(*protocol));
     }
 }
 
-/// A member of group `g` that commits only when it is told to.
+/// Returns a builder for a member of group `g` without auto-commit.
 pub(crate) fn manual(broker: &TestBroker, protocol: Protocol) -> ConsumerBuilder {
     automatic(broker, protocol).set("enable.auto.commit", "false")
 }
 
-/// A member of group `g` that commits by itself, every 5 s.
+/// Returns a builder for a member of group `g` that auto-commits every 5 s.
 pub(crate) fn automatic(broker: &TestBroker, protocol: Protocol) -> ConsumerBuilder {
     let builder = builder(broker).group_id("g");
     match protocol {
@@ -69,12 +69,12 @@ pub(crate) fn automatic(broker: &TestBroker, protocol: Protocol) -> ConsumerBuil
     }
 }
 
-/// How many members the group has.
+/// Returns the number of members in group `g`.
 pub(crate) fn members(broker: &TestBroker) -> usize {
     broker.group("g").map_or(0, |group| group.members.len())
 }
 
-/// How many heartbeats of KIP-848 named this epoch.
+/// Counts the ConsumerGroupHeartbeat requests with this member epoch.
 fn beats_at(broker: &TestBroker, sought: i32) -> usize {
     let beats = broker.requests_of(ApiKey::ConsumerGroupHeartbeat);
     let sought = beats.iter().filter(|beat| {
@@ -83,22 +83,22 @@ fn beats_at(broker: &TestBroker, sought: i32) -> usize {
     sought.count()
 }
 
-/// How often members said that they leave.
+/// Counts the requests to leave the group, under either protocol.
 pub(crate) fn leaves(broker: &TestBroker) -> usize {
-    beats_at(broker, -1) + asked(broker, ApiKey::LeaveGroup)
+    beats_at(broker, -1) + request_count(broker, ApiKey::LeaveGroup)
 }
 
-/// How often members said that they join, or join anew.
+/// Counts the requests to join or rejoin the group, under either protocol.
 pub(crate) fn joins(broker: &TestBroker) -> usize {
-    beats_at(broker, 0) + asked(broker, ApiKey::JoinGroup)
+    beats_at(broker, 0) + request_count(broker, ApiKey::JoinGroup)
 }
 
-/// How often members said that they are there.
+/// Counts the heartbeats, under either protocol.
 pub(crate) fn heartbeats(broker: &TestBroker) -> usize {
-    asked(broker, ApiKey::Heartbeat) + asked(broker, ApiKey::ConsumerGroupHeartbeat)
+    request_count(broker, ApiKey::Heartbeat) + request_count(broker, ApiKey::ConsumerGroupHeartbeat)
 }
 
-/// A member that has joined and is assigned so many partitions.
+/// Returns a member that is subscribed to `t`, owns `count` partitions, and receives one record per poll.
 pub(crate) async fn joined(builder: ConsumerBuilder, count: usize) -> Consumer {
     let mut consumer = builder.set("max.poll.records", "1").spawn_local().unwrap();
     consumer.subscribe(["t"]).await.unwrap();
@@ -106,7 +106,7 @@ pub(crate) async fn joined(builder: ConsumerBuilder, count: usize) -> Consumer {
     consumer
 }
 
-/// Polls, without waiting for records, until so many partitions are assigned.
+/// Polls with a zero timeout until `count` partitions are assigned.
 pub(crate) async fn owns(consumer: &mut Consumer, count: usize) {
     for _ in 0..300 {
         if consumer.assignment().len() == count {
@@ -119,13 +119,13 @@ pub(crate) async fn owns(consumer: &mut Consumer, count: usize) {
     panic!("{:?}, not {count}", consumer.assignment());
 }
 
-/// What the group committed of a partition of topic `t`.
+/// Returns the group's committed offset for a partition of topic `t`.
 pub(crate) fn committed(broker: &TestBroker, partition: i32) -> Option<i64> {
     let committed = broker.committed("g", "t", partition);
     committed.map(|committed| committed.offset)
 }
 
-/// The offsets that OffsetCommit requests named of a partition of topic `t`, in order.
+/// Returns the offsets that OffsetCommit requests contained for a partition of topic `t`, in order.
 pub(crate) fn commits_of(broker: &TestBroker, partition: i32) -> Vec<i64> {
     let requests = broker.requests_of(ApiKey::OffsetCommit);
     let offsets = requests
@@ -138,13 +138,13 @@ pub(crate) fn commits_of(broker: &TestBroker, partition: i32) -> Vec<i64> {
     own.map(|(_, offset)| offset).collect()
 }
 
-/// How often the broker was asked this.
-pub(crate) fn asked(broker: &TestBroker, api: ApiKey) -> usize {
+/// Counts the requests of one API that the broker has received.
+pub(crate) fn request_count(broker: &TestBroker, api: ApiKey) -> usize {
     broker.requests_of(api).len()
 }
 
-/// The apis of the group's requests that are about offsets and where they are kept, in order.
-pub(crate) fn story(broker: &TestBroker) -> Vec<ApiKey> {
+/// Returns the sequence of FindCoordinator, OffsetCommit and OffsetFetch requests.
+pub(crate) fn offset_requests(broker: &TestBroker) -> Vec<ApiKey> {
     let requests = broker.requests().into_iter().map(|request| request.api_key);
     let of_group = [
         ApiKey::FindCoordinator,
@@ -154,7 +154,7 @@ pub(crate) fn story(broker: &TestBroker) -> Vec<ApiKey> {
     requests.filter(|api| of_group.contains(api)).collect()
 }
 
-/// The group's error.
+/// Unwraps a `GroupError`, and panics on any other result.
 pub(crate) fn group_error<T: std::fmt::Debug>(
     result: Result<T, Error>,
 ) -> consumer_app::GroupError {
@@ -164,7 +164,7 @@ pub(crate) fn group_error<T: std::fmt::Debug>(
     }
 }
 
-/// Each record once: which offsets of which partition were given, to whichever member.
+/// Counts how often each offset of each partition was delivered, across all members.
 #[derive(Debug, Default)]
 pub(crate) struct Tally(BTreeMap<TopicPartition, BTreeMap<i64, usize>>);
 
@@ -176,12 +176,12 @@ impl Tally {
         }
     }
 
-    /// How many different records came.
+    /// Returns the number of distinct records delivered.
     pub(crate) fn different(&self) -> usize {
         self.0.values().map(BTreeMap::len).sum()
     }
 
-    /// Those that came more than once.
+    /// Returns the records that were delivered more than once.
     pub(crate) fn repeated(&self) -> Vec<(TopicPartition, i64)> {
         let all = self.0.iter().flat_map(|(name, offsets)| {
             let again = offsets.iter().filter(|(_, times)| **times > 1);
@@ -191,28 +191,28 @@ impl Tally {
     }
 }
 
-/// A call of a listener: which, and the numbers of the partitions of topic `t`.
+/// One listener call: the callback's name, and the partition numbers of topic `t`.
 pub(crate) type Call = (&'static str, Vec<i32>);
 
-/// Writes down its calls, and does what it is told in them.
+/// A listener that records its calls, and optionally commits, seeks or pauses in them.
 #[derive(Clone, Default)]
 pub(crate) struct Listener {
     pub(super) calls: Arc<Mutex<Vec<Call>>>,
-    /// What `revoked` and `lost` saw of the partitions' positions.
+    /// The positions that `revoked` and `lost` saw for their partitions.
     pub(super) positions: Arc<Mutex<Vec<Option<i64>>>>,
-    /// How the commits went that `revoked` and `lost` made.
+    /// The results of the commits in `revoked` and `lost`.
     pub(super) commits: Arc<Mutex<Vec<Result<(), String>>>>,
     pub(crate) commits_on_revoke: bool,
     pub(crate) seeks_to: Option<i64>,
     pub(crate) pauses: bool,
-    /// It does not wait for what it asks for.
-    pub(crate) hurries: bool,
-    /// A call waits for a permit, if there is one.
+    /// Whether the callbacks drop the futures of their seeks and commits instead of awaiting them.
+    pub(crate) drops_futures: bool,
+    /// If set, each callback waits for a permit of this semaphore.
     pub(crate) gate: Option<Arc<tokio::sync::Semaphore>>,
 }
 
 impl Listener {
-    /// The calls since this was last asked.
+    /// Returns the calls recorded so far, and clears the list.
     pub(crate) fn calls(&self) -> Vec<Call> {
         std::mem::take(&mut self.calls.lock().unwrap())
     }
@@ -236,8 +236,8 @@ impl Listener {
     async fn gone(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
         let positions = partitions.iter().map(|name| context.position(name));
         self.positions.lock().unwrap().extend(positions);
-        if self.commits_on_revoke && self.hurries {
-            // the second waits for the first
+        if self.commits_on_revoke && self.drops_futures {
+            // The `resume` makes the commit queue behind an earlier call.
             drop(context.resume(&context.assignment()));
             drop(context.commit());
         } else if self.commits_on_revoke {
@@ -253,7 +253,7 @@ impl RebalanceListener for Listener {
         if let Some(offset) = self.seeks_to {
             for partition in partitions {
                 let sought = context.seek(partition, offset);
-                if !self.hurries {
+                if !self.drops_futures {
                     sought.await.unwrap();
                 }
             }
@@ -274,13 +274,13 @@ impl RebalanceListener for Listener {
     }
 }
 
-/// The only member's id.
+/// Returns the id of the group's only member.
 pub(crate) fn member_id(broker: &TestBroker) -> String {
     let group = broker.group("g").unwrap();
     group.members[0].member_id.clone()
 }
 
-/// Polls until so many records came; their partitions and offsets.
+/// Polls until `count` records have been delivered, and returns their partitions and offsets.
 pub(crate) async fn read(consumer: &mut Consumer, count: usize) -> Vec<(TopicPartition, i64)> {
     let mut read = Vec::new();
     for _ in 0..200 {
@@ -288,8 +288,8 @@ pub(crate) async fn read(consumer: &mut Consumer, count: usize) -> Vec<(TopicPar
             break;
         }
         let records = consumer.poll(Duration::from_millis(200)).await.unwrap();
-        let came = records.iter();
-        read.extend(came.map(|record| (tp(record.partition()), record.offset())));
+        let received = records.iter();
+        read.extend(received.map(|record| (tp(record.partition()), record.offset())));
     }
     assert!(read.len() >= count, "only {} of {count}", read.len());
     read

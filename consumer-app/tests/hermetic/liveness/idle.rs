@@ -1,4 +1,4 @@
-//! A consumer without traffic asks twice a second of each node, and does little else.
+//! An idle consumer sends two Fetch requests per second to each node, and does little else.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const NODES: usize = 3;
 const MINUTE: Duration = Duration::from_secs(60);
 
 #[test]
-fn an_idle_minute_is_two_requests_a_second_of_each_node_and_few_messages() {
+fn an_idle_consumer_sends_two_fetches_per_second_and_node() {
     for polls in [false, true] {
         run(async {
             let broker = broker_of(NODES as i32, 12);
@@ -27,12 +27,13 @@ fn an_idle_minute_is_two_requests_a_second_of_each_node_and_few_messages() {
             } else {
                 sleep(MINUTE).await;
             }
-            // fetch.max.wait.ms is 500
+            // `fetch.max.wait.ms` is 500.
             let requests = fetches(&broker).len();
             assert!(requests <= NODES * 121, "{requests} requests");
             let others = broker.requests().len() - requests;
             assert!(others <= 4, "{others} other requests");
-            // a request: Reserve, Granted, StartJob, FetchDone, LaneIdle; besides, the watchdog looks 8 times
+            // Each request costs five actor messages: Reserve, Granted, StartJob, FetchDone and LaneIdle. The watchdog
+            // adds eight checks.
             let messages = consumer.metrics().await.unwrap().messages - before.messages;
             let allowed = 5 * requests as u64 + 30;
             assert!(messages <= allowed, "{messages} messages");

@@ -1,5 +1,5 @@
-//! A partition that comes back to a node whose long poll is out has no part in that poll, and does not wait for its end all the
-//! same.
+//! A partition that becomes fetchable during its node's long poll is not part of that request. The second fetch
+//! connection (lane 2) serves it, so it does not wait for the long poll to end.
 
 use std::time::Duration;
 
@@ -11,8 +11,8 @@ use super::{delay_of_a_lone_record, warm_up};
 use crate::support::traffic::{fetches, session_fetches};
 use crate::support::{broker, consumer, partitions, reader_of, run, tp};
 
-/// Lane 2 polls for a moment at a time.
-const A_MOMENT: Duration = Duration::from_millis(52);
+/// The longest delay on lane 2, whose polls last 50 ms.
+const SHORT_POLL: Duration = Duration::from_millis(52);
 
 #[derive(Debug, Clone, Copy)]
 enum Event {
@@ -22,7 +22,7 @@ enum Event {
     InErrorBefore,
 }
 
-/// Partition 0 is in a long poll, partition 1 is what happens to it.
+/// Returns a consumer with a pending long poll for partition 0, and with partition 1 prepared for `event`.
 async fn world(event: Event) -> (TestBroker, Consumer) {
     let broker = broker(2);
     let mut consumer = consumer(&broker);
@@ -47,13 +47,13 @@ async fn happen(event: Event, broker: &TestBroker, consumer: &mut Consumer) {
             let error = Fault::error(ResponseError::NotLeaderOrFollower);
             broker.inject(error.on(ApiKey::Fetch).partition("t", 1).times(1));
             delay_of_a_lone_record(broker, consumer, 0).await;
-            // its pause is over
+            // The sleep outlasts the partition's retry backoff.
             sleep(Duration::from_millis(130)).await;
         }
     }
 }
 
-/// However the time of the record lies to that of the event and to the long poll.
+/// Returns the sorted delivery delays for many timings of the event and the record relative to the long poll.
 fn delays(event: Event) -> Vec<Duration> {
     let mut delays = Vec::new();
     for happens_after in (10..500).step_by(70) {
@@ -72,7 +72,7 @@ fn delays(event: Event) -> Vec<Duration> {
 }
 
 #[test]
-fn a_lone_record_of_a_partition_that_became_fetchable_does_not_wait_for_the_end_of_a_long_poll() {
+fn a_partition_that_becomes_fetchable_does_not_wait_for_the_long_poll() {
     for event in [
         Event::Resumed,
         Event::Sought,
@@ -81,7 +81,7 @@ fn a_lone_record_of_a_partition_that_became_fetchable_does_not_wait_for_the_end_
     ] {
         let delays = delays(event);
         let longest = delays[delays.len() - 1];
-        assert!(longest <= A_MOMENT, "{event:?}: {delays:?}");
+        assert!(longest <= SHORT_POLL, "{event:?}: {delays:?}");
         let at_once = delays.iter().filter(|delay| **delay <= super::AT_ONCE);
         assert!(
             at_once.count() * 10 > delays.len() * 9,
@@ -90,9 +90,9 @@ fn a_lone_record_of_a_partition_that_became_fetchable_does_not_wait_for_the_end_
     }
 }
 
-/// Lane 2 is a bridge: what it polled for is in lane 1's session when the long poll after the next begins.
+/// Lane 2 is only temporary: its partition is back in the fetch session within two long polls.
 #[test]
-fn what_lane_2_polled_for_is_soon_in_the_session_again() {
+fn a_partition_on_the_second_connection_soon_returns_to_the_session() {
     for event in [Event::Resumed, Event::Sought, Event::Assigned] {
         run(async {
             let (broker, mut consumer) = world(event).await;
@@ -111,9 +111,9 @@ fn what_lane_2_polled_for_is_soon_in_the_session_again() {
     }
 }
 
-/// Two partitions on two lanes, records in each: neither starves the other, and in the end both are in one long poll.
+/// While the two partitions are fetched on different connections, neither delays the other's records.
 #[test]
-fn records_keep_coming_while_a_partition_is_on_its_way_back() {
+fn records_are_not_delayed_while_a_resumed_partition_rejoins_the_session() {
     run(async {
         let (broker, mut consumer) = world(Event::Resumed).await;
         for round in 0..20u64 {
@@ -124,16 +124,16 @@ fn records_keep_coming_while_a_partition_is_on_its_way_back() {
                 let delay = delay_of_a_lone_record(&broker, &mut consumer, 0).await;
                 assert!(delay <= super::AT_ONCE, "partition 0, {delay:?}");
                 let delay = delay_of_a_lone_record(&broker, &mut consumer, 1).await;
-                assert!(delay <= A_MOMENT, "partition 1, {delay:?}");
+                assert!(delay <= SHORT_POLL, "partition 1, {delay:?}");
                 sleep(Duration::from_millis(10)).await;
             }
         }
     });
 }
 
-/// `fetch.min.bytes` makes records wait, for `fetch.max.wait.ms` and no longer.
+/// With a large `fetch.min.bytes`, a record waits for at most `fetch.max.wait.ms`.
 #[test]
-fn few_bytes_wait_for_fetch_max_wait_and_no_longer() {
+fn fetch_min_bytes_delays_a_record_by_fetch_max_wait_at_most() {
     run(async {
         let broker = broker(2);
         let settings = [("fetch.min.bytes", "1048576"), ("fetch.max.wait.ms", "500")];
@@ -157,7 +157,7 @@ fn few_bytes_wait_for_fetch_max_wait_and_no_longer() {
 }
 
 #[test]
-fn one_live_partition_of_a_thousand() {
+fn one_active_partition_among_a_thousand_has_no_delay_or_overhead() {
     run(async {
         let broker = broker(1_000);
         let mut consumer = reader_of(&broker, 1_000, &[]).await;

@@ -1,4 +1,4 @@
-//! Three nodes, one of which is idle, slow or frozen: the records of the others are not a moment late.
+//! One of three nodes is idle, slow or frozen. This does not delay the records of the other two at all.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::{AT_ONCE, longest_delay, warm_up};
 use crate::support::{broker_of, poll, produce, reader_of, run, tp};
 
-/// A record each 10 ms for 20 s.
+/// One record every 10 ms for 20 s makes this many.
 const RECORDS: usize = 2_000;
 
 /// Partition 2 is led by node 3.
@@ -21,21 +21,24 @@ async fn world() -> (TestBroker, Consumer) {
     (broker, consumer)
 }
 
-/// Waits for the records of partition 2; how long it takes.
+/// Polls until `count` records of partition 2 are delivered, and returns the time that took.
 async fn waits(consumer: &mut Consumer, count: usize) -> Duration {
     let begun = Instant::now();
-    let mut came = 0;
-    while came < count {
+    let mut received = 0;
+    while received < count {
         let records = poll(consumer).await;
         assert!(records.iter().all(|record| record.partition() == 2));
-        came += records.len();
-        assert!(begun.elapsed() < Duration::from_secs(120), "{came} came");
+        received += records.len();
+        assert!(
+            begun.elapsed() < Duration::from_secs(120),
+            "{received} records arrived"
+        );
     }
     begun.elapsed()
 }
 
 #[test]
-fn an_idle_node_adds_nothing() {
+fn an_idle_node_does_not_delay_the_others() {
     run(async {
         let (broker, mut consumer) = world().await;
         warm_up(&broker, &mut consumer, &[0, 1, 2]).await;
@@ -45,7 +48,7 @@ fn an_idle_node_adds_nothing() {
 }
 
 #[test]
-fn a_node_that_answers_after_5_s_adds_nothing() {
+fn a_slow_node_does_not_delay_the_others() {
     run(async {
         let (broker, mut consumer) = world().await;
         warm_up(&broker, &mut consumer, &[0, 1, 2]).await;
@@ -55,13 +58,13 @@ fn a_node_that_answers_after_5_s_adds_nothing() {
         assert!(longest <= AT_ONCE, "{longest:?}");
         produce(&broker, 2, 3);
         let waited = waits(&mut consumer, 3).await;
-        // the request that was on its way, and the one that brings it
+        // The limit allows for the request in flight, and for the one that returns the records.
         assert!(waited <= Duration::from_secs(11), "{waited:?}");
     });
 }
 
 #[test]
-fn a_node_that_answers_nothing_adds_nothing() {
+fn a_frozen_node_does_not_delay_the_others() {
     for frozen_from_the_beginning in [false, true] {
         run(async {
             let (broker, mut consumer) = world().await;
@@ -71,7 +74,7 @@ fn a_node_that_answers_nothing_adds_nothing() {
             broker.freeze_node(3).unwrap();
             warm_up(&broker, &mut consumer, &[0, 1]).await;
             produce(&broker, 2, 5);
-            // longer than request.timeout.ms
+            // This lasts 40 s, which exceeds `request.timeout.ms`.
             let longest = longest_delay(&broker, &mut consumer, &[0, 1], 2 * RECORDS).await;
             assert!(longest <= AT_ONCE, "{longest:?}");
             let metrics = consumer.metrics().await.unwrap();
@@ -84,7 +87,7 @@ fn a_node_that_answers_nothing_adds_nothing() {
 
 /// A seek, a pause and a resume of the slow node's partition do not touch the others.
 #[test]
-fn what_is_done_to_the_partition_of_a_slow_node_adds_nothing() {
+fn seeks_and_pauses_on_a_slow_node_do_not_delay_the_others() {
     run(async {
         let (broker, mut consumer) = world().await;
         warm_up(&broker, &mut consumer, &[0, 1, 2]).await;

@@ -1,5 +1,5 @@
-//! Pauses, resumes, seeks and records at random, by seed. At rest every partition that is not paused has a request in flight: its
-//! next record is given at once.
+//! Applies a seeded random sequence of pauses, resumes, seeks and appends. Afterwards every unpaused partition must
+//! have a Fetch in flight, so that its next record is delivered at once.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl World {
                 self.paused[partition as usize] = false;
             }
             6 => {
-                // where the application is, so that every record comes once
+                // The seek goes to the current position, so that each record is still delivered once.
                 let here = self.delivered.next(&name);
                 self.consumer.seek(&name, here).await.unwrap();
             }
@@ -79,7 +79,7 @@ impl World {
         }
     }
 
-    /// Takes what is there of the partitions that are not paused, and lets every long poll begin anew.
+    /// Drains the unpaused partitions, and waits until every long poll has been renewed.
     async fn rest(&mut self) {
         for _ in 0..8 {
             self.poll(200).await;

@@ -1,4 +1,4 @@
-//! Polls that are dropped each millisecond.
+//! Polls that are cancelled every millisecond.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn f060_a_poll_dropped_each_millisecond_makes_progress_and_loses_nothing() {
         let mut since = Instant::now();
         for millisecond in 0..20_000 {
             if millisecond % 10 == 0 {
-                // the one before came
+                // The previous record has been delivered.
                 assert_eq!(delivered.records, produced, "after {millisecond} ms");
                 produce(&broker, millisecond / 10 % 6, 1);
                 produced += 1;
@@ -31,7 +31,7 @@ fn f060_a_poll_dropped_each_millisecond_makes_progress_and_loses_nothing() {
                 _ = tick.tick() => dropped += 1,
                 records = consumer.poll(Duration::from_secs(5)) => {
                     delivered.take(&records.unwrap());
-                    // the very first one waits for metadata and positions
+                    // The first record is excluded because it waits for metadata and positions.
                     if delivered.records > 1 {
                         longest = longest.max(since.elapsed());
                     }
@@ -41,7 +41,7 @@ fn f060_a_poll_dropped_each_millisecond_makes_progress_and_loses_nothing() {
         assert_eq!(produced, 2_000);
         assert!(dropped > 15_000, "{dropped}");
         assert!(longest <= AT_ONCE + Duration::from_millis(1), "{longest:?}");
-        // a dropped poll asks for nothing again
+        // A cancelled poll causes no extra Fetch.
         let requests = fetches(&broker).len();
         assert!(requests <= 2_000 + 3 * 42 + 50, "{requests} requests");
     });

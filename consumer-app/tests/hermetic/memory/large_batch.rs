@@ -35,7 +35,7 @@ async fn behind_a_backlog(nodes: i32, batches: usize, size: usize) -> (TestBroke
 }
 
 #[test]
-fn it_is_discarded_at_most_once_and_takes_turns_with_the_backlog() {
+fn a_large_batch_is_discarded_at_most_once_and_alternates_with_the_backlog() {
     for (nodes, size) in [
         (2, 3 * MIB),
         (1, 3 * MIB),
@@ -54,7 +54,7 @@ fn it_is_discarded_at_most_once_and_takes_turns_with_the_backlog() {
                 order.extend(records.iter().map(|record| record.partition()));
                 sleep(Duration::from_secs(1)).await;
             }
-            // small records before each large one
+            // `turns` counts the small records delivered before each large one.
             let turns: Vec<_> = order
                 .split(|&partition| partition == 1)
                 .map(<[_]>::len)
@@ -73,7 +73,7 @@ fn it_is_discarded_at_most_once_and_takes_turns_with_the_backlog() {
 }
 
 #[test]
-fn its_room_is_released_by_a_pause_a_seek_or_an_unassignment() {
+fn memory_reserved_for_a_large_batch_is_released_by_pause_seek_or_unassign() {
     #[derive(Debug)]
     enum Change {
         Pause,
@@ -103,7 +103,7 @@ fn its_room_is_released_by_a_pause_a_seek_or_an_unassignment() {
 }
 
 #[test]
-fn it_is_discarded_at_most_once_among_busy_partitions_of_its_broker() {
+fn a_large_batch_is_discarded_at_most_once_among_busy_partitions() {
     for (nodes, large) in [(1, 0), (1, 5), (2, 2), (2, 5), (3, 4)] {
         run(async {
             let broker = broker_of_large_batches(nodes, 6);
@@ -151,7 +151,7 @@ async fn wait_behind(busy: i32, large: i32, read_first: usize, pace: Duration) -
 }
 
 #[test]
-fn it_waits_for_about_one_budget_behind_many_partitions() {
+fn a_large_batch_waits_for_about_one_budget_of_other_records() {
     const DEFAULT_BUDGET: usize = 64 * MIB;
     // The slow pace leaves the session idle for long enough to be touched.
     let [slow, fast] = [500, 5].map(Duration::from_millis);

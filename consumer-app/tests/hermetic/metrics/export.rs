@@ -1,11 +1,11 @@
-//! The same values as an exporter gets them.
+//! The metrics as a Prometheus exporter receives them.
 
 use consumer_app::{Consumer, MetricsExporter, TopicPartition};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusRecorder};
 
 use crate::support::{broker_with, builder, read, reader_of, run, tp};
 
-/// What Prometheus would scrape after one more reading.
+/// Records the consumer's current metrics, and returns the lines that Prometheus would scrape.
 async fn scrape(
     consumer: &Consumer,
     recorder: &PrometheusRecorder,
@@ -20,9 +20,9 @@ async fn scrape(
     text.lines().map(str::to_owned).collect()
 }
 
-/// As the log of what was scraped has them, for whose rates they are there.
+/// Prometheus computes rates from counters, so a new consumer with the same client id must continue them.
 #[test]
-fn counters_go_on_with_the_next_consumer_and_gauges_end_with_theirs() {
+fn counters_continue_across_consumers_and_gauges_end_with_their_exporter() {
     run(async {
         let broker = broker_with(&[10]);
         let recorder = PrometheusBuilder::new().build_recorder();
@@ -72,7 +72,7 @@ fn prometheus_shows_javas_names_with_tags_as_labels() {
         assert!(has(&format!(
             "# TYPE {group}_records_consumed_total counter"
         )));
-        // the counter goes on, and the lag of what is not assigned any more is no lag
+        // The counter keeps rising, and the lag of an unassigned partition becomes NaN.
         read(&mut consumer, 3).await;
         consumer.assign(None::<TopicPartition>).await.unwrap();
         let lines = scrape(&consumer, &recorder, &mut exporter).await;

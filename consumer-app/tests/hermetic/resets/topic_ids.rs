@@ -73,7 +73,7 @@ impl Connect for Failover {
 
 #[test]
 fn a_topic_recreated_after_partitions_for_and_assign_is_read_from_its_start() {
-    // before and after the refresh that follows the assignment
+    // The topic is recreated before or after the metadata refresh that follows the assignment.
     for seconds in [0, 10] {
         run(async {
             let broker = broker_with(&[10]);
@@ -147,7 +147,7 @@ fn poll_reports_a_recreation_under_every_policy_that_can_skip_records() {
                 consumer.assign_at([(tp(0), 0)]).await.unwrap();
                 read(&mut consumer, 10).await;
                 recreate(&broker, records);
-                // the error precedes records that were prefetched from the new topic
+                // The error precedes the records that were prefetched from the new topic.
                 sleep(Duration::from_secs(5)).await;
                 let error = consumer.poll(Duration::from_secs(5)).await.unwrap_err();
                 if policy == "none" {
@@ -198,7 +198,7 @@ fn a_group_resumes_when_a_topic_id_returns() {
         primary.kill_node(1).await.unwrap();
         assert_eq!(drain(&mut consumer).await.0.last(), Some(&9));
         primary.restart_node(1).await.unwrap();
-        // the former member's session expires
+        // The former member's session expires during this sleep.
         sleep(Duration::from_secs(50)).await;
         produce(&primary, 0, 5);
         standby.kill_node(1).await.unwrap();

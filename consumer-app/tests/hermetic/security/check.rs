@@ -280,11 +280,11 @@ fn certificate_problems_fail_the_tls_step() {
                 "ssl.truststore",
             ),
             (
-                AUTHORITY.issue(&["other"], Validity::Now).unwrap().server(),
+                CA.issue(&["other"], Validity::Now).unwrap().server(),
                 "hostname verification",
             ),
             (
-                certificate(Validity::Now).mutual_server(&AUTHORITY),
+                certificate(Validity::Now).mutual_server(&CA),
                 "client certificate",
             ),
         ] {

@@ -69,7 +69,7 @@ fn typed_methods_enable_tls_and_replace_earlier_credentials_verbatim() {
             broker.set_user("bob", AWKWARD);
             produce(&broker, 0, 1);
             let earlier = with_password(builder(&broker), "stale")
-                .set("ssl.truststore.certificates", &AUTHORITY.pem());
+                .set("ssl.truststore.certificates", &CA.pem());
             let builder = method(earlier, "bob", AWKWARD);
             let debug = format!("{builder:?}");
             assert!(

@@ -1,4 +1,4 @@
-//! Connections that end or are spoilt in the middle of being set up.
+//! Connections that are closed or corrupted during the TLS and SASL handshakes.
 
 use std::io;
 use std::pin::Pin;
@@ -11,16 +11,16 @@ use tokio::io::{AsyncRead, DuplexStream, ReadBuf, ReadHalf, join, split};
 use super::*;
 use crate::support::pipes::Pipe;
 
-/// What happens to the byte at some place of what a broker sends.
+/// The damage done to one byte of the broker's output.
 #[derive(Clone, Copy, Debug)]
 enum Damage {
-    /// The connection ends before it.
+    /// The connection ends before that byte.
     Cut,
-    /// Bits of it are turned.
+    /// These bits of the byte are flipped.
     Flip(u8),
 }
 
-/// Damages what comes over the first connection that is made, and no other.
+/// A connector that damages the broker's output on the first connection only.
 struct Damaging {
     broker: TestBroker,
     at: usize,
@@ -64,11 +64,11 @@ impl AsyncRead for Damaged {
         }
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.inner).poll_read(cx, buf))?;
-        let came = buf.filled().len() - before;
+        let length = buf.filled().len() - before;
         match self.damage {
-            Some(Damage::Cut) => buf.set_filled(before + came.min(self.left)),
-            Some(Damage::Flip(bits)) if came > self.left => {
-                // without encryption nobody could tell that an answer about leaders and epochs is not what was said
+            Some(Damage::Cut) => buf.set_filled(before + length.min(self.left)),
+            Some(Damage::Flip(bits)) if length > self.left => {
+                // Only the handshake is damaged, because without TLS a corrupt Metadata response can be undetectable.
                 if self.broker.requests_of(ApiKey::Metadata).is_empty() {
                     buf.filled_mut()[before + self.left] ^= bits;
                 }
@@ -76,13 +76,20 @@ impl AsyncRead for Damaged {
             }
             _ => {}
         }
-        self.left = self.left.saturating_sub(came);
+        self.left = self.left.saturating_sub(length);
         Poll::Ready(Ok(()))
     }
 }
 
-/// Reads to the end whatever happens to the first connection. `tolerates`: a poll may say what is wrong with it.
-fn reads_all_the_same(protocol: &str, mechanism: &str, at: usize, damage: Damage, tolerates: bool) {
+/// Asserts that all records are read despite the damage to the first connection. With `allows_errors`, polls may return
+/// errors first.
+fn assert_reads_despite_damage(
+    protocol: &str,
+    mechanism: &str,
+    at: usize,
+    damage: Damage,
+    allows_errors: bool,
+) {
     run(async {
         let broker = sasl_broker(protocol == "SASL_SSL", |settings| settings);
         produce(&broker, 0, 2);
@@ -103,7 +110,7 @@ fn reads_all_the_same(protocol: &str, mechanism: &str, at: usize, damage: Damage
             match consumer.poll(Duration::from_secs(5)).await {
                 Ok(records) => read.extend(offsets(&records)),
                 Err(error) => assert!(
-                    tolerates,
+                    allows_errors,
                     "{protocol} {mechanism}, {damage:?} at {at}: {error}"
                 ),
             }
@@ -115,30 +122,30 @@ fn reads_all_the_same(protocol: &str, mechanism: &str, at: usize, damage: Damage
     });
 }
 
-/// TLS 1.3, ApiVersions and SCRAM are some 2,000 bytes from the broker's side.
+/// The broker sends about 2,000 bytes for TLS 1.3, ApiVersions and SCRAM.
 #[test]
-fn a_connection_that_ends_anywhere_while_it_is_set_up_is_made_again() {
+fn a_disconnect_anywhere_in_the_handshake_is_retried_silently() {
     for at in (0..2400).step_by(61) {
-        reads_all_the_same("SASL_SSL", "SCRAM-SHA-256", at, Damage::Cut, false);
+        assert_reads_despite_damage("SASL_SSL", "SCRAM-SHA-256", at, Damage::Cut, false);
     }
     for mechanism in MECHANISMS {
         for at in (0..700).step_by(23) {
-            reads_all_the_same("SASL_PLAINTEXT", mechanism, at, Damage::Cut, false);
+            assert_reads_despite_damage("SASL_PLAINTEXT", mechanism, at, Damage::Cut, false);
         }
     }
 }
 
 #[test]
-fn bytes_that_are_spoilt_while_a_connection_is_set_up_do_no_more_harm_than_an_error() {
+fn the_consumer_recovers_from_a_corrupt_byte_in_the_handshake() {
     let mut random = fastrand::Rng::with_seed(7);
     for at in (0..2400).step_by(97) {
         let damage = Damage::Flip(random.u8(1..));
-        reads_all_the_same("SASL_SSL", "SCRAM-SHA-256", at, damage, true);
+        assert_reads_despite_damage("SASL_SSL", "SCRAM-SHA-256", at, damage, true);
     }
     for mechanism in MECHANISMS {
         for at in (0..700).step_by(11) {
             let damage = Damage::Flip(random.u8(1..));
-            reads_all_the_same("SASL_PLAINTEXT", mechanism, at, damage, true);
+            assert_reads_despite_damage("SASL_PLAINTEXT", mechanism, at, damage, true);
         }
     }
 }

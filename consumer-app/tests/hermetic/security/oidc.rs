@@ -289,14 +289,14 @@ async fn https_verifies_the_endpoint_with_each_dialects_trust_store() {
     let self_signed = Certificate::self_signed(&host).unwrap();
     let stranger = Authority::new("stranger").unwrap();
     for (certificate, is_valid) in [
-        (AUTHORITY.issue(&host, Validity::Now).unwrap(), true),
+        (CA.issue(&host, Validity::Now).unwrap(), true),
         (self_signed.clone(), true),
-        (AUTHORITY.issue(&host, Validity::Over).unwrap(), false),
-        (AUTHORITY.issue(&["other"], Validity::Now).unwrap(), false),
+        (CA.issue(&host, Validity::Over).unwrap(), false),
+        (CA.issue(&["other"], Validity::Now).unwrap(), false),
         (stranger.issue(&host, Validity::Now).unwrap(), false),
     ] {
         Setup::run(Some(certificate), async |setup| {
-            setup.write(&(AUTHORITY.pem() + &self_signed.certificate));
+            setup.write(&(CA.pem() + &self_signed.certificate));
             for properties in [
                 keys("~client.id=app\n~client.secret=hunter2\nhttps.ca.location=$FILE"),
                 java("clientId=app clientSecret=hunter2 ssl.truststore.location='$FILE'"),

@@ -1,4 +1,4 @@
-//! Brokers that believe a client for a time only (`connections.max.reauth.ms`, KIP-368).
+//! Re-authentication, for brokers that limit the lifetime of a SASL session (`connections.max.reauth.ms`, KIP-368).
 
 use super::*;
 use crate::support::delivered::Delivered;
@@ -7,7 +7,7 @@ use crate::support::traffic::count;
 
 const LIFETIME: Duration = Duration::from_secs(60);
 
-fn forgetful(settings: test_broker::Builder) -> test_broker::Builder {
+fn with_reauthentication(settings: test_broker::Builder) -> test_broker::Builder {
     settings.connections_max_reauth(LIFETIME)
 }
 
@@ -15,13 +15,13 @@ fn handshakes(broker: &TestBroker) -> usize {
     broker.requests_of(ApiKey::SaslHandshake).len()
 }
 
-/// How many connections have ended.
+/// Returns the number of connections that have been closed.
 fn closed(broker: &TestBroker) -> u64 {
     let counters = broker.counters();
     counters.connections_accepted - counters.connections_open
 }
 
-/// Closes no connection for being idle.
+/// Returns a subscribed member that never closes idle connections.
 async fn member(broker: &TestBroker, mechanism: &str) -> Consumer {
     let consumer = alice(broker, "SASL_SSL", mechanism)
         .group_id("g")
@@ -33,10 +33,10 @@ async fn member(broker: &TestBroker, mechanism: &str) -> Consumer {
 }
 
 #[test]
-fn f054_b194_a_client_says_anew_who_it_is_on_the_connections_that_it_has_and_loses_nothing() {
+fn f054_b194_reauthentication_keeps_the_connections_and_loses_nothing() {
     for mechanism in MECHANISMS {
         run(async {
-            let broker = sasl_broker(true, forgetful);
+            let broker = sasl_broker(true, with_reauthentication);
             let mut consumer = member(&broker, mechanism).await;
             let mut delivered = Delivered::default();
             let mut closed_before = None;
@@ -51,9 +51,10 @@ fn f054_b194_a_client_says_anew_who_it_is_on_the_connections_that_it_has_and_los
                     broker.clear_requests();
                 }
             }
-            // no connection was, and so no request was lost
+            // No connection was closed, so no request was lost.
             assert_eq!(Some(closed(&broker)), closed_before, "{mechanism}");
-            // 870 s, after 51 to 57 s each: the coordinator and a fetching lane of each node, and now and then metadata and the other lanes
+            // Over 870 s, each busy connection re-authenticates every 51 to 57 s. The coordinator connection and one
+            // fetch connection per node are always busy, and the others only at times.
             let handshakes = handshakes(&broker);
             assert!(
                 (3 * 14..=6 * 18).contains(&handshakes),
@@ -67,11 +68,12 @@ fn f054_b194_a_client_says_anew_who_it_is_on_the_connections_that_it_has_and_los
     }
 }
 
-/// A broker closes a connection for what is asked on it too late, not for being idle.
+/// A broker closes a connection with an expired session only when a request arrives, so the client can re-authenticate
+/// first.
 #[test]
-fn f055_a_connection_that_was_idle_for_longer_than_it_is_believed_is_used_again() {
+fn f055_a_connection_whose_sasl_session_expired_while_idle_is_reused() {
     run(async {
-        let broker = sasl_broker(false, forgetful);
+        let broker = sasl_broker(false, with_reauthentication);
         let mut consumer = alice(&broker, "SASL_PLAINTEXT", "SCRAM-SHA-256")
             .spawn_local()
             .unwrap();
@@ -96,9 +98,9 @@ fn f055_a_connection_that_was_idle_for_longer_than_it_is_believed_is_used_again(
 }
 
 #[test]
-fn b194_a_password_that_was_changed_is_told_and_one_that_is_right_again_is_enough() {
+fn b194_a_changed_password_is_reported_and_reading_resumes_once_restored() {
     run(async {
-        let broker = sasl_broker(false, forgetful);
+        let broker = sasl_broker(false, with_reauthentication);
         let mut consumer = alice(&broker, "SASL_PLAINTEXT", "PLAIN")
             .spawn_local()
             .unwrap();
@@ -111,13 +113,13 @@ fn b194_a_password_that_was_changed_is_told_and_one_that_is_right_again_is_enoug
                 break error;
             }
         };
-        let refused = matches!(
+        let rejected = matches!(
             &error,
             Error::Unreachable {
                 source: WireError::Authentication { .. }
             }
         );
-        assert!(refused, "{error}");
+        assert!(rejected, "{error}");
         broker.set_user("alice", PASSWORD);
         produce(&broker, 0, 1);
         let records = loop {
@@ -131,9 +133,9 @@ fn b194_a_password_that_was_changed_is_told_and_one_that_is_right_again_is_enoug
 }
 
 #[test]
-fn f056_each_time_a_token_is_asked_for_and_while_there_is_none_it_is_waited_for() {
+fn f056_reauthentication_uses_a_fresh_token_and_outlasts_a_provider_outage() {
     run(async {
-        let broker = sasl_broker(false, forgetful);
+        let broker = sasl_broker(false, with_reauthentication);
         let tokens = Tokens::new("token-1");
         let mut consumer = alice(&broker, "SASL_PLAINTEXT", "OAUTHBEARER")
             .token_source(tokens.clone())
@@ -142,7 +144,7 @@ fn f056_each_time_a_token_is_asked_for_and_while_there_is_none_it_is_waited_for(
         consumer.assign([tp(0)]).await.unwrap();
         produce(&broker, 0, 1);
         assert_eq!(read(&mut consumer, 1).await, [0]);
-        // the next one is valid, and the old one is not any more
+        // The token is rotated, and the broker rejects the old one.
         broker.refuse_token("token-1");
         broker.accept_token("token-2");
         tokens.set(Ok("token-2"));
@@ -162,18 +164,18 @@ fn f056_each_time_a_token_is_asked_for_and_while_there_is_none_it_is_waited_for(
     });
 }
 
-/// Heartbeats go on while the application is busy, so tokens must be had without its polls.
+/// Heartbeats continue while the application is busy, so tokens must be obtained without a poll.
 #[test]
-fn f056_a_member_whose_application_is_busy_stays_known_to_the_brokers() {
+fn f056_a_member_reauthenticates_while_its_application_is_busy() {
     run(async {
-        let broker = sasl_broker(true, forgetful);
+        let broker = sasl_broker(true, with_reauthentication);
         let mut consumer = member(&broker, "OAUTHBEARER").await;
         produce(&broker, 0, 1);
         read(&mut consumer, 1).await;
         settle().await;
         broker.clear_requests();
         let accepted = broker.counters().connections_accepted;
-        // less than max.poll.interval.ms
+        // The sleep is shorter than `max.poll.interval.ms`.
         tokio::time::sleep(LIFETIME * 4).await;
         assert!(handshakes(&broker) >= 4, "{}", handshakes(&broker));
         produce(&broker, 0, 1);

@@ -159,7 +159,7 @@ fn a_rejected_login_with_null_auth_bytes_reports_the_brokers_reason() {
                 .start_in_memory()
                 .unwrap();
             broker.inject(Fault::answer_body(body).on(ApiKey::SaslAuthenticate));
-            let error = refusal(alice(&broker, "SASL_PLAINTEXT", "PLAIN")).await;
+            let error = connection_error(alice(&broker, "SASL_PLAINTEXT", "PLAIN")).await;
             assert!(error.contains("expired key"), "{error}");
         });
     }

@@ -18,7 +18,7 @@ async fn received(consumer: &Consumer) -> u64 {
 
 #[test]
 fn forward_seeks_in_buffered_records_fetch_nothing_again() {
-    // One response for the whole log, and many.
+    // The first limit fetches the whole log in one response, and the second needs many.
     for fetch_bytes in ["1048576", "8000"] {
         let fetched = |step: i64| {
             run(async {

@@ -1,4 +1,4 @@
-//! Answers that a sound broker does not give, for [`Fault::answer_body`](test_broker::Fault::answer_body).
+//! Builds responses that a correct broker never sends, for [`Fault::answer_body`](test_broker::Fault::answer_body).
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::fetch_response::{
@@ -8,18 +8,20 @@ use kafka_protocol::messages::{FetchResponse, ProducerId, TopicName};
 use kafka_protocol::protocol::{Encodable, StrBytes};
 use test_broker::BatchBuilder;
 
-/// The newest Fetch in which topics go by name: what brokers are capped at that give crafted answers.
+/// The newest Fetch version that identifies topics by name. Brokers that send crafted responses are limited to it.
 pub(crate) const FETCH_BY_NAME: i16 = 12;
 
-/// The body of an answer.
-pub(crate) fn body(answer: &impl Encodable, version: i16) -> Bytes {
+/// Encodes the body of a response.
+pub(crate) fn body(response: &impl Encodable, version: i16) -> Bytes {
     let mut body = BytesMut::new();
-    answer.encode(&mut body, version).expect("an answer");
+    response
+        .encode(&mut body, version)
+        .expect("the response encodes");
     body.freeze()
 }
 
-/// A Fetch answer about partitions of topic `t`.
-pub(crate) fn fetch_answer(session_id: i32, partitions: Vec<PartitionData>) -> FetchResponse {
+/// Builds a Fetch response for partitions of topic `t`.
+pub(crate) fn fetch_response(session_id: i32, partitions: Vec<PartitionData>) -> FetchResponse {
     let topic = FetchableTopicResponse::default()
         .with_topic(topic_name("t"))
         .with_partitions(partitions);
@@ -28,7 +30,7 @@ pub(crate) fn fetch_answer(session_id: i32, partitions: Vec<PartitionData>) -> F
         .with_responses(vec![topic])
 }
 
-/// What a Fetch answer says of a partition, without records.
+/// Builds one partition's entry in a Fetch response, without records.
 pub(crate) fn partition_data(partition: i32, high_watermark: i64) -> PartitionData {
     PartitionData::default()
         .with_partition_index(partition)
@@ -45,7 +47,7 @@ pub(crate) fn aborted(producer_id: i64, first_offset: i64) -> AbortedTransaction
         .with_first_offset(first_offset)
 }
 
-/// A topic's name as the messages want it.
+/// Converts a topic name to the type that the protocol messages use.
 pub(crate) fn topic_name(name: &'static str) -> TopicName {
     TopicName(StrBytes::from_static_str(name))
 }

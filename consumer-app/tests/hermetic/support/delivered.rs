@@ -1,4 +1,4 @@
-//! What an application was given, checked as it comes: offsets of a partition rise without a gap.
+//! Tracks the records delivered to the application, and checks that each partition's offsets rise without a gap.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ pub(crate) struct Delivered {
 }
 
 impl Delivered {
-    /// Checks that the records go on where the last ones ended, from offset 0 on.
+    /// Counts the records, and asserts that each has its partition's next offset. Partitions start at offset 0.
     pub(crate) fn take(&mut self, records: &Records) {
         for record in records {
             let partition = record.topic_partition();
@@ -33,12 +33,12 @@ impl Delivered {
         }
     }
 
-    /// The application moved a position.
+    /// Sets the next expected offset, after the application has sought to it.
     pub(crate) fn seek(&mut self, partition: &TopicPartition, offset: i64) {
         self.next.insert(partition.clone(), offset);
     }
 
-    /// The offset that comes next.
+    /// Returns the partition's next expected offset.
     pub(crate) fn next(&self, partition: &TopicPartition) -> i64 {
         self.next.get(partition).copied().unwrap_or(0)
     }

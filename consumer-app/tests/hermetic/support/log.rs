@@ -1,4 +1,4 @@
-//! What is logged.
+//! Captures the log output of a test.
 
 use std::io;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -34,7 +34,7 @@ pub(crate) fn subscribe(subscriber: impl Subscriber + Send + Sync) -> DefaultGua
     tracing::subscriber::set_default(subscriber)
 }
 
-/// Runs a test and gives what was logged on its thread, warnings and errors, beside what it gives.
+/// Runs a test, and returns the warnings and errors logged on its thread together with its result.
 pub(crate) fn logged<T>(test: impl FnOnce() -> T) -> (String, T) {
     logged_from(Level::WARN, test)
 }

@@ -1,4 +1,4 @@
-//! Ways to the nodes of a broker in this process, reliable and not.
+//! In-memory connectors to the test broker that add latency, reset connections or drop their traffic.
 
 use std::collections::VecDeque;
 use std::io;
@@ -13,7 +13,7 @@ pub(crate) use consumer_app::testing::Pipe;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf, ReadHalf, join, split};
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 
-/// Nodes at some distance: what they send arrives so much later.
+/// A connector with latency: connecting, and every byte from the broker, takes `delay`.
 pub(crate) struct FarPipe {
     pub(crate) pipe: Pipe,
     pub(crate) delay: Duration,
@@ -28,7 +28,7 @@ impl Connect for FarPipe {
             let reader = FarReader {
                 inner,
                 delay,
-                under_way: VecDeque::new(),
+                in_transit: VecDeque::new(),
                 arrival: Box::pin(sleep(delay)),
             };
             Ok(Box::new(join(reader, writer)) as Stream)
@@ -36,11 +36,11 @@ impl Connect for FarPipe {
     }
 }
 
-/// What is on its way, and when it arrives: a distance, but no limit of bandwidth.
+/// Delays the bytes that it reads, without limiting the bandwidth.
 struct FarReader {
     inner: ReadHalf<Stream>,
     delay: Duration,
-    under_way: VecDeque<(Instant, Vec<u8>)>,
+    in_transit: VecDeque<(Instant, Vec<u8>)>,
     arrival: Pin<Box<Sleep>>,
 }
 
@@ -61,14 +61,14 @@ impl AsyncRead for FarReader {
             }
             let length = read.filled().len();
             bytes.truncate(length);
-            // the end of the stream arrives like everything else
-            this.under_way
+            // The end of the stream is delayed like any data.
+            this.in_transit
                 .push_back((Instant::now() + this.delay, bytes));
             if length == 0 {
                 break;
             }
         }
-        let Some((arrives, bytes)) = this.under_way.front_mut() else {
+        let Some((arrives, bytes)) = this.in_transit.front_mut() else {
             return Poll::Pending;
         };
         if *arrives > Instant::now() {
@@ -81,13 +81,13 @@ impl AsyncRead for FarReader {
         buf.put_slice(&bytes[..taken]);
         bytes.drain(..taken);
         if bytes.is_empty() {
-            this.under_way.pop_front();
+            this.in_transit.pop_front();
         }
         Poll::Ready(Ok(()))
     }
 }
 
-/// Connections that die after 0.5 to 1.5 s, wherever they are then; the times follow from the seed.
+/// A connector whose connections are reset after 0.5 to 1.5 s. The seed determines the times.
 pub(crate) struct MortalPipe {
     pub(crate) pipe: Pipe,
     pub(crate) seed: AtomicU64,

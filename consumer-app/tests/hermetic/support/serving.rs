@@ -1,4 +1,4 @@
-//! Brokers that give bytes of the test's own making in place of their records.
+//! Brokers that return bytes chosen by the test instead of their records.
 
 use bytes::Bytes;
 use consumer_app::Consumer;
@@ -16,7 +16,8 @@ pub(crate) const CODECS: [Compression; 5] = [
     Compression::Zstd,
 ];
 
-/// A broker that gives the bytes once for partition 0, asked for at `first`; behind them, at `next`, its log goes on.
+/// Returns a broker whose first Fetch response for partition 0 contains `bytes`. Its real log has one record, at offset
+/// `next`.
 pub(crate) fn serving(bytes: &Bytes, next: i64) -> TestBroker {
     let broker = broker(2);
     let tail = BatchBuilder::new().base_offset(next).record("tail");
@@ -25,7 +26,7 @@ pub(crate) fn serving(bytes: &Bytes, next: i64) -> TestBroker {
     broker
 }
 
-/// A consumer without a reset policy, of partition 0 from an offset on.
+/// Returns a consumer without a reset policy that reads partition 0 from offset `first`.
 pub(crate) async fn reading_from(broker: &TestBroker, first: i64) -> Consumer {
     let consumer = builder(broker)
         .set("auto.offset.reset", "none")

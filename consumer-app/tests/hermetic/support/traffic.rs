@@ -1,11 +1,11 @@
-//! What the broker was asked, as tests look at it.
+//! Queries on the test broker's request log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use consumer_app::TopicPartition;
 use test_broker::{ApiKey, FetchPartitionSummary, FetchSummary, RequestRecord, TestBroker};
 
-/// The Fetch requests so far, with the node that took each in.
+/// Returns the Fetch requests so far, each with the node that received it.
 pub(crate) fn fetches(broker: &TestBroker) -> Vec<(i32, FetchSummary)> {
     let requests = broker.requests_of(ApiKey::Fetch);
     requests
@@ -14,74 +14,78 @@ pub(crate) fn fetches(broker: &TestBroker) -> Vec<(i32, FetchSummary)> {
         .collect()
 }
 
-/// The Fetch requests of the lane that keeps a session: full ones that ask for it, increments, and those that end it.
+/// Returns the Fetch requests that create, continue or close a fetch session.
 pub(crate) fn session_fetches(broker: &TestBroker) -> Vec<(i32, FetchSummary)> {
     let mut all = fetches(broker);
     all.retain(|(_, fetch)| fetch.session_epoch >= 0 || fetch.session_id != 0);
     all
 }
 
-/// At which offset a request names a partition.
-pub(crate) fn asks(fetch: &FetchSummary, partition: &TopicPartition) -> Option<i64> {
+/// Returns the offset at which a request fetches the partition, if it lists that partition.
+pub(crate) fn fetch_offset_of(fetch: &FetchSummary, partition: &TopicPartition) -> Option<i64> {
     let mut named = fetch.partitions.iter();
     let found = named.find(|named| named.partition == *partition);
     found.map(|named| named.fetch_offset)
 }
 
-/// The offsets at which a partition was asked for, in order.
-pub(crate) fn asked_offsets(broker: &TestBroker, partition: &TopicPartition) -> Vec<i64> {
+/// Returns the offsets at which the partition was fetched, in order.
+pub(crate) fn fetch_offsets(broker: &TestBroker, partition: &TopicPartition) -> Vec<i64> {
     let all = fetches(broker);
     all.iter()
-        .filter_map(|(_, fetch)| asks(fetch, partition))
+        .filter_map(|(_, fetch)| fetch_offset_of(fetch, partition))
         .collect()
 }
 
-/// Waits until a partition was asked for at an offset.
-pub(crate) async fn asked_at(broker: &TestBroker, partition: &TopicPartition, offset: i64) {
+/// Waits until the broker has received a Fetch for the partition at this offset.
+pub(crate) async fn wait_for_fetch_at(
+    broker: &TestBroker,
+    partition: &TopicPartition,
+    offset: i64,
+) {
     let wanted = |request: &RequestRecord| {
         let fetch = request.fetch();
-        fetch.is_some_and(|fetch| asks(fetch, partition) == Some(offset))
+        fetch.is_some_and(|fetch| fetch_offset_of(fetch, partition) == Some(offset))
     };
     broker
         .wait_for_requests(|requests| requests.iter().any(wanted))
         .await;
 }
 
-/// How many requests of an API a node took in.
+/// Counts the requests of one API that a node has received.
 pub(crate) fn count(broker: &TestBroker, node: i32, api: ApiKey) -> usize {
     let requests = broker.requests_of(api);
     requests.iter().filter(|r| r.node == node).count()
 }
 
-/// What the requests of one node's session say of it: the ids that it had, and what was forgotten in it.
+/// A summary of one node's fetch sessions: their ids, the forgotten partitions and the request counts.
 #[derive(Debug, Default)]
-pub(crate) struct SessionStory {
+pub(crate) struct SessionHistory {
     pub(crate) ids: BTreeSet<i32>,
     pub(crate) forgotten: Vec<TopicPartition>,
-    /// Partitions that a request names although the session has them at the same offset, or has them new again.
+    /// The number of requests with session epoch 0, which list every partition.
     pub(crate) full_requests: usize,
     pub(crate) increments: usize,
 }
 
-/// The story of each node's session.
-pub(crate) fn sessions(broker: &TestBroker) -> BTreeMap<i32, SessionStory> {
-    let mut stories: BTreeMap<i32, SessionStory> = BTreeMap::new();
+/// Returns the fetch session history of each node.
+pub(crate) fn sessions(broker: &TestBroker) -> BTreeMap<i32, SessionHistory> {
+    let mut histories: BTreeMap<i32, SessionHistory> = BTreeMap::new();
     for (node, fetch) in session_fetches(broker) {
-        let story = stories.entry(node).or_default();
+        let history = histories.entry(node).or_default();
         if fetch.session_epoch > 0 {
-            story.ids.insert(fetch.session_id);
-            story.increments += 1;
+            history.ids.insert(fetch.session_id);
+            history.increments += 1;
         } else if fetch.session_epoch == 0 {
-            story.full_requests += 1;
+            history.full_requests += 1;
         }
-        story.forgotten.extend(fetch.forgotten);
+        history.forgotten.extend(fetch.forgotten);
     }
-    stories
+    histories
 }
 
-/// How often an increment named a partition at the offset, leader epoch and limit that its session had already: it had been
-/// left out and came back, or was named for nothing.
-pub(crate) fn session_names_again(broker: &TestBroker) -> usize {
+/// Counts the partitions that an incremental Fetch listed although their offset, leader epoch and byte limit were
+/// unchanged. Such a partition was either forgotten and added again, or listed needlessly.
+pub(crate) fn redundant_session_entries(broker: &TestBroker) -> usize {
     let mut known: BTreeMap<(i32, TopicPartition), FetchPartitionSummary> = BTreeMap::new();
     let mut again = 0;
     for (node, fetch) in session_fetches(broker) {

@@ -1,21 +1,21 @@
-//! The byte vectors of the record reader, for the whole consumer.
+//! Loads the test vectors of `record-batch`, so that they can be run through the whole consumer.
 
 use bytes::Bytes;
 
-/// One vector.
+/// The bytes of some batches, and the expected result of reading them.
 pub(crate) struct Vector {
     pub(crate) name: &'static str,
     pub(crate) bytes: Bytes,
-    /// The offset at which it is asked for.
+    /// The offset at which the consumer starts fetching.
     pub(crate) first: i64,
     pub(crate) is_error: bool,
-    /// `offset:timestamp:key=value`, separated by commas.
+    /// The expected records as `offset:timestamp:key=value`, separated by commas.
     pub(crate) records: &'static str,
-    /// The offset that follows.
+    /// The expected position after reading the bytes.
     pub(crate) next: i64,
 }
 
-/// All of them.
+/// Returns all test vectors.
 pub(crate) fn all() -> Vec<Vector> {
     include_str!("../../../../record-batch/tests/fixtures.txt")
         .lines()
@@ -24,7 +24,7 @@ pub(crate) fn all() -> Vec<Vector> {
         .collect()
 }
 
-/// The one of that name.
+/// Returns the test vector with this name.
 pub(crate) fn named(name: &str) -> Vector {
     let found = all().into_iter().find(|vector| vector.name == name);
     found.expect(name)
