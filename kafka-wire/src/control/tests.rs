@@ -51,6 +51,29 @@ fn node_of(response: &MetadataResponse) -> i32 {
     response.brokers[0].node_id.0
 }
 
+/// Sends two Metadata requests, to which the broker returns one faulty response. Asserts that both calls fail and that the
+/// client closes the connection, and returns the two errors.
+async fn fail_two_calls(
+    client: &ControlClient,
+    broker: &mut ScriptedBroker,
+    correlation_id: i32,
+    body: &[u8],
+) -> [WireError; 2] {
+    let request = MetadataRequest::default();
+    let script = async {
+        broker.receive().await;
+        broker.receive().await;
+        broker.respond(correlation_id, body).await;
+        broker.closed().await;
+    };
+    let (first, second, ()) = tokio::join!(
+        client.call(&request, LIMIT),
+        client.call(&request, LIMIT),
+        script
+    );
+    [first, second].map(|result| result.expect_err("the faulty response fails both calls"))
+}
+
 #[tokio::test(start_paused = true)]
 async fn requests_are_pipelined_and_responses_return_in_order() {
     with_client(1 << 16, |client, mut broker| async move {
@@ -106,20 +129,7 @@ async fn a_sent_request_decodes_with_kafka_protocol() {
 #[tokio::test(start_paused = true)]
 async fn a_wrong_correlation_id_fails_all_calls() {
     with_client(1 << 16, |client, mut broker| async move {
-        let request = MetadataRequest::default();
-        let script = async {
-            broker.receive().await;
-            broker.receive().await;
-            broker.respond(2, &metadata(1)).await;
-            broker.closed().await;
-        };
-        let (first, second, ()) = tokio::join!(
-            client.call(&request, LIMIT),
-            client.call(&request, LIMIT),
-            script
-        );
-        for error in [first, second] {
-            let error = error.expect_err("poisoned");
+        for error in fail_two_calls(&client, &mut broker, 2, &metadata(1)).await {
             assert!(
                 matches!(
                     error,
@@ -132,6 +142,7 @@ async fn a_wrong_correlation_id_fails_all_calls() {
                 "{error}"
             );
         }
+        let request = MetadataRequest::default();
         let later = client.call(&request, LIMIT).await.expect_err("dead");
         assert!(matches!(later, WireError::Correlation { .. }), "{later}");
         assert!(matches!(
@@ -165,23 +176,9 @@ async fn an_unsolicited_response_fails_the_connection() {
 #[tokio::test(start_paused = true)]
 async fn f017_a_hostile_response_fails_only_its_connection() {
     with_client(1 << 16, |client, mut broker| async move {
-        let request = MetadataRequest::default();
-        let script = async {
-            broker.receive().await;
-            broker.receive().await;
-            // The bytes are the header's tags, the throttle time and a count of 2^32 - 2 brokers.
-            broker
-                .respond(1, &[0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f])
-                .await;
-            broker.closed().await;
-        };
-        let (first, second, ()) = tokio::join!(
-            client.call(&request, LIMIT),
-            client.call(&request, LIMIT),
-            script
-        );
-        for error in [first, second] {
-            let error = error.expect_err("malformed");
+        // The bytes are the header's tags, the throttle time and a count of 2^32 - 2 brokers.
+        let body = [0, 0, 0, 0, 0, 0xff, 0xff, 0xff, 0xff, 0x0f];
+        for error in fail_two_calls(&client, &mut broker, 1, &body).await {
             assert!(
                 error
                     .to_string()

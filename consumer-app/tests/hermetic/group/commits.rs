@@ -2,14 +2,40 @@
 
 use std::time::Duration;
 
-use consumer_app::{GroupError, OffsetAndMetadata};
-use test_broker::{ApiKey, Fault, ResponseError};
+use consumer_app::{Consumer, ConsumerBuilder, GroupError, OffsetAndMetadata};
+use test_broker::{ApiKey, Fault, ResponseError, TestBroker};
 
 use super::support::{
     Listener, Protocol, automatic, commits_of, committed, each, each_of, group_error, joined,
     joins, leaves, manual, member_id, members, offset_requests, read, request_count,
 };
 use crate::support::{broker, broker_of, broker_with, poll, produce, run, settle, tp};
+
+/// Returns a broker with `total` records in one partition, and a member that has read `count` of them, one per poll.
+/// `builder` is [`manual`] or [`automatic`].
+async fn after_reading(
+    count: usize,
+    total: usize,
+    builder: fn(&TestBroker, Protocol) -> ConsumerBuilder,
+    protocol: Protocol,
+) -> (TestBroker, Consumer) {
+    let broker = broker_with(&[total]);
+    let mut consumer = joined(builder(&broker, protocol), 1).await;
+    read(&mut consumer, count).await;
+    (broker, consumer)
+}
+
+/// Returns a broker with 30 records, and an auto-committing member whose latest poll has returned the first ten.
+async fn after_first_poll(protocol: Protocol) -> (TestBroker, Consumer) {
+    let broker = broker_with(&[30]);
+    let builder = automatic(&broker, protocol).set("max.poll.records", "10");
+    let mut consumer = builder.spawn_local().unwrap();
+    consumer.subscribe(["t"]).await.unwrap();
+    while consumer.position(&tp(0)) != Some(10) {
+        consumer.poll(Duration::from_millis(100)).await.unwrap();
+    }
+    (broker, consumer)
+}
 
 #[test]
 fn b134_offset_metadata_and_epoch_are_read_back_as_committed() {
@@ -96,9 +122,7 @@ fn b123_b127_b154_a_commit_is_retried_after_retriable_errors() {
         ResponseError::UnknownTopicOrPartition,
     ] {
         each(|protocol| async move {
-            let broker = broker_with(&[3]);
-            let mut consumer = joined(manual(&broker, protocol), 1).await;
-            read(&mut consumer, 3).await;
+            let (broker, mut consumer) = after_reading(3, 3, manual, protocol).await;
             let fault = Fault::error(error).on(ApiKey::OffsetCommit).times(2);
             let fault = broker.inject(fault);
             broker.clear_requests();
@@ -160,9 +184,7 @@ fn f021_b132_a_member_rejoins_when_a_commit_reveals_its_removal() {
         ),
     ] {
         each_of(protocols, |protocol| async move {
-            let broker = broker_with(&[2]);
-            let mut consumer = joined(manual(&broker, protocol), 1).await;
-            read(&mut consumer, 1).await;
+            let (broker, mut consumer) = after_reading(1, 2, manual, protocol).await;
             let id = member_id(&broker);
             broker.clear_requests();
             if error == ResponseError::UnknownMemberId {
@@ -182,9 +204,7 @@ fn f021_b132_a_member_rejoins_when_a_commit_reveals_its_removal() {
 #[test]
 fn f021_b146_a_commit_of_a_removed_member_fails_and_stores_nothing() {
     each(|protocol| async move {
-        let broker = broker_with(&[2]);
-        let mut consumer = joined(manual(&broker, protocol), 1).await;
-        read(&mut consumer, 1).await;
+        let (broker, consumer) = after_reading(1, 2, manual, protocol).await;
         assert!(broker.expel_member("g", &member_id(&broker)));
         let error = group_error(consumer.commit().await);
         assert!(matches!(error, GroupError::CommitFailed { .. }), "{error}");
@@ -225,13 +245,7 @@ fn f018_a_commit_with_an_unassigned_partition_is_rejected() {
 #[test]
 fn b122_b135_auto_commit_covers_only_processed_records() {
     each(|protocol| async move {
-        let broker = broker_with(&[30]);
-        let builder = automatic(&broker, protocol).set("max.poll.records", "10");
-        let mut consumer = builder.spawn_local().unwrap();
-        consumer.subscribe(["t"]).await.unwrap();
-        while consumer.position(&tp(0)) != Some(10) {
-            consumer.poll(Duration::from_millis(100)).await.unwrap();
-        }
+        let (broker, mut consumer) = after_first_poll(protocol).await;
         // The application is still processing the first ten records.
         tokio::time::sleep(Duration::from_secs(30)).await;
         let before = commits_of(&broker, 0);
@@ -253,13 +267,7 @@ fn b122_b135_auto_commit_covers_only_processed_records() {
 #[test]
 fn b122_b130_auto_commit_never_undoes_a_manual_commit() {
     each(|protocol| async move {
-        let broker = broker_with(&[30]);
-        let builder = automatic(&broker, protocol).set("max.poll.records", "10");
-        let mut consumer = builder.spawn_local().unwrap();
-        consumer.subscribe(["t"]).await.unwrap();
-        while consumer.position(&tp(0)) != Some(10) {
-            consumer.poll(Duration::from_millis(100)).await.unwrap();
-        }
+        let (broker, consumer) = after_first_poll(protocol).await;
         consumer.commit().await.unwrap();
         tokio::time::sleep(Duration::from_secs(12)).await;
         assert_eq!(committed(&broker, 0), Some(10));
@@ -321,9 +329,7 @@ fn b125_a_failed_auto_commit_is_retried_with_the_newest_offset() {
 #[test]
 fn b136_close_commits_the_delivered_records() {
     each(|protocol| async move {
-        let broker = broker_with(&[10]);
-        let mut consumer = joined(automatic(&broker, protocol), 1).await;
-        read(&mut consumer, 7).await;
+        let (broker, mut consumer) = after_reading(7, 10, automatic, protocol).await;
         consumer.close(Duration::from_secs(5)).await.unwrap();
         assert_eq!(committed(&broker, 0), Some(7));
     });
@@ -333,9 +339,7 @@ fn b136_close_commits_the_delivered_records() {
 #[test]
 fn b139_dropping_the_consumer_does_not_commit_the_last_poll() {
     each(|protocol| async move {
-        let broker = broker_with(&[10]);
-        let mut consumer = joined(automatic(&broker, protocol), 1).await;
-        read(&mut consumer, 7).await;
+        let (broker, consumer) = after_reading(7, 10, automatic, protocol).await;
         drop(consumer);
         tokio::time::sleep(Duration::from_secs(5)).await;
         assert_eq!(committed(&broker, 0), Some(6));
@@ -351,9 +355,7 @@ fn f062_the_commit_on_close_rediscovers_the_coordinator() {
         ResponseError::CoordinatorNotAvailable,
     ] {
         each(|protocol| async move {
-            let broker = broker_with(&[10]);
-            let mut consumer = joined(automatic(&broker, protocol), 1).await;
-            read(&mut consumer, 10).await;
+            let (broker, mut consumer) = after_reading(10, 10, automatic, protocol).await;
             broker.clear_requests();
             broker.inject(Fault::error(error).on(ApiKey::OffsetCommit).times(1));
             consumer.close(Duration::from_secs(5)).await.unwrap();
@@ -455,9 +457,7 @@ fn f018_a_removed_member_cannot_commit_its_stale_position() {
 #[test]
 fn a_commit_uses_the_positions_at_the_time_of_the_call() {
     each(|protocol| async move {
-        let broker = broker_with(&[5]);
-        let mut consumer = joined(manual(&broker, protocol), 1).await;
-        read(&mut consumer, 2).await;
+        let (broker, mut consumer) = after_reading(2, 5, manual, protocol).await;
         let commit = consumer.commit();
         // This poll is served from records that the reader holds, so no actor runs between it and the commit.
         assert_eq!(poll(&mut consumer).await.len(), 1);
@@ -480,9 +480,7 @@ fn a_commit_uses_the_positions_at_the_time_of_the_call() {
 #[test]
 fn close_first_completes_earlier_calls() {
     each(|protocol| async move {
-        let broker = broker_with(&[5]);
-        let mut consumer = joined(manual(&broker, protocol), 1).await;
-        read(&mut consumer, 4).await;
+        let (broker, mut consumer) = after_reading(4, 5, manual, protocol).await;
         drop(consumer.seek(&tp(0), 1));
         drop(consumer.commit());
         consumer.close(Duration::from_secs(5)).await.unwrap();

@@ -11,7 +11,7 @@ use super::support::{
     Listener, Protocol, automatic, committed, each, each_of, joined, manual, member_id, members,
     owns, read,
 };
-use crate::support::{broker, broker_with, offsets_of, settle, tp};
+use crate::support::{broker_with, offsets_of, settle, tp};
 
 const STEP: Duration = Duration::from_millis(100);
 
@@ -23,12 +23,23 @@ async fn subscribed(broker: &TestBroker, protocol: Protocol, listener: &Listener
     consumer
 }
 
+/// Starts a broker with these record counts per partition, and subscribes a member whose listener `configure` sets up.
+async fn start(
+    protocol: Protocol,
+    records: &[usize],
+    configure: impl FnOnce(&mut Listener),
+) -> (TestBroker, Listener, Consumer) {
+    let broker = broker_with(records);
+    let mut listener = Listener::default();
+    configure(&mut listener);
+    let consumer = subscribed(&broker, protocol, &listener).await;
+    (broker, listener, consumer)
+}
+
 #[test]
 fn b174_b176_each_assignment_change_is_reported_once_and_in_order() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
-        let broker = broker(2);
-        let listener = Listener::default();
-        let mut one = subscribed(&broker, protocol, &listener).await;
+        let (broker, listener, mut one) = start(protocol, &[0, 0], |_| {}).await;
         owns(&mut one, 2).await;
         one.poll(STEP).await.unwrap();
         assert_eq!(listener.calls(), [("assigned", vec![0, 1])]);
@@ -72,13 +83,11 @@ fn b174_b176_each_assignment_change_is_reported_once_and_in_order() {
 fn b177_a_seek_in_assigned_comes_before_the_first_record() {
     for drops_futures in [false, true] {
         each(|protocol| async move {
-            let broker = broker_with(&[10, 10]);
-            let listener = Listener {
-                seeks_to: Some(7),
-                drops_futures,
-                ..Listener::default()
-            };
-            let mut consumer = subscribed(&broker, protocol, &listener).await;
+            let (broker, _listener, mut consumer) = start(protocol, &[10, 10], |listener| {
+                listener.seeks_to = Some(7);
+                listener.drops_futures = drops_futures;
+            })
+            .await;
             let mut received = read(&mut consumer, 6).await;
             received.sort();
             let expected = [0, 1].map(|p| [7, 8, 9].map(|offset| (tp(p), offset)));
@@ -93,12 +102,8 @@ fn b177_a_seek_in_assigned_comes_before_the_first_record() {
 #[test]
 fn b172_b179_a_pause_in_assigned_comes_before_the_first_record() {
     each(|protocol| async move {
-        let broker = broker_with(&[10]);
-        let listener = Listener {
-            pauses: true,
-            ..Listener::default()
-        };
-        let mut consumer = subscribed(&broker, protocol, &listener).await;
+        let (_broker, _listener, mut consumer) =
+            start(protocol, &[10], |listener| listener.pauses = true).await;
         for _ in 0..20 {
             assert!(consumer.poll(STEP).await.unwrap().is_empty());
         }
@@ -111,13 +116,11 @@ fn b172_b179_a_pause_in_assigned_comes_before_the_first_record() {
 #[test]
 fn a_commit_in_revoked_is_stored_even_if_it_is_not_awaited() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
-        let broker = broker_with(&[100, 100]);
-        let listener = Listener {
-            commits_on_revoke: true,
-            drops_futures: true,
-            ..Listener::default()
-        };
-        let mut one = subscribed(&broker, protocol, &listener).await;
+        let (broker, listener, mut one) = start(protocol, &[100, 100], |listener| {
+            listener.commits_on_revoke = true;
+            listener.drops_futures = true;
+        })
+        .await;
         read(&mut one, 40).await;
         let mut two = subscribed(&broker, protocol, &Listener::default()).await;
         while two.assignment().is_empty() {
@@ -134,12 +137,10 @@ fn a_commit_in_revoked_is_stored_even_if_it_is_not_awaited() {
 #[test]
 fn f020_b151_b171_b177_the_next_owner_starts_at_the_offset_committed_in_revoked() {
     each_of(&Protocol::INCREMENTAL, |protocol| async move {
-        let broker = broker_with(&[100, 100]);
-        let listener = Listener {
-            commits_on_revoke: true,
-            ..Listener::default()
-        };
-        let mut one = subscribed(&broker, protocol, &listener).await;
+        let (broker, listener, mut one) = start(protocol, &[100, 100], |listener| {
+            listener.commits_on_revoke = true
+        })
+        .await;
         read(&mut one, 40).await;
         let mut two = subscribed(&broker, protocol, &Listener::default()).await;
         let mut received = [Vec::new(), Vec::new()];
@@ -172,12 +173,8 @@ fn f020_b151_b171_b177_the_next_owner_starts_at_the_offset_committed_in_revoked(
 #[test]
 fn b174_lost_is_called_after_removal_from_the_group() {
     each(|protocol| async move {
-        let broker = broker_with(&[5]);
-        let listener = Listener {
-            commits_on_revoke: true,
-            ..Listener::default()
-        };
-        let mut consumer = subscribed(&broker, protocol, &listener).await;
+        let (broker, listener, mut consumer) =
+            start(protocol, &[5], |listener| listener.commits_on_revoke = true).await;
         read(&mut consumer, 2).await;
         listener.calls();
         assert!(broker.expel_member("g", &member_id(&broker)));
@@ -196,13 +193,11 @@ fn b174_lost_is_called_after_removal_from_the_group() {
 #[test]
 fn f060_b143_a_callback_continues_across_cancelled_polls() {
     each(|protocol| async move {
-        let broker = broker_with(&[3]);
         let gate = Arc::new(Semaphore::new(0));
-        let listener = Listener {
-            gate: Some(Arc::clone(&gate)),
-            ..Listener::default()
-        };
-        let mut consumer = subscribed(&broker, protocol, &listener).await;
+        let (_broker, listener, mut consumer) = start(protocol, &[3], |listener| {
+            listener.gate = Some(Arc::clone(&gate))
+        })
+        .await;
         let mut ticks = 0;
         let first = loop {
             tokio::select! {
@@ -226,12 +221,8 @@ fn f060_b143_a_callback_continues_across_cancelled_polls() {
 #[test]
 fn b198_close_calls_revoked_and_stores_its_commit() {
     each(|protocol| async move {
-        let broker = broker_with(&[5]);
-        let listener = Listener {
-            commits_on_revoke: true,
-            ..Listener::default()
-        };
-        let mut consumer = subscribed(&broker, protocol, &listener).await;
+        let (broker, listener, mut consumer) =
+            start(protocol, &[5], |listener| listener.commits_on_revoke = true).await;
         read(&mut consumer, 3).await;
         listener.calls();
         consumer.close(Duration::from_secs(5)).await.unwrap();
@@ -261,9 +252,7 @@ fn b198_close_calls_lost_when_it_times_out() {
 #[test]
 fn b200_close_from_another_task_lets_the_poll_in_progress_call_the_listener() {
     each(|protocol| async move {
-        let broker = broker(1);
-        let listener = Listener::default();
-        let mut consumer = subscribed(&broker, protocol, &listener).await;
+        let (broker, listener, mut consumer) = start(protocol, &[0], |_| {}).await;
         owns(&mut consumer, 1).await;
         consumer.poll(STEP).await.unwrap();
         listener.calls();
@@ -290,13 +279,9 @@ fn b200_close_from_another_task_lets_the_poll_in_progress_call_the_listener() {
 #[test]
 fn b200_close_keeps_its_timeout_when_the_listener_hangs() {
     each(|protocol| async move {
-        let broker = broker(1);
         let gate = Arc::new(Semaphore::new(1));
-        let listener = Listener {
-            gate: Some(gate),
-            ..Listener::default()
-        };
-        let mut consumer = subscribed(&broker, protocol, &listener).await;
+        let (_broker, _listener, mut consumer) =
+            start(protocol, &[0], |listener| listener.gate = Some(gate)).await;
         owns(&mut consumer, 1).await;
         consumer.poll(STEP).await.unwrap();
         let begun = tokio::time::Instant::now();
@@ -317,14 +302,12 @@ fn b200_close_keeps_its_timeout_when_the_listener_hangs() {
 #[test]
 fn b200_close_waits_for_a_slow_listener_within_its_timeout() {
     each(|protocol| async move {
-        let broker = broker_with(&[3]);
         let gate = Arc::new(Semaphore::new(1));
-        let listener = Listener {
-            gate: Some(Arc::clone(&gate)),
-            commits_on_revoke: true,
-            ..Listener::default()
-        };
-        let mut consumer = subscribed(&broker, protocol, &listener).await;
+        let (broker, listener, mut consumer) = start(protocol, &[3], |listener| {
+            listener.gate = Some(Arc::clone(&gate));
+            listener.commits_on_revoke = true;
+        })
+        .await;
         owns(&mut consumer, 1).await;
         read(&mut consumer, 1).await;
         let workers = async {
