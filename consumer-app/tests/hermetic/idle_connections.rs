@@ -1,17 +1,13 @@
 //! Idle connections, which the consumer closes itself or a middlebox drops silently.
 
-use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use consumer_app::connect::{Connect, ConnectFuture, Stream};
-use consumer_app::testing::Pipe;
+use consumer_app::connect::{Connect, ConnectFuture};
 use test_broker::TestBroker;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
 
+use crate::support::pipes::{Operation, Pipe, cuttable};
 use crate::support::traffic::sessions;
 use crate::support::{broker, builder, produce, read, run, tp};
 
@@ -25,57 +21,15 @@ impl Connect for Middlebox {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(async move {
             let inner = Pipe::new(&self.broker).connect(host, port).await?;
-            Ok(Box::new(Watched {
-                inner,
-                limit: self.limit,
-                written: Instant::now(),
-                is_cut: false,
-            }) as Stream)
+            let (limit, mut written, mut is_cut) = (self.limit, Instant::now(), false);
+            Ok(cuttable(inner, move |operation| {
+                if operation == Operation::Write {
+                    is_cut |= written.elapsed() > limit;
+                    written = Instant::now();
+                }
+                is_cut
+            }))
         })
-    }
-}
-
-struct Watched {
-    inner: Stream,
-    limit: Duration,
-    written: Instant,
-    is_cut: bool,
-}
-
-impl AsyncRead for Watched {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        if self.is_cut {
-            return Poll::Pending;
-        }
-        Pin::new(&mut self.inner).poll_read(cx, buf)
-    }
-}
-
-impl AsyncWrite for Watched {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        self.is_cut |= self.written.elapsed() > self.limit;
-        self.written = Instant::now();
-        if self.is_cut {
-            // The write succeeds, but the bytes are discarded.
-            return Poll::Ready(Ok(buf.len()));
-        }
-        Pin::new(&mut self.inner).poll_write(cx, buf)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(cx)
     }
 }
 

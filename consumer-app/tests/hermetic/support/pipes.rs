@@ -181,25 +181,38 @@ impl CuttablePipe {
 impl Connect for CuttablePipe {
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> ConnectFuture<'a> {
         Box::pin(async move {
-            Ok(Box::new(CuttableStream {
-                inner: self.pipe.connect(host, port).await?,
-                number: self.opened.fetch_add(1, Ordering::Relaxed),
-                cut_below: Arc::clone(&self.cut_below),
-            }) as Stream)
+            let inner = self.pipe.connect(host, port).await?;
+            let number = self.opened.fetch_add(1, Ordering::Relaxed);
+            let cut_below = Arc::clone(&self.cut_below);
+            Ok(cuttable(inner, move |_| {
+                number < cut_below.load(Ordering::Relaxed)
+            }))
         })
     }
 }
 
-struct CuttableStream {
-    inner: Stream,
-    number: u64,
-    cut_below: Arc<AtomicU64>,
+/// The operation that the client attempts on a stream.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Read,
+    Write,
 }
 
-impl CuttableStream {
-    fn is_cut(&self) -> bool {
-        self.number < self.cut_below.load(Ordering::Relaxed)
-    }
+/// Wraps a stream so that it is a black hole while `is_cut` returns true: reads stay pending, and writes succeed but are
+/// discarded. `is_cut` is called before each operation.
+pub(crate) fn cuttable(
+    inner: Stream,
+    is_cut: impl FnMut(Operation) -> bool + Send + 'static,
+) -> Stream {
+    Box::new(CuttableStream {
+        inner,
+        is_cut: Box::new(is_cut),
+    })
+}
+
+struct CuttableStream {
+    inner: Stream,
+    is_cut: Box<dyn FnMut(Operation) -> bool + Send>,
 }
 
 impl AsyncRead for CuttableStream {
@@ -208,7 +221,7 @@ impl AsyncRead for CuttableStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.is_cut() {
+        if (self.is_cut)(Operation::Read) {
             return Poll::Pending;
         }
         Pin::new(&mut self.inner).poll_read(cx, buf)
@@ -221,7 +234,7 @@ impl AsyncWrite for CuttableStream {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.is_cut() {
+        if (self.is_cut)(Operation::Write) {
             return Poll::Ready(Ok(buf.len()));
         }
         Pin::new(&mut self.inner).poll_write(cx, buf)
