@@ -50,3 +50,4 @@ mod transactions;
 mod truncation;
 mod versions;
 mod without_a_session;
+mod wording;
