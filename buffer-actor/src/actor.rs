@@ -1,4 +1,4 @@
-//! The shell of the buffer: a message in, a call of the machine, its effects out as tells.
+//! The buffer's shell. It passes each message to the state machine and sends the resulting effects as one-way messages.
 
 mod cluster;
 mod position;
@@ -32,25 +32,25 @@ use crate::take_slot::ExpectedReader;
 use crate::ticket::Ticket;
 use crate::watchdog::Watchdog;
 
-/// Whom the buffer tells.
+/// The actors that the buffer sends messages to.
 #[derive(Debug, Clone)]
 pub struct Neighbours {
-    /// Fetch: grants.
+    /// The planner, which receives the granted requests.
     pub granted: Recipient<Granted>,
-    /// Fetch: which replica to read from.
+    /// The planner, which learns which replica to read from.
     pub read_from: Recipient<ReadFrom>,
-    /// Fetch and Metadata: assignments.
+    /// The planner and the metadata actor, which learn of assignment changes.
     pub assignment: Vec<Recipient<AssignmentChanged>>,
-    /// Metadata: positions to find.
+    /// The metadata actor, which looks up and validates positions.
     pub look_up: Recipient<LookUp>,
-    /// Coordinator: committed positions to find. `None`: the consumer has no group, and [`Start::Committed`](crate::Start) must
-    /// not be sent to the buffer, since nobody would ever find those positions.
+    /// The coordinator actor, which looks up committed offsets. `None` if the consumer has no group. In that case
+    /// [`Start::Committed`](crate::Start) must not be sent to the buffer, because the lookup would never complete.
     pub look_up_committed: Option<Recipient<LookUpCommitted>>,
-    /// Metadata: topics to ask about.
+    /// The metadata actor, which refreshes topics whose metadata is stale.
     pub metadata_stale: Recipient<MetadataStale>,
 }
 
-/// The actor. See the [crate](crate) for what it is for.
+/// The actor that drives the buffer's state machine. See the [crate documentation](crate) for the buffer's role.
 pub struct BufferActor {
     machine: BufferMachine<FetchedRecords>,
     memory: Memory,
@@ -59,17 +59,17 @@ pub struct BufferActor {
     /// The source of the partitions' topic ids.
     cluster: Arc<ClusterSnapshot>,
     abandoned: Option<Recipient<Abandoned>>,
-    /// By slot.
+    /// The shared state of each assigned partition, indexed by [`PartitionId::slot`].
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
     waiting: BTreeMap<TakeId, oneshot::Sender<Vec<LeasedItem>>>,
     sessions: BTreeMap<TicketId, Recipient<MemoryDecision>>,
-    /// Who waits for a position that is being looked up.
+    /// The callers that wait for a position that is being looked up.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
     effects: Vec<Effect<FetchedRecords>>,
     alarm: Alarm,
     watchdog: Watchdog,
     vital: Vital,
-    /// With `enable.partition.eof`.
+    /// Detects partitions at the end of their log; set only with `enable.partition.eof`.
     ends: Option<EndWatch>,
     takes: u64,
     expected_reader: ExpectedReader,
@@ -81,7 +81,7 @@ pub struct BufferActor {
 }
 
 impl BufferActor {
-    /// A buffer without partitions. `seed` is for jitter.
+    /// Creates a buffer without partitions. `seed` seeds the backoff jitter.
     pub fn new(
         config: BufferConfig,
         seed: u64,
@@ -114,7 +114,7 @@ impl BufferActor {
         }
     }
 
-    /// The same, and whom `vital` tells hears if it ends unasked.
+    /// Makes the actor report to `vital` if it ends without having been stopped, for example by a panic.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -141,7 +141,8 @@ impl BufferActor {
         self.step(ctx, event)
     }
 
-    /// One message: bytes that came or went since the last, a take that was left meanwhile, the event, what it caused, the next deadline.
+    /// Runs one event. The machine first learns of the memory charged and released since the last event, and of a take
+    /// left in the slot. After the event, this performs the effects and sets the timer.
     fn step<R>(
         &mut self,
         ctx: &mut Context<Self>,
@@ -185,7 +186,7 @@ impl BufferActor {
         result
     }
 
-    /// Notes who is to be answered, and names the take.
+    /// Gives the take an id and stores its response channel.
     fn admit(&mut self, take: Take) -> TakeRequest<FetchedRecords> {
         self.takes += 1;
         let id = TakeId(self.takes);
@@ -215,7 +216,7 @@ impl BufferActor {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Granted(grant) => {
-                    // the planner hears of them in the order of the machine
+                    // Pending replica changes are sent first, so that the planner sees them in the machine's order.
                     self.redirect(std::mem::take(&mut redirected));
                     let Some(abandoned) = self.abandoned.clone() else {
                         continue;
@@ -386,7 +387,7 @@ impl BufferActor {
                 }
             })
             .collect();
-        // a handle that is gone says so by a message of its own
+        // A failure can be ignored, because a dropped reader sends `ReaderGone`.
         let _ = reply.send(leased);
     }
 
@@ -409,7 +410,7 @@ impl Actor for BufferActor {
 
 impl Drop for BufferActor {
     fn drop(&mut self) {
-        // nobody would answer it
+        // A take left in the slot is dropped, so that its reader does not wait for a response that cannot come.
         self.shared.takes().collect();
         self.vital.dropped(&self.machine);
     }

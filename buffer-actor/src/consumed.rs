@@ -1,4 +1,4 @@
-//! What the application was given, counted once per poll and partition.
+//! Counters of the records delivered to the application, updated once per poll and partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -9,7 +9,7 @@ use actor_kit::{Sampled, Samples};
 /// How long the counters of an unassigned topic are kept. By then its samples no longer count in any rate.
 const RETENTION: Duration = Duration::from_secs(60);
 
-/// What was delivered of one topic.
+/// The counters of one topic's delivered records.
 #[derive(Debug, Default)]
 pub struct Consumed(Mutex<Counts>);
 
@@ -24,6 +24,7 @@ struct Counts {
 
 /// Counts of delivered records.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[doc(alias = "RecordCounts")]
 pub struct Portion {
     /// The record count.
     pub records: u64,
@@ -45,7 +46,7 @@ pub struct ConsumedCounts {
 }
 
 impl Consumed {
-    /// Counts what was given.
+    /// Adds the records that one poll delivered.
     pub fn add(&self, now: Instant, portion: Portion) {
         let mut counts = self.lock();
         counts.records += portion.records;
@@ -55,7 +56,7 @@ impl Consumed {
         counts.recent_bytes.record(now, portion.bytes as f64);
     }
 
-    /// What was given so far.
+    /// Returns a snapshot of the counters.
     pub fn read(&self, now: Instant) -> ConsumedCounts {
         let counts = self.lock();
         ConsumedCounts {

@@ -1,8 +1,8 @@
-//! For how long something was used up.
+//! Measures for how long a resource, such as the budget, was exhausted.
 
 use std::time::{Duration, Instant};
 
-/// Adds up the times during which it was so.
+/// The sum of the periods during which a resource was exhausted.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Depletion {
     since: Option<Instant>,
@@ -10,7 +10,7 @@ pub(crate) struct Depletion {
 }
 
 impl Depletion {
-    /// How it is from now on.
+    /// Records whether the resource is exhausted from `now` on.
     pub(crate) fn observe(&mut self, now: Instant, is_depleted: bool) {
         match (self.since, is_depleted) {
             (None, true) => self.since = Some(now),
@@ -22,7 +22,7 @@ impl Depletion {
         }
     }
 
-    /// How long it was so, what lasts still included.
+    /// The total time, including a period that has not ended yet.
     pub(crate) fn total(&self, now: Instant) -> Duration {
         let lasting = self.since.map(|since| now.saturating_duration_since(since));
         self.total + lasting.unwrap_or_default()
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_add_up_while_it_lasts_and_after() {
+    fn total_includes_finished_and_current_periods() {
         let start = tokio::time::Instant::now().into_std();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut depletion = Depletion::default();

@@ -115,7 +115,7 @@ pub enum PartitionError {
         partition: TopicPartition,
         /// The fetch offset.
         offset: i64,
-        /// The code as sent.
+        /// The broker's error code.
         error_code: i16,
     },
     /// Metadata has named no leader for most of `default.api.timeout.ms`. The consumer keeps retrying.

@@ -1,20 +1,22 @@
-//! Names for the things that messages speak of.
+//! The identifiers used in the buffer's messages.
 
 use std::fmt;
 
 /// One of the two connections that carry fetches to a node.
 ///
-/// A broker serves one request of a connection at a time, so what must not wait behind a long poll needs a second one.
+/// A broker serves one request per connection at a time, so a request that must not wait behind a long poll needs a
+/// second connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Lane {
-    /// Lane 1: the node's incremental fetch session (KIP-227), long polls.
+    /// Lane 1 holds the node's incremental fetch session (KIP-227) and sends long polls.
     Session,
-    /// Lane 2: opened when first needed, sessionless (epoch -1, no cache slot), for what cannot wait.
+    /// Lane 2 fetches the partitions that cannot wait for lane 1. It opens on demand and is sessionless (epoch -1), so
+    /// it takes no slot in the broker's session cache.
     Quick,
 }
 
 impl Lane {
-    /// Both lanes, in their order.
+    /// Both lanes, lane 1 first.
     pub const ALL: [Self; 2] = [Self::Session, Self::Quick];
 }
 
@@ -27,7 +29,8 @@ impl fmt::Display for Lane {
     }
 }
 
-/// An assigned partition. The slot is reused after an unassignment, the generation tells the old owner from the new.
+/// Identifies an assigned partition. A slot is reused after an unassignment, and the generation distinguishes its
+/// occupants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionId {
     slot: u32,
@@ -35,12 +38,12 @@ pub struct PartitionId {
 }
 
 impl PartitionId {
-    /// The id of the `generation`th partition that lives in `slot`.
+    /// The id of the `generation`th partition that occupies `slot`.
     pub const fn new(slot: u32, generation: u32) -> Self {
         Self { slot, generation }
     }
 
-    /// A dense index, for tables that follow the assignment.
+    /// A dense index, for tables with one entry per assigned partition.
     pub const fn slot(self) -> usize {
         self.slot as usize
     }
@@ -51,15 +54,16 @@ impl PartitionId {
     }
 }
 
-/// Counts what makes a fetch in flight stale: seek, reset, reassignment, leader move (I3). Compare epochs, not offsets:
-/// a seek back to the same offset is a new epoch.
+/// A counter that rises with each event that makes a fetch in flight stale: a seek, reset, reassignment or leader
+/// change (I3). Responses are matched by epoch, not by offset, because a seek back to the same offset also makes them
+/// stale.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FetchEpoch(pub u64);
 
-/// A reservation that was granted and has not come back.
+/// Identifies a granted Fetch request until it ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TicketId(pub u64);
 
-/// A `Take` that waits for its answer.
+/// Identifies a `Take`, the reader's request for records, until it gets its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TakeId(pub u64);

@@ -1,10 +1,44 @@
-//! The buffer as a pure machine: every decision about custody, positions, budget and leases. No clock, no I/O, no actor;
-//! `now` is an argument and what others must know is returned as [`Effect`]s, in the order in which they are to be told.
+//! The buffer's state machine. It decides which partitions each Fetch request contains, tracks the fetch positions and
+//! the memory budget, and leases completed fetches to the reader. It has no clock and does no I/O.
 //!
-//! Each public method is one event. Custody changes in these methods only, and they are synchronous: that is what makes a
-//! reservation answer and take custody in one step (I1).
+//! The planner *offers* an idle lane (a fetch connection), and the machine *grants* a request for it, at once or during
+//! a later input. The same step gives the request *custody* of its partitions, so at most one request is in flight per
+//! partition and epoch (I1). `ARCHITECTURE.md` defines these terms and the invariants I1 to I9.
+//!
+//! # Inputs
+//!
+//! Each input is a method of [`BufferMachine`]. All except `charge` append to a list of effects.
+//!
+//! - From the planner: `reserve`, `withdraw` and `leaders_changed`.
+//! - From the lanes: `done` and `need_more`.
+//! - From the reader: `take`, `block` and `reader_gone`.
+//! - From the application or the coordinator: `assign`, `pause`, `seek`, `seek_behind`, `seek_to` and `skip_to`.
+//! - From the metadata actor or the coordinator: `position_found`, `validated`, `committed_found`, `topic_id_changed`,
+//!   `topics_recreated`, `report_error` and `wake_reader`.
+//! - From the memory pool: `charge` and `release`.
+//! - From the timer: `timeout`.
+//!
+//! # Effects
+//!
+//! An [`Effect`] is a message for another actor, a response or notification for the reader, an update of the shared
+//! partition state, or an event to log. An offer that cannot be granted has no effect: it stands until it is granted,
+//! replaced or withdrawn (I8). Each take gets one [`Effect::Answer`], unless the reader is gone first.
+//!
+//! # The caller must
+//!
+//! - Perform the effects in order. For example, a seek's [`Effect::Position`] must be published before
+//!   [`Effect::Changed`] makes the reader check its records (I6).
+//! - End every grant with `done`, even if its request was never sent (I4). Until then, its lane gets no other grant
+//!   (I2).
+//! - Call `release` for the bytes passed to `done` and `charge` when they are dropped. Do so promptly while
+//!   [`BufferMachine::waits_for_memory`] is true.
+//! - Retry each lookup until it succeeds or is obsolete, and return the result with the lookup's epoch. The machine
+//!   does not time lookups or Fetch requests out.
+//! - Offer a new list of candidates after `leaders_changed` and [`Effect::ReadFrom`]. Until then, the partition is not
+//!   fetched.
+//! - Read [`BufferMachine::poll_timeout`] after each input, and call [`BufferMachine::timeout`] at that time.
 
-/// Whether the machine was asked to have this fault. Without the feature `mutants` it is no question.
+/// Whether this fault is injected into the machine. Always false without the feature `mutants`.
 #[cfg(feature = "mutants")]
 macro_rules! mutated {
     ($machine:expr, $fault:ident) => {
@@ -72,7 +106,8 @@ use crate::model::{
     ResetPolicy, ResetTo, Sought,
 };
 
-/// What the machine tells others, in order. `D` is the type of the records, which the machine never looks at.
+/// The machine's effects, in the order in which to perform them. `D` is the type of the records, which the machine
+/// never inspects.
 pub type Effects<D> = Vec<Effect<D>>;
 
 /// The partition is not assigned to this consumer.
@@ -80,67 +115,68 @@ pub type Effects<D> = Vec<Effect<D>>;
 #[error("{0} is not assigned to this consumer; assign it first")]
 pub struct NotAssigned(pub TopicPartition);
 
-/// A request that was granted and did not come back yet.
+/// A granted request that has not ended yet.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Ticket {
     node: NodeId,
     lane: Lane,
     reserved: u64,
-    /// What it names.
+    /// The partitions in the request.
     asks: Arc<Vec<Ask>>,
     max_wait: MaxWait,
-    /// The request's limit, for messages.
+    /// The request's byte limit, kept for error messages and retries.
     max_bytes: u32,
-    /// Of its reply, when that is there.
+    /// Describes the response, once it has arrived.
     origin: Origin,
 }
 
 impl Ticket {
-    /// What it has custody of, unless something happened since.
+    /// The partitions that the request fetches, which excludes parked ones. A later event may have ended its custody of
+    /// some.
     fn asked(&self) -> impl Iterator<Item = &Ask> {
         self.asks.iter().filter(|ask| !ask.parked)
     }
 }
 
-/// Counters of what the machine did; all only ever rise.
+/// Cumulative counters of the machine's events. They never decrease.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct BufferCounters {
-    /// Replies that waited too long for memory and were thrown away.
+    /// Responses that were discarded because they waited too long for memory.
     pub discarded_replies: u64,
-    /// Replies that were read although the budget was full.
+    /// Responses that were read although the budget was full.
     pub overdrawn_replies: u64,
-    /// Completed fetches of paused partitions dropped for the sake of others.
+    /// Completed fetches of paused partitions that were evicted to free memory for other partitions.
     pub dropped_paused: u64,
-    /// Completed fetches dropped since their epoch was over.
+    /// Partition responses that were dropped because their epoch was stale.
     pub stale_replies: u64,
 }
 
-/// Backoffs may be 0. What is told again without asking anybody in between would let nothing else happen.
-const SHORTEST_PAUSE: Duration = Duration::from_millis(1);
+/// The configured backoff may be 0. An error that repeats without any request would then starve all other events.
+const MIN_BACKOFF: Duration = Duration::from_millis(1);
 
-/// See the [module's documentation](self).
+/// The buffer's state machine. See the [module's documentation](self) for its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct BufferMachine<D> {
     config: BufferConfig,
     partitions: Partitions<D>,
     nodes: BTreeMap<NodeId, Node>,
-    /// Scratch: the reservations to examine, the oldest last. Empty between events.
+    /// Scratch space for the standing reservations to examine, the oldest last. It is empty between events.
     due: Vec<(u64, NodeId)>,
     tickets: BTreeMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
-    /// For discarded responses, oldest first.
+    /// The requests to repeat because their responses were discarded, oldest first.
     rooms: Vec<Room>,
-    /// At most one per node, oldest first.
+    /// Partitions that a broker skipped although they have records: at most one per node, oldest first.
     passed_over: Vec<PassedOver>,
     reader: Reader,
-    /// Partitions that have something for the reader, the one served longest ago first.
+    /// Partitions that have records or an error for the reader, the least recently served first.
     ready: VecDeque<PartitionId>,
-    /// Ends of error pauses.
+    /// When the backoff of each failing partition ends.
     backoffs: BTreeSet<(Instant, PartitionId)>,
-    /// Ends of the leases of followers that are read from.
+    /// When each preferred read replica expires.
     replicas: BTreeSet<(Instant, PartitionId)>,
-    /// Partitions whose log was truncated, and that go on when the application has what is buffered of them.
+    /// Partitions whose log was truncated. They resume once their buffered records have been delivered.
     diverged: BTreeSet<PartitionId>,
     /// The last error reported for each slot, for diagnosis only. It may have been resolved.
     last_errors: Derived<BTreeMap<usize, (FetchEpoch, PartitionError)>>,
@@ -149,7 +185,7 @@ pub struct BufferMachine<D> {
     leased_bytes: u64,
     last_epoch: u64,
     last_ticket: u64,
-    /// Replies with data so far.
+    /// Counts the partition responses that contained records, to order the partitions by when they were last served.
     replies: u64,
     counters: BufferCounters,
     #[cfg(feature = "mutants")]
@@ -157,7 +193,7 @@ pub struct BufferMachine<D> {
 }
 
 impl<D> BufferMachine<D> {
-    /// A buffer without partitions. `seed` is for jitter only.
+    /// Creates a buffer without partitions. `seed` only seeds the backoff jitter.
     pub fn new(config: BufferConfig, seed: u64) -> Self {
         Self {
             budget: Budget::new(config.buffer_memory),
@@ -187,23 +223,23 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Makes the machine have a fault. For the explorer only.
+    /// Injects a fault into the machine. Only tests use this.
     #[cfg(feature = "mutants")]
     pub const fn mutate(&mut self, mutant: Mutant) {
         self.mutant = Some(mutant);
     }
 
-    /// What the machine did so far.
+    /// The machine's cumulative counters.
     pub const fn counters(&self) -> BufferCounters {
         self.counters
     }
 
-    /// Bytes of the budget set aside for replies on their way.
+    /// Bytes of the budget that are reserved for requests in flight.
     pub fn memory_reserved(&self) -> u64 {
         self.budget.reserved()
     }
 
-    /// Bytes of the budget in use: reserved, buffered, leased, kept.
+    /// Bytes of the budget in use: reserved, buffered, leased, or held by the application.
     pub fn memory_used(&self) -> u64 {
         self.budget.used()
     }
@@ -220,7 +256,8 @@ impl<D> BufferMachine<D> {
             .map(|(id, partition)| (id, &partition.name))
     }
 
-    /// The application's position of an assigned partition is now `offset`, whatever is in flight or buffered.
+    /// Sets the position of an assigned partition to `offset`. Its buffered records and its request in flight become
+    /// stale.
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -234,8 +271,8 @@ impl<D> BufferMachine<D> {
         self.jump(now, name, Position::At(offset), effects)
     }
 
-    /// As [`seek`](Self::seek), to an offset behind a record of this leader epoch: whether the leader has that record is found out
-    /// before anything is given (KIP-320).
+    /// Like [`seek`](Self::seek), for an offset that follows a record of `leader_epoch`. The position is validated
+    /// against the leader's log before any record is delivered (KIP-320).
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -259,7 +296,7 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// As [`seek`](Self::seek), to an end of the partition that must be looked up first.
+    /// Like [`seek`](Self::seek), for a position that must be looked up first, such as the start or end of the log.
     ///
     /// # Errors
     /// The partition is not assigned.
@@ -315,7 +352,7 @@ impl<D> BufferMachine<D> {
         self.begin(now, id, effects);
     }
 
-    /// Announces a fresh position, or what is done to find it.
+    /// Publishes a partition's new position, and starts its lookup if the offset is not known yet.
     fn begin(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let Some(partition) = self.partitions.get(id) else {
             return;
@@ -346,7 +383,7 @@ impl<D> BufferMachine<D> {
             })),
             Position::Missing => {
                 self.report(id, PartitionError::NoOffsetForPartition { partition: name });
-                self.back_off(now, id, Pause::Longest);
+                self.back_off(now, id, BackoffKind::Maximum);
             }
         }
         if !mutated!(self, SeekLooksNotAgain) {
@@ -363,11 +400,11 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Stops or resumes fetching of partitions. A pause changes what may be granted, too: a paused partition no longer holds
-    /// up its node when its read-ahead is at the limit (I8).
+    /// Pauses or resumes partitions. A pause can also cause a grant, because a paused partition at its credit (its
+    /// prefetch limit) no longer holds up its node's session (I8).
     ///
     /// # Errors
-    /// One of them is not assigned; then nothing is changed.
+    /// One of the partitions is not assigned. Nothing is changed in that case.
     pub fn pause<'a>(
         &mut self,
         names: impl IntoIterator<Item = &'a TopicPartition>,
@@ -383,7 +420,7 @@ impl<D> BufferMachine<D> {
             );
         }
         let mut changed = false;
-        let mut tells_again = false;
+        let mut repeats_error = false;
         for id in ids {
             let Some(partition) = self.partitions.get_mut(id) else {
                 continue;
@@ -394,7 +431,7 @@ impl<D> BufferMachine<D> {
             partition.paused = paused;
             partition.fetch_limit.paused();
             partition.withdraw_transient_error();
-            tells_again |= partition.blocked && !paused;
+            repeats_error |= partition.blocked && !paused;
             partition.eager = !paused && !mutated!(self, ResumeIsNoEvent);
             changed = true;
             effects.push(Effect::Paused(id, paused));
@@ -404,8 +441,9 @@ impl<D> BufferMachine<D> {
         }
         if changed {
             self.notice_change(effects);
-            // the reader itself has the error of a batch that cannot be read
-            if tells_again {
+            // The reader, not the queue, holds the error of an unreadable batch, so it is woken to return that error
+            // again.
+            if repeats_error {
                 self.wake_reader(effects);
             }
             self.settle(effects);
@@ -413,7 +451,7 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// The reader met a batch that cannot be read: nothing behind it is fetched until the application seeks.
+    /// Stops fetching a partition until the application seeks, because the reader found an unreadable batch in it.
     pub fn block(&mut self, id: PartitionId, data_epoch: FetchEpoch, effects: &mut Effects<D>) {
         let epoch = self.next_epoch();
         let Some(partition) = self.partitions.get_mut(id) else {
@@ -425,16 +463,17 @@ impl<D> BufferMachine<D> {
         partition.blocked = true;
         partition.queue.clear();
         self.queued_bytes -= std::mem::take(&mut partition.queued_bytes);
-        // the reader keeps the error and drops the data: nobody may wait for a lease that ends with the application's seek
+        // The reader keeps the error and drops the records. The lease ends here, so that no request waits for memory
+        // until the application seeks.
         self.leased_bytes -= std::mem::take(&mut partition.leased_bytes);
-        // what is in flight lies behind it as well
+        // The request in flight is for offsets after the unreadable batch, so it becomes stale too.
         partition.epoch = epoch;
         partition.release();
         self.check_partition(id);
         self.settle(effects);
     }
 
-    /// The next moment at which [`timeout`](Self::timeout) has something to do.
+    /// When [`timeout`](Self::timeout) must be called next.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let backoff = self.backoffs.first().map(|&(at, _)| at);
         let replica = self.replicas.first().map(|&(at, _)| at);
@@ -449,7 +488,8 @@ impl<D> BufferMachine<D> {
         .min()
     }
 
-    /// Time has passed.
+    /// Handles the deadlines that have passed: backoffs, preferred replicas, responses that wait for memory, and the
+    /// reader's take.
     pub fn timeout(&mut self, now: Instant, effects: &mut Effects<D>) {
         while let Some(&(at, id)) = self.backoffs.first()
             && at <= now
@@ -466,7 +506,7 @@ impl<D> BufferMachine<D> {
                 };
                 self.report(id, error);
                 self.notice_data(now, id, effects);
-                self.back_off(now, id, Pause::Longest);
+                self.back_off(now, id, BackoffKind::Maximum);
             } else if matches!(partition.validity, Validity::Diverged(_)) {
                 self.validate(id, effects);
             }
@@ -478,7 +518,7 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Queues an error for the application, unless it has one of this partition to see already.
+    /// Queues an error for the application, unless the partition's queue already contains one.
     fn report(&mut self, id: PartitionId, error: PartitionError) {
         let Some(partition) = self.partitions.get_mut(id) else {
             return;
@@ -512,21 +552,21 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    fn back_off(&mut self, now: Instant, id: PartitionId, pause: Pause) {
+    fn back_off(&mut self, now: Instant, id: PartitionId, kind: BackoffKind) {
         let random = self.jitter.next();
         self.end_backoff(id);
         let Some(partition) = self.partitions.get_mut(id) else {
             return;
         };
-        let delay = match pause {
-            Pause::Growing => self.config.retry.delay(partition.failures, random),
-            Pause::Longest => self.config.retry.longest(random),
+        let delay = match kind {
+            BackoffKind::Exponential => self.config.retry.delay(partition.failures, random),
+            BackoffKind::Maximum => self.config.retry.longest(random),
         };
         partition.failures = partition.failures.saturating_add(1);
-        partition.on_trial = true;
+        partition.is_recovering = true;
         partition.eager = false;
         let shortest = match partition.position {
-            Position::Missing => SHORTEST_PAUSE,
+            Position::Missing => MIN_BACKOFF,
             _ => Duration::ZERO,
         };
         let until = now + delay.max(shortest);
@@ -547,7 +587,7 @@ impl<D> BufferMachine<D> {
         FetchEpoch(self.last_epoch)
     }
 
-    /// The request in flight that may move the partition.
+    /// The request in flight that has custody of the partition, and may therefore advance its position.
     fn holder(&self, partition: &Partition<D>) -> Option<TicketId> {
         match partition.custody {
             Custody::Free => None,
@@ -560,19 +600,19 @@ impl<D> BufferMachine<D> {
         partition.readiness(self.full_fetch(), self.holder(partition))
     }
 
-    /// The most bytes that one request brings of a partition, but for a batch larger than that.
+    /// The most bytes that one request fetches from a partition, unless a single batch is larger.
     fn full_fetch(&self) -> u64 {
         u64::from(self.config.max_partition_fetch_bytes)
     }
 }
 
-/// How long a partition that was answered with an error is left alone.
+/// How long a partition is not fetched after an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Pause {
-    /// From `retry.backoff.ms` on, doubling: the cause may pass at any moment.
-    Growing,
-    /// `retry.backoff.max.ms`: the cause does not pass by itself.
-    Longest,
+enum BackoffKind {
+    /// Starts at `retry.backoff.ms` and doubles, for errors that may end at any moment.
+    Exponential,
+    /// Always `retry.backoff.max.ms`, for errors that do not resolve themselves.
+    Maximum,
 }
 
 fn completed_bytes<D>(item: &Item<D>) -> u64 {

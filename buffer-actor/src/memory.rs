@@ -1,5 +1,5 @@
-//! Recycled buffers whose bytes are counted from the moment they are filled until the last slice of them is dropped,
-//! on whatever thread that happens.
+//! A pool of reusable buffers. A buffer's bytes count against the budget from when it is filled until its last slice is
+//! dropped, on any thread.
 
 mod idle;
 mod kept;
@@ -19,16 +19,16 @@ pub use self::reply::ReplyBuffer;
 use crate::messages::MemoryReleased;
 use crate::shared::PartitionState;
 
-/// Buffers are made in multiples of this, so that replies of about one size share them.
+/// Capacities are rounded up to a multiple of this, so that responses of similar size can reuse the same buffers.
 const GRAIN: usize = 16 * 1024;
-/// Buffers may take more than the memory by one in so many bytes: two replies of half the memory each, the most that is asked of a node, have their framing
-/// on top, and would be made anew each time if one of the two had to go.
-const FRAMING_AND_GRAIN: usize = 32;
-/// Of the memory, one in so many bytes may be in buffers of replies and not be filled.
-const MOST_WASTED: usize = 16;
-/// A buffer that would lose more than one in so many bytes is freed instead of trimmed.
-const MOST_TRIMMED: usize = 8;
-/// Smaller ones are not worth keeping.
+/// The pool may exceed `buffer.memory` by that limit divided by this. A request fetches up to half of the budget, and
+/// its framing comes on top. Without the margin, one of two such buffers would be reallocated for every response.
+const MARGIN_DIVISOR: usize = 32;
+/// The unused capacity of buffers in use is limited to `buffer.memory` divided by this.
+const WASTE_DIVISOR: usize = 16;
+/// A buffer is freed instead of trimmed if it would lose more than its capacity divided by this.
+const TRIM_DIVISOR: usize = 8;
+/// Buffers smaller than this are not worth keeping for reuse.
 const SMALLEST_KEPT: usize = GRAIN;
 
 /// The memory of one consumer: shared by the sessions that fill buffers, the reader that decompresses into them, and the
@@ -41,23 +41,23 @@ struct Shared {
     /// `buffer.memory`.
     limit: usize,
     idle: Mutex<IdleBuffers>,
-    /// Capacity of all buffers, in use or idle.
+    /// The capacity of all buffers, in use or idle.
     allocated: AtomicU64,
-    /// What buffers in use have beyond what counts of them.
+    /// The capacity of buffers in use beyond their counted bytes.
     wasted: AtomicU64,
-    /// Bytes that count and are alive.
+    /// The counted bytes of all buffers in use.
     alive: AtomicU64,
-    /// Bytes of them that the consumer itself has need of.
+    /// The part of `alive` that the consumer itself still needs.
     claimed: AtomicU64,
-    /// Set aside for replies that are on their way.
+    /// Bytes reserved for requests in flight.
     reserved: AtomicU64,
-    /// Bytes released since the buffer actor last asked.
+    /// Bytes released since the buffer actor's last `drain`.
     released: AtomicU64,
-    /// Bytes charged since, for what is not part of a reservation.
+    /// Bytes outside any reservation that were charged since the last `drain`.
     charged: AtomicU64,
-    /// The buffer actor waits for bytes.
+    /// The buffer actor is waiting for memory, and must be woken by a release.
     wanted: AtomicBool,
-    /// The Fetch responses that were received.
+    /// The number of Fetch responses received.
     responses: AtomicU64,
     wake: OnceLock<Recipient<MemoryReleased>>,
 }
@@ -81,17 +81,18 @@ impl Memory {
         }))
     }
 
-    /// Whom to tell of released bytes while it waits for them. Only the first call counts.
+    /// Sets the recipient to wake when bytes are released during a wait for memory. Only the first call has an effect.
     pub fn set_wake(&self, wake: Recipient<MemoryReleased>) {
         let _ = self.0.wake.set(wake);
     }
 
-    /// A buffer with room for `capacity` bytes. What it contains does not matter.
+    /// Returns a buffer with room for `capacity` bytes. It may still contain old data.
     fn buffer(&self, capacity: usize) -> Vec<u8> {
         self.0.buffer(capacity)
     }
 
-    /// Bytes of an answer to which no [`FetchDone`](crate::messages::FetchDone) answers are released as all others are, and so must count before.
+    /// Counts bytes that no [`FetchDone`](crate::messages::FetchDone) reports, such as the response to a touch.
+    /// Dropping them releases them like any others, so they must be charged first.
     pub fn charge(&self, bytes: u64) {
         self.0.charged.fetch_add(bytes, Ordering::AcqRel);
     }
@@ -110,13 +111,13 @@ impl Memory {
         is_waiting.then(|| self.0.responses.load(Ordering::Relaxed))
     }
 
-    /// Whether more is in use than `buffer.memory`, reservations included: decompressed batches may bring that about.
+    /// Whether the memory in use, including reservations, exceeds `buffer.memory`. Decompressed batches can cause that.
     pub fn is_over_limit(&self) -> bool {
         let used = self.0.alive.load(Ordering::Relaxed) + self.0.reserved.load(Ordering::Relaxed);
         used > self.0.limit as u64
     }
 
-    /// What the buffer actor has set aside for replies.
+    /// Publishes the bytes that the buffer actor has reserved for requests in flight.
     pub(crate) fn set_reserved(&self, bytes: u64) {
         self.0.reserved.store(bytes, Ordering::Relaxed);
     }
@@ -141,7 +142,7 @@ impl Memory {
         (charged, released)
     }
 
-    /// Whether the buffer actor wants to be told of the next release. Returns whether something was released already.
+    /// Sets whether the next release wakes the buffer actor. If so, returns whether a release is already pending.
     pub(crate) fn want(&self, wanted: bool) -> bool {
         self.0.wanted.store(wanted, Ordering::SeqCst);
         wanted && self.0.released.load(Ordering::SeqCst) > 0
@@ -159,13 +160,13 @@ impl Shared {
         if let Some(stale) = idle.pop_stale() {
             self.free(stale);
         }
-        // none that would waste more than it holds
+        // A buffer of more than twice the size is not reused, because most of it would be wasted.
         if let Some(mut buffer) = idle.take(capacity, rounded.saturating_mul(2)) {
             drop(idle);
             let wasted = usize::try_from(self.wasted.load(Ordering::Relaxed)).unwrap_or(usize::MAX);
             let more = buffer.capacity().saturating_sub(rounded);
-            if wasted.saturating_add(more) > self.limit / MOST_WASTED {
-                // its end is given back to the system, and nothing is copied
+            if wasted.saturating_add(more) > self.limit / WASTE_DIVISOR {
+                // Shrinking returns the buffer's tail to the system without copying.
                 let had = buffer.capacity();
                 buffer.truncate(rounded);
                 buffer.shrink_to(rounded);
@@ -173,7 +174,7 @@ impl Shared {
             }
             return buffer;
         }
-        // The largest of the buffers that give way is resized rather than freed, which saves faulting its pages in again.
+        // The largest of the retired buffers is resized rather than freed, which saves faulting its pages in again.
         let mut buffer = Vec::new();
         let mut retire = |mut other: Vec<u8>| {
             self.resized(other.capacity(), 0);
@@ -182,7 +183,7 @@ impl Shared {
             }
             deallocate(other);
         };
-        // make room among what lies idle before more is taken from the system
+        // Idle buffers are trimmed or retired until the new one fits within the limit.
         while self.allocated().saturating_add(rounded) > self.most_allocated()
             && let Some(mut oldest) = idle.pop()
         {
@@ -192,7 +193,8 @@ impl Shared {
             }
             retire(oldest);
         }
-        // it takes the place of smaller ones that lie idle: batches grow in the log while a producer learns how well its records compress
+        // The new buffer replaces smaller idle ones, because batches tend to grow while a producer learns its
+        // compression ratio.
         let mut room = 0;
         while room < rounded
             && let Some(smaller) = idle.pop_smaller(rounded)
@@ -208,7 +210,7 @@ impl Shared {
         buffer
     }
 
-    /// A buffer in use has another capacity now.
+    /// Updates the allocated total after a buffer's capacity has changed.
     fn resized(&self, from: usize, to: usize) {
         if to >= from {
             self.allocated
@@ -224,7 +226,7 @@ impl Shared {
     fn trim(&self, buffer: &mut Vec<u8>, needed: usize) -> bool {
         let capacity = buffer.capacity();
         let excess = (self.allocated() + needed).saturating_sub(self.most_allocated());
-        if excess > capacity / MOST_TRIMMED || capacity - excess < MAPPED {
+        if excess > capacity / TRIM_DIVISOR || capacity - excess < MAPPED {
             return false;
         }
         buffer.truncate(capacity - excess);
@@ -243,16 +245,16 @@ impl Shared {
         }
     }
 
-    /// A buffer goes back to the system.
+    /// Returns a buffer to the system.
     fn free(&self, buffer: Vec<u8>) {
         self.allocated
             .fetch_sub(buffer.capacity() as u64, Ordering::Relaxed);
         deallocate(buffer);
     }
 
-    /// Beyond it nothing is kept for reuse.
+    /// The total capacity above which no buffer is kept for reuse.
     const fn most_allocated(&self) -> usize {
-        self.limit.saturating_add(self.limit / FRAMING_AND_GRAIN)
+        self.limit.saturating_add(self.limit / MARGIN_DIVISOR)
     }
 
     fn allocated(&self) -> usize {
@@ -260,12 +262,12 @@ impl Shared {
     }
 }
 
-/// What all slices of a buffer share.
+/// Owns a buffer on behalf of all its slices, and releases it when the last one is dropped.
 struct Owner {
     buffer: Vec<u8>,
     counted: u64,
     wasted: u64,
-    /// The partition whose batch it is, if it is one's alone.
+    /// The partition that the bytes are attributed to, if the buffer holds only that partition's batches.
     lent: Option<Arc<PartitionState>>,
     shared: Arc<Shared>,
 }
@@ -289,9 +291,11 @@ impl Drop for Owner {
             .released
             .fetch_add(self.counted, Ordering::SeqCst)
             + self.counted;
-        // A batch that was decompressed and dropped since the buffer actor last looked leaves it no more memory than it saw.
-        let is_news = self.lent.is_none() || released > self.shared.charged.load(Ordering::SeqCst);
-        if is_news
+        // A batch that was both charged and dropped since the last `drain` frees nothing from the buffer actor's point
+        // of view, so it does not wake the actor.
+        let frees_memory =
+            self.lent.is_none() || released > self.shared.charged.load(Ordering::SeqCst);
+        if frees_memory
             && self.shared.wanted.swap(false, Ordering::SeqCst)
             && let Some(wake) = self.shared.wake.get()
         {
@@ -312,13 +316,13 @@ mod tests {
         buffer
     }
 
-    /// A new one is empty, and nobody clears one that comes again.
+    /// A new buffer is empty, whereas a recycled one still has its old contents.
     fn is_recycled(buffer: &[u8]) -> bool {
         !buffer.is_empty()
     }
 
     #[test]
-    fn a_buffer_comes_back_when_its_last_slice_is_gone() {
+    fn buffer_is_recycled_when_its_last_slice_is_dropped() {
         let memory = Memory::new(1 << 20);
         let mut buffer = memory.buffer(100_000);
         let address = buffer.as_ptr();
@@ -343,14 +347,14 @@ mod tests {
             memory.0.give_back(buffer);
         }
         assert!(memory.0.allocated() <= (1 << 20) + (1 << 15));
-        // a large one takes the place of small ones that lie idle
+        // A large buffer replaces small idle ones.
         drop(memory.buffer(900 << 10));
         assert!(memory.0.allocated() <= (1 << 20) + (1 << 15));
     }
 
-    /// One is read by the application while the next one comes.
+    /// The application reads one response while the next one arrives.
     #[test]
-    fn two_replies_of_half_the_memory_are_recycled() {
+    fn two_response_buffers_of_half_the_budget_are_recycled() {
         for limit in [1 << 20, 64 << 20] {
             let memory = Memory::new(limit as u64);
             let reply = limit / 2 + 1_000;
@@ -365,9 +369,9 @@ mod tests {
         }
     }
 
-    /// Whoever fetches one large thing after another, and then only small ones, does not keep what the large ones took.
+    /// A consumer whose large responses are followed only by small ones does not keep the large buffers.
     #[test]
-    fn what_nobody_needs_any_more_goes_back_to_the_system() {
+    fn long_idle_buffers_are_freed() {
         let memory = Memory::new(64 << 20);
         let backlog: Vec<_> = (0..3).map(|_| memory.buffer(4 << 20)).collect();
         for buffer in backlog {
@@ -379,13 +383,13 @@ mod tests {
         assert_eq!(memory.0.allocated(), GRAIN);
     }
 
-    /// A producer learns how well its records compress, and its batches grow: from 30 KiB to ten times that in a minute.
+    /// Batches grow while a producer learns its compression ratio: here from 30 KiB to ten times that.
     #[test]
     fn batches_that_grow_leave_no_small_buffers_behind() {
         let memory = Memory::new(64 << 20);
         let mut replies: VecDeque<_> = (0..3).map(|_| filled(&memory, 4 << 20)).collect();
         for round in 0..3_000_usize {
-            // the next reply comes into what the last but two was in
+            // Each new response reuses the buffer of the oldest of the three.
             if round % 50 == 0 {
                 memory.0.give_back(replies.pop_front().unwrap());
                 let next = memory.buffer(4 << 20);
@@ -401,9 +405,9 @@ mod tests {
         assert!(memory.0.allocated() <= most, "{}", memory.0.allocated());
     }
 
-    /// As of two nodes, of which one has much to give and the other little.
+    /// This imitates two nodes, one with a large backlog and one with little traffic.
     #[test]
-    fn replies_large_and_small_in_turns_are_recycled() {
+    fn alternating_large_and_small_response_buffers_are_recycled() {
         let memory = Memory::new(64 << 20);
         for turn in 0..1_000 {
             for size in [4 << 20, 100_000] {
@@ -440,7 +444,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_answer_does_not_take_a_large_buffer() {
+    fn small_response_does_not_take_a_large_buffer() {
         let memory = Memory::new(64 << 20);
         let large = memory.buffer(8 << 20);
         memory.0.give_back(large);
@@ -448,9 +452,9 @@ mod tests {
         assert!(memory.buffer(7 << 20).capacity() >= 8 << 20);
     }
 
-    /// What recycled buffers have beyond what is in them takes no more than a sixteenth of the memory.
+    /// The unused capacity of recycled buffers stays within a sixteenth of the budget.
     #[test]
-    fn f013_large_buffers_with_little_in_them_are_cut() {
+    fn f013_underfilled_recycled_buffers_are_shrunk() {
         let memory = Memory::new(16 << 20);
         let large: Vec<_> = (0..10).map(|_| memory.buffer(1_000_000)).collect();
         for buffer in large {
@@ -470,7 +474,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_waits_learns_of_a_release_that_came_before() {
+    fn waiting_for_memory_detects_an_earlier_release() {
         let memory = Memory::new(1 << 20);
         drop(memory.seal_reply(vec![0; 10]));
         assert!(memory.want(true));

@@ -1,5 +1,11 @@
-//! What is sent to the buffer, and what it sends. Each is a tell unless it says *ask*; tells between two actors arrive in the
-//! order in which they were sent.
+//! The messages that the buffer receives and sends.
+//!
+//! A message is one-way unless it is marked as a *call*, whose sender awaits the result. Messages between two actors
+//! arrive in the order in which they were sent.
+//!
+//! The *planner* chooses the broker for each partition. A *lane* is one of the two fetch connections to a broker, and a
+//! *session* is the actor that runs it. The *reader* runs inside `poll`, and a *handle* makes the application's other
+//! calls. `ARCHITECTURE.md` defines the other terms and the invariants I1 to I9.
 
 use std::time::Instant;
 
@@ -17,39 +23,42 @@ use crate::model::{
 use crate::records::{FetchedRecords, LeasedItem};
 use crate::ticket::Ticket;
 
-/// Fetch -> Buffer: an idle lane may be used for these partitions. Answered by [`Granted`], now or when something can be
-/// granted; until then the offer stands. Replaces a former one for the lane.
+/// Planner -> Buffer: offers an idle lane for fetching these partitions. The buffer responds with [`Granted`], now or
+/// as soon as a request can be granted. Until then the offer stands. It replaces any earlier offer for the lane.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Reserve {
-    /// The node.
+    /// The broker to fetch from.
     pub node: NodeId,
-    /// Its lane.
+    /// The idle lane of that broker.
     pub lane: Lane,
-    /// Names the list of candidates; comes back with the grant.
+    /// The planner's number for this list of candidates. The grant returns it, so that an outdated grant can be
+    /// recognized.
     pub plan: u64,
-    /// What the node leads.
+    /// The partitions to fetch from this broker.
     pub candidates: Candidates,
-    /// The node has refused a session, so a request of lane 1 names every partition ([`MaxWait::Patient`](crate::MaxWait)).
+    /// The broker has rejected a fetch session, so each request of lane 1 lists every partition
+    /// ([`MaxWait::Patient`](crate::MaxWait)).
     pub refused: bool,
 }
 
-/// Fetch -> Buffer: an offer does not hold any more.
+/// Planner -> Buffer: withdraws the standing [`Reserve`] of a lane.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Withdraw {
-    /// The node.
+    /// The broker.
     pub node: NodeId,
-    /// Its lane.
+    /// The lane that is no longer offered.
     pub lane: Lane,
 }
 
-/// Fetch -> Buffer: these have a new leader. Before any [`Reserve`] that names them as candidates of it.
+/// Planner -> Buffer: these partitions have a new leader. It is sent before any [`Reserve`] that lists them for that
+/// leader.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LeadersChanged(pub Vec<PartitionId>);
 
-/// Metadata -> Buffer: the topics of these were deleted and created again under their names (KIP-516).
+/// Metadata -> Buffer: the topics of these partitions were deleted and recreated under the same names (KIP-516).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct TopicsRecreated(pub Vec<PartitionId>);
@@ -82,236 +91,252 @@ pub enum IdChange {
     AroundAssignment,
 }
 
-/// Buffer -> Fetch: a request was granted. Dropped unread, it is given back.
+/// Buffer -> Planner: grants a Fetch request. If the message is dropped unhandled, its ticket cancels the grant.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Granted {
-    /// What to ask for.
+    /// The partitions, offsets and limits to request.
     pub grant: Grant,
-    /// The right to ask for it.
+    /// The exclusive right to fetch those partitions.
     pub ticket: Ticket,
 }
 
-/// Buffer -> Fetch: the assignment changed. Before any [`Granted`] that names the new ones.
+/// Buffer -> Planner, Metadata: the assignment changed. It is sent before any [`Granted`] that includes an added
+/// partition.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct AssignmentChanged {
-    /// New ones.
+    /// The newly assigned partitions.
     pub added: Vec<(PartitionId, TopicPartition)>,
-    /// Gone ones.
+    /// The partitions that are no longer assigned.
     pub removed: Vec<PartitionId>,
 }
 
-/// Session -> Buffer: a granted request ended. Before the session tells Fetch that its lane is idle (I7).
+/// Session -> Buffer: a granted request has ended. The session sends this before it reports its lane idle to the
+/// planner (I7).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct FetchDone {
-    /// The right that was used.
+    /// The request's ticket.
     pub ticket: Ticket,
-    /// What came of it.
+    /// How the request ended.
     pub outcome: Outcome<FetchedRecords>,
-    /// Bytes of the reply, which count until its last slice is dropped.
+    /// The size of the response in bytes. It counts against the budget until the response's last slice is dropped.
     pub received: u64,
 }
 
-/// [`Ticket`] -> Buffer: a ticket was dropped without having been used (I4).
+/// [`Ticket`] -> Buffer: a ticket was dropped unused, so its partitions may be granted again (I4).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Abandoned(pub TicketId);
 
-/// Session -> Buffer: a reply is longer than what is reserved for it. Answered by [`MemoryDecision`], now or later.
+/// Session -> Buffer: a response is longer than its reservation. The buffer responds with [`MemoryDecision`], now or
+/// later.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct NeedMemory {
-    /// Whose reply.
+    /// The request that the response belongs to.
     pub ticket: TicketId,
-    /// By how many bytes.
+    /// The bytes by which the response exceeds its reservation.
     pub more: u64,
-    /// Who waits.
+    /// The session that waits for the decision.
     pub session: Recipient<MemoryDecision>,
 }
 
-/// Buffer -> Session: what to do with the reply that waits at its length.
+/// Buffer -> Session: the response to [`NeedMemory`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct MemoryDecision {
-    /// Whose reply.
+    /// The request whose response waits unread.
     pub ticket: TicketId,
-    /// Read it; or read it without keeping it.
+    /// True if the memory is now reserved. If false, the session must read the response and discard it.
     pub keep: bool,
 }
 
-/// [`Memory`](crate::Memory) -> Buffer: bytes were released while the buffer waited for some. Sent from any thread.
+/// [`Memory`](crate::Memory) -> Buffer: bytes were released while the buffer was waiting for memory. Any thread may
+/// send it.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct MemoryReleased;
 
-/// Handle -> Buffer: the application wants records. The answer goes into `reply`, whose receiver the handle keeps: a poll
-/// that is dropped loses nothing. Where the buffer need not be woken for it, it is left in the [`TakeSlot`](crate::TakeSlot).
+/// Reader -> Buffer: requests records. The reader keeps the receiver of `reply` across polls, so a cancelled poll loses
+/// no records. A take that need not wake the buffer is left in the [`TakeSlot`](crate::TakeSlot) instead of being sent.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Take {
-    /// What it has and how long it waits. Its id is given by the buffer.
+    /// The records that the reader still holds, and how long it waits. The buffer assigns the id.
     pub request: TakeRequest<FetchedRecords>,
-    /// Where the answer goes.
+    /// The channel for the leased records and errors.
     pub reply: oneshot::Sender<Vec<LeasedItem>>,
 }
 
-/// Handle -> Buffer: a batch of this partition cannot be read; fetch nothing behind it until the application seeks.
+/// Reader -> Buffer: a batch of this partition is unreadable, so nothing after it is fetched until the application
+/// seeks.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Block {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
-    /// The epoch of the batch.
+    /// The epoch that the batch was fetched under. The message is ignored if a seek has made that epoch stale.
     pub epoch: FetchEpoch,
 }
 
-/// Handle -> Buffer: the reader is gone, its lease is free.
+/// Reader -> Buffer: the reader was dropped, so its leases end.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ReaderGone;
 
-/// Handle, Coordinator -> Buffer, *ask*: replaces the assignment; answered when it holds. Handles send none before the coordinator has
-/// given up a subscription, and with it what the group assigned ([`Commands`](crate::Commands)).
+/// Handle, Coordinator -> Buffer, *call*: replaces the assignment, and completes when the new one is in effect. A
+/// handle sends it only after the coordinator has ended any subscription and released the group's assignment
+/// ([`Commands`](crate::Commands)).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Assign(pub Vec<(TopicPartition, Start)>);
 
-/// Handle -> Buffer, *ask*: sets the position of an assigned partition.
+/// Handle -> Buffer, *call*: sets the position of an assigned partition.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), NotAssigned>")]
 pub struct Seek {
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// Where to.
+    /// The new position.
     pub to: SeekTo,
 }
 
-/// Where a [`Seek`] goes.
+/// The target of a [`Seek`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeekTo {
     /// This offset.
     Offset(i64),
-    /// This offset behind a record of this leader epoch, which is held against the leader's log first (KIP-320).
+    /// An offset, and the leader epoch of the record before it. The position is first validated against the leader's
+    /// log (KIP-320).
+    #[doc(alias = "OffsetAndEpoch")]
     Behind(i64, i32),
-    /// A place of the log, which is looked up.
+    /// A position that must be looked up, such as the start or end of the log.
     End(ResetTo),
 }
 
-/// Handle -> Buffer, *ask*: pauses or resumes assigned partitions; all or, if one is not assigned, none.
+/// Handle -> Buffer, *call*: pauses or resumes partitions. If one of them is not assigned, none is changed.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<(), NotAssigned>")]
 pub struct Pause {
-    /// Which partitions.
+    /// The partitions.
     pub partitions: Vec<TopicPartition>,
-    /// Pause, or resume.
+    /// True to pause, false to resume.
     pub paused: bool,
 }
 
-/// Buffer -> Metadata: ask the leaders of these. Answered by [`PositionsFound`], [`EpochsEnd`], or [`ReportError`] for what the application
-/// must know; the looking goes on until it succeeds or a newer lookup of the partition replaces it.
+/// Buffer -> Metadata: requests offset lookups or validations at the partitions' leaders. The response is
+/// [`PositionsFound`] or [`EpochsEnd`], or [`ReportError`] for a failure that the application must see. Each lookup is
+/// retried until it succeeds or a newer lookup of the partition replaces it.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LookUp(pub Vec<Lookup>);
 
-/// Buffer -> Coordinator: find what the group committed of these ([`Start::Committed`]). Answered by [`CommittedFound`], or
-/// [`ReportError`] for what the application must know; the asking goes on until it succeeds, a newer lookup of the partition
-/// replaces it, or the partition is not assigned any more. A seek meanwhile is not told: the answer is then dropped.
+/// Buffer -> Coordinator: requests the group's committed offsets ([`Start::Committed`]). The response is
+/// [`CommittedFound`], or [`ReportError`] for a failure that the application must see. Each lookup is retried until it
+/// succeeds, a newer one replaces it, or the partition is unassigned. A seek does not cancel the lookup; the buffer
+/// then ignores its result.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LookUpCommitted(pub Vec<LookupCommitted>);
 
-/// Coordinator -> Buffer: what the group committed, with the epochs of the lookups; `None` if it committed nothing. Those of
-/// one answer come together, so that one request can ask for all of them.
+/// Coordinator -> Buffer: the group's committed offsets, each with the epoch of its lookup; `None` if nothing was
+/// committed. The results of one response arrive together, so that one Fetch request can include all of their
+/// partitions.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CommittedFound(pub Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>);
 
-/// Buffer -> Metadata: what is known of this partition's topic is out of date.
+/// Buffer -> Metadata: the metadata of this partition's topic is stale and should be refreshed.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct MetadataStale(pub TopicPartition);
 
-/// Metadata -> Buffer: positions that were looked up, with the epochs of their lookups. Those of one answer come together, so
-/// that one request can ask for all of them.
+/// Metadata -> Buffer: the offsets that were looked up, each with the epoch of its lookup. The results of one response
+/// arrive together, so that one Fetch request can include all of their partitions.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct PositionsFound(pub Vec<(PartitionId, FetchEpoch, i64)>);
 
-/// Metadata -> Buffer: where epochs end, with the epochs of the lookups. Those of one answer come together.
+/// Metadata -> Buffer: the end offsets of leader epochs (OffsetForLeaderEpoch), each with the fetch epoch of its
+/// lookup. The results of one response arrive together.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct EpochsEnd(pub Vec<(PartitionId, FetchEpoch, EpochAnswer)>);
 
-/// Buffer -> Fetch: these partitions are to be read from this follower each, or, with `None`, from the leader again (KIP-392). Answered by
-/// [`Reserve`] with fresh lists that name them, of the leader too if the node is not known.
+/// Buffer -> Planner: each partition must be fetched from the given follower or, for `None`, from its leader again
+/// (KIP-392). The planner responds with a [`Reserve`] whose new list includes the partition. It offers the leader if it
+/// does not know the follower.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct ReadFrom(pub Vec<(PartitionId, Option<NodeId>)>);
 
-/// Metadata, Coordinator -> Buffer: a partition cannot be read for now, and the application must know. Said again while it lasts.
+/// Metadata, Coordinator -> Buffer: a partition cannot be read for now, and the application must see the error. The
+/// message is repeated while the failure lasts.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ReportError {
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// What to tell.
+    /// The error for `poll` to return.
     pub error: PartitionError,
 }
 
-/// Metadata -> Buffer: the reader shall look at what is not in the buffer: a poll that waits ends.
+/// Metadata, Coordinator, Handle -> Buffer: ends a waiting poll, so that the reader notices an event outside the
+/// buffer, such as a rebalance, a failure or a close.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct WakeReader;
 
-/// Handle -> Buffer, *ask*: the position of an assigned partition, when it is known.
+/// Handle -> Buffer, *call*: returns the position of an assigned partition, waiting for its lookup if necessary.
 #[derive(Debug, Message)]
 #[rtype(result = "Result<i64, NoPosition>")]
 pub struct AwaitPosition {
-    /// Which partition.
+    /// The partition.
     pub partition: TopicPartition,
-    /// How long to wait for it.
+    /// How long to wait for the position.
     pub limit: std::time::Duration,
 }
 
-/// Why there is no position to tell.
+/// Why [`AwaitPosition`] returned no position.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoPosition {
-    /// It is not assigned, or not any more.
+    /// The partition is not assigned, or was unassigned during the wait.
     #[error(transparent)]
     NotAssigned(#[from] NotAssigned),
-    /// It was not found in time.
+    /// The position was not found within the limit.
     #[error("{0}: the position lookup timed out; check that the partition's leader is reachable")]
     TimedOut(TopicPartition),
 }
 
-/// Anyone -> Buffer, *ask*: what it did so far and what it holds.
+/// Any sender -> Buffer, *call*: returns the buffer's counters, its memory use and the fetch state of each partition.
 #[derive(Debug, Message)]
 #[rtype(result = "BufferStatus")]
 pub struct GetStatus;
 
-/// The answer to [`GetStatus`].
+/// The response to [`GetStatus`].
 #[derive(Debug, Clone, PartialEq, Eq, actix::MessageResponse)]
 pub struct BufferStatus {
-    /// What happened.
+    /// Cumulative event counters.
     pub counters: crate::machine::BufferCounters,
     /// Bytes of the budget in use.
     pub memory_used: u64,
-    /// Bytes of the budget: `buffer.memory`.
+    /// The size of the budget in bytes (`buffer.memory`).
     pub memory_limit: u64,
-    /// Bytes of it that the application keeps.
+    /// Bytes of the budget that the application holds in delivered records.
     pub memory_kept: u64,
-    /// For how long a request or a reply waited for memory.
+    /// The total time during which a request or a response waited for memory.
     pub budget_depleted: std::time::Duration,
-    /// For how long a node's session was at rest since a partition was at its read-ahead credit.
+    /// The total time during which a node's session waited because a partition had reached its prefetch limit.
     pub credit_depleted: std::time::Duration,
     /// Messages delivered to the buffer's mailbox.
     pub messages: u64,
-    /// Partitions that were fetchable for too long without a request, as the watchdog last saw.
+    /// The number of partitions that have been fetchable for too long without a request, as of the watchdog's last
+    /// check.
     pub unasked: usize,
-    /// Why each assigned partition has no request in flight, or that it has.
+    /// For each assigned partition, whether it has a request in flight, and if not, why.
     pub reasons: Vec<(TopicPartition, crate::machine::Reason)>,
 }
 

@@ -1,4 +1,4 @@
-//! The plain values that buffer, planner, sessions and handle exchange.
+//! The plain values that the buffer, the planner, the sessions and the reader exchange.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,28 +10,28 @@ use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, Lane, PartitionId, TakeId, TicketId};
 use crate::policy::Policy;
 
-/// What the buffer needs to know of the configuration. Names are those of the Java client's keys.
+/// The buffer's part of the configuration. The names follow the Java client's keys.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct BufferConfig {
-    /// `buffer.memory`: bytes, the bound of everything fetched (KIP-81).
+    /// `buffer.memory`: the budget in bytes for all fetched data (KIP-81).
     pub buffer_memory: u64,
     /// `fetch.min.bytes`.
     pub fetch_min_bytes: u32,
-    /// `fetch.max.bytes`: the most that one request asks for.
+    /// `fetch.max.bytes`: the byte limit of one request.
     pub fetch_max_bytes: u32,
-    /// `max.partition.fetch.bytes`; read-ahead goes to twice as much per partition.
+    /// `max.partition.fetch.bytes`. Up to twice as much is prefetched per partition.
     pub max_partition_fetch_bytes: u32,
-    /// `retry.backoff.ms` and `retry.backoff.max.ms`: the pauses of a partition whose fetch was answered with an error.
+    /// `retry.backoff.ms` and `retry.backoff.max.ms`: the backoff of a partition whose fetch returned an error.
     pub retry: Backoff,
-    /// `request.timeout.ms`: a reply that waited half as long for memory is thrown away.
+    /// `request.timeout.ms`. A response is discarded after it has waited half of this time for memory.
     pub request_timeout: Duration,
-    /// `metadata.max.age.ms`: for how long a follower is read from before the leader is asked again (KIP-392).
+    /// `metadata.max.age.ms`: how long a follower is fetched from before the partition returns to its leader (KIP-392).
     pub metadata_max_age: Duration,
-    /// For how long a partition may be fetchable without a request, before a warning names it.
+    /// How long a partition may be fetchable without a request before the watchdog logs a warning.
     pub unasked_limit: Duration,
     /// `auto.offset.reset`: where a partition without a valid position starts.
     pub reset: ResetPolicy,
-    /// What to do about nodes with buffered partitions.
+    /// How to fetch from a node while some of its partitions have buffered records.
     pub policy: Policy,
 }
 
@@ -40,7 +40,7 @@ pub struct BufferConfig {
 pub enum ResetPolicy {
     /// Start at the first offset of the log.
     Earliest,
-    /// Start at its end.
+    /// Start at the end of the log.
     Latest,
     /// Start at the first record that is no older than this (KIP-1106), or at the end if none is.
     Since(Duration),
@@ -48,14 +48,14 @@ pub enum ResetPolicy {
     None,
 }
 
-/// The place of a partition at which an offset lookup (ListOffsets) is aimed.
+/// The target of an offset lookup (ListOffsets).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ResetTo {
-    /// ListOffsets timestamp -2.
+    /// The start of the log (ListOffsets timestamp -2).
     Earliest,
-    /// ListOffsets timestamp -1.
+    /// The end of the log (ListOffsets timestamp -1).
     Latest,
-    /// The first record that is no older than this when the broker is asked, or the end if none is.
+    /// The first record that is no older than this at the time of the request, or the end of the log if there is none.
     Since(Duration),
 }
 
@@ -64,149 +64,156 @@ pub enum ResetTo {
 pub enum Start {
     /// At this offset.
     Offset(i64),
-    /// Where its group committed, or where the reset policy says if it committed nothing. Only for a consumer with a group: the
-    /// partition has no position until [`LookUpCommitted`](crate::messages::LookUpCommitted) is answered.
+    /// At the group's committed offset, or by the reset policy if there is none. This requires a group, because the
+    /// partition has no position until [`LookUpCommitted`](crate::messages::LookUpCommitted) gets its response.
     Committed,
-    /// Where the reset policy says.
+    /// At the position that the reset policy selects.
     Reset,
 }
 
-/// What a group committed of a partition, as OffsetFetch tells it.
+/// A group's committed offset for a partition, as OffsetFetch returns it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct CommittedOffset {
-    /// The next offset to read. Below 0: nothing was committed.
+    /// The next offset to read. A negative value means that nothing was committed.
     pub offset: i64,
     /// Leader epoch of the last record before it, if the commit named one (KIP-320).
     pub leader_epoch: Option<i32>,
 }
 
-/// A partition that a node leads, as the planner sees it.
+/// A partition that the planner wants to fetch from a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Candidate {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
-    /// The leader epoch that metadata gave, -1 if unknown (KIP-320).
+    /// The leader epoch from the metadata, or -1 if unknown (KIP-320).
     pub leader_epoch: i32,
 }
 
-/// One partition of a granted request: exactly what to send (I3).
+/// One partition of a granted request. The lane must send exactly these values (I3).
+#[doc(alias = "FetchPartition")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Ask {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
-    /// The epoch the reply will be judged by.
+    /// The fetch epoch. The response is dropped if the partition's epoch has changed by then.
     pub epoch: FetchEpoch,
     /// The offset to send.
     pub offset: i64,
     /// The current leader epoch to send.
     pub leader_epoch: i32,
-    /// The partition's limit to send, bytes.
+    /// The partition's byte limit to send.
     pub max_bytes: i32,
-    /// Named only so that it stays in the session, at its high watermark and with limit 0: the other lane holds it.
-    /// What the broker sends for it is thrown away.
+    /// The other lane has custody of the partition. It is listed only to stay in the session, at its high watermark and
+    /// with a limit of 0. Any records that the broker sends for it are discarded.
     pub parked: bool,
-    /// Rises whenever a reply brought data: in a full request, lower comes first (KIP-74 fairness).
+    /// A sequence number of the last response with records for the partition. A full request lists lower numbers first,
+    /// for fairness (KIP-74).
     pub served: u64,
 }
 
-/// For how long a broker may wait for data before it answers that there is none.
+/// How long a broker may wait for records before it sends an empty response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MaxWait {
-    /// Not at all.
+    /// The broker responds at once.
     Zero,
-    /// Only for a moment, since something else waits for this request's end.
+    /// The broker waits only briefly, because another request is waiting for this one to end.
     Short,
     /// `fetch.max.wait.ms`: a long poll.
     Full,
-    /// Longer, if the request turns out to be one without a session, which names every partition each time. Granted only where
-    /// nothing waits for the answer: a single byte ends the wait, and lane 2 asks for whatever becomes fetchable meanwhile.
+    /// Longer than `fetch.max.wait.ms` if the request turns out to be sessionless, since such a request lists every
+    /// partition. It is granted only where it delays no record: a single byte ends the wait, and lane 2 serves
+    /// partitions that become fetchable meanwhile.
+    #[doc(alias = "Extended")]
     Patient,
 }
 
-/// What may be fetched: the answer to a reservation.
+/// The Fetch request that a lane may send: the buffer's response to a reservation.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Grant {
-    /// Names the custody of all partitions that are not parked.
+    /// Identifies the request, which has custody of all its partitions that are not parked.
     pub ticket: TicketId,
-    /// The node that may be asked.
+    /// The node to fetch from.
     pub node: NodeId,
-    /// On which of its connections.
+    /// The node's connection to use.
     pub lane: Lane,
-    /// The plan it was asked for with: the planner drops a grant whose plan is not the newest.
+    /// The plan number of the reservation. The planner drops a grant whose plan is not the latest.
     pub plan: u64,
     /// For how long the broker may wait for data.
     pub max_wait: MaxWait,
-    /// The request's limit to send, bytes.
+    /// The request's byte limit to send.
     pub max_bytes: u32,
-    /// Bytes set aside for the reply, its framing included.
+    /// Bytes reserved for the response, including its framing.
     pub reserved: u64,
-    /// The partitions to name, shared with the buffer's own record of the request.
+    /// The partitions to request, shared with the buffer's own record of the request.
     pub asks: Arc<Vec<Ask>>,
-    /// Of lane 1: how they differ from those of a grant before. `None`: in what, is not known.
+    /// For lane 1, how `asks` differs from the previous grant; `None` if that is unknown.
     pub changes: Derived<Option<Changes>>,
 }
 
-/// How what lane 1 is to name differs from what a grant before had it name. Partitions that are in neither list are as they were.
+/// How a grant for lane 1 differs from the previous one. Partitions in neither list are unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Changes {
-    /// The grant before.
+    /// The previous grant.
     pub since: TicketId,
-    /// What may be new of [`Grant::asks`], or as before.
+    /// The entries of [`Grant::asks`] that may be new or changed.
     pub asks: Vec<Ask>,
-    /// What is not among them, whether it was or not.
+    /// Partitions that are not in this grant. Some may not have been in the previous one either.
     pub gone: Vec<PartitionId>,
 }
 
-/// What a session learned about one partition from a reply.
+/// One partition's part of a Fetch response, as the session passes it to the buffer.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct PartitionReply<D> {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
-    /// The epoch it was asked under.
+    /// The fetch epoch of the request.
     pub epoch: FetchEpoch,
     /// The broker's error code, 0 for none.
     pub error_code: i16,
-    /// -1 if unknown.
+    /// The high watermark, or -1 if unknown.
     pub high_watermark: i64,
-    /// -1 if unknown.
+    /// The last stable offset, or -1 if unknown.
     pub last_stable_offset: i64,
-    /// -1 if unknown.
+    /// The log start offset, or -1 if unknown.
     pub log_start_offset: i64,
-    /// The replica to read from in place of the one that answered, if it named one (KIP-392).
+    /// The replica to fetch from instead of the responding broker, if it named one (KIP-392).
     pub preferred_replica: Option<NodeId>,
-    /// Where the broker's log and ours part, if it said so (Fetch v12).
+    /// Where the broker's log diverges from the fetched records, if the broker reported that (Fetch v12).
     pub diverging: Option<EpochEnd>,
-    /// What came, if anything did.
+    /// The records, if the response had any.
     pub fetched: Option<Fetched<D>>,
 }
 
-/// Data of one partition in a reply, after a look at its batch headers.
+/// One partition's records in a response, with the results of scanning their batch headers.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Fetched<D> {
     /// Bytes of the records field.
     pub bytes: u32,
-    /// The offset that follows the last whole batch: last offset of its header + 1, whatever records are missing.
+    /// The offset after the last whole batch: the last offset in its header plus 1, even if compaction has removed
+    /// records.
     pub next_offset: i64,
     /// The leader epoch of the last whole batch, if it has one (KIP-320).
     pub leader_epoch: Option<i32>,
-    /// The largest whole batch, bytes.
+    /// The size of the largest whole batch in bytes.
     pub largest_batch: u32,
-    /// Whether there is nothing to go on to.
+    /// Whether a defect in the batches prevents further fetching.
     pub flaw: Flaw,
-    /// The records themselves; opaque here.
+    /// The records, which the buffer does not inspect.
     pub data: D,
 }
 
-/// What the batch headers of a reply say about going on.
+/// A defect that the scan of a partition's batch headers found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[doc(alias = "BatchDefect")]
 pub enum Flaw {
     /// Nothing is wrong.
     None,
-    /// The header walk met something that is no batch. The reader reports it when it gets there; nothing more is fetched.
+    /// The scan found bytes that are not a valid batch. The reader reports the error when it reaches them, and nothing
+    /// after them is fetched.
     Corrupt,
-    /// Bytes, but not one whole batch (only brokers below Fetch v3 do this rightly); the size that it would have.
+    /// The response has bytes but no whole batch. That is legitimate only for brokers below Fetch v3.
     NoWholeBatch {
-        /// Bytes of the first batch as its length field claims.
+        /// The size of the first batch in bytes, according to its length field.
         needed: u64,
     },
 }
@@ -214,49 +221,51 @@ pub enum Flaw {
 /// How a granted request ended.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Outcome<D> {
-    /// The broker answered, and the session accepted the answer.
+    /// The broker responded, and the session accepted the response.
     Reply(Vec<PartitionReply<D>>),
-    /// Nothing usable came: disconnected, timed out, refused, session error. Custody is freed, no position moves.
+    /// No usable response came, because of a disconnect, a timeout, a rejection or a session error. Custody is freed
+    /// and no position moves.
     Failed,
-    /// The reply waited too long for memory and was read without being kept.
+    /// The response waited too long for memory, and was read and discarded.
     Discarded,
-    /// Nothing was asked: the offer did not hold any more, or whoever had the ticket is gone.
+    /// No request was sent: the offer was outdated, or the ticket's owner was dropped.
     Abandoned,
 }
 
-/// The reply that data came in, which is one piece of memory: that is free when all of them are gone.
+/// The response that a completed fetch came from. It is one allocation, which is freed only when all of its partitions'
+/// records are dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Origin {
-    /// Under which ticket it came.
+    /// The ticket of the request.
     pub ticket: TicketId,
-    /// Bytes of the reply.
+    /// The size of the response in bytes.
     pub bytes: u64,
-    /// Partitions of which it brought records.
+    /// The number of partitions for which the response had records.
     pub parts: u32,
 }
 
-/// Data that waits to be leased, or is leased.
+/// A completed fetch: one partition's records from one response, queued in the buffer or leased to the reader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Completed<D> {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
-    /// The epoch it was asked under.
+    /// The epoch that the records were fetched under. They are stale once the partition's data epoch is greater.
     pub epoch: FetchEpoch,
-    /// The offset that was asked for.
+    /// The first offset to deliver, initially the requested one.
     pub from: i64,
-    /// Leader epoch of the last record before it, if that is known.
+    /// The leader epoch of the last record before `from`, if known.
     pub from_epoch: Option<i32>,
-    /// The offset that follows it.
+    /// The offset after these records.
     pub next: i64,
-    /// What it costs of the partition's credit.
+    /// The bytes that count against the partition's credit.
     pub bytes: u32,
-    /// What it shares its memory with.
+    /// The response whose memory these records share.
     pub origin: Origin,
     /// The records.
     pub data: D,
 }
 
-/// One thing that a partition has for the application, in the order in which it came.
+/// An entry of a partition's queue. Entries are delivered in the order in which they arrived.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Item<D> {
     /// Records.
@@ -265,36 +274,38 @@ pub enum Item<D> {
     Error(PartitionError),
 }
 
-/// What the application asks for.
+/// The reader's request for records.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TakeRequest<D> {
-    /// Names the one who waits.
+    /// Identifies the take in its response.
     pub id: TakeId,
-    /// How many answers the reader has received so far. What later ones leased it holds without knowing of it: to take it for
-    /// finished would give the records behind them first.
+    /// How many responses the reader has received. Leases in later responses still count as held, although the reader
+    /// does not know of them yet. Treating them as finished would deliver later records first.
     pub received: u64,
-    /// Partitions of which the reader still has unread data: it gets no second completed fetch of them.
+    /// Partitions of which the reader still has unread records. It gets no second completed fetch of them.
     pub holding: Vec<PartitionId>,
-    /// Unread data of paused partitions, given back.
+    /// Unread records of paused partitions, which the reader returns to the buffer.
     pub returned: Vec<Completed<D>>,
-    /// Wait for something to come, until then. `None`: answer at once.
+    /// How long to wait for records. With `None`, the buffer responds at once.
     pub until: Option<Instant>,
 }
 
-/// The answer to a [`TakeRequest`]: at most one completed fetch a partition, oldest partition first.
+/// The response to a [`TakeRequest`]: at most one completed fetch per partition, the least recently served partition
+/// first.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Lease<D> {
-    /// Records and errors, in the order in which to give them.
+    /// Records and errors, in delivery order.
     pub items: Vec<Item<D>>,
 }
 
-/// What the leader of a partition is asked of it.
+/// The kind of a lookup at a partition's leader.
+#[doc(alias = "LookupKind")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Sought {
-    /// A position at an end of the log (ListOffsets).
+    /// An offset such as the start or end of the log (ListOffsets).
     End(ResetTo),
-    /// Where the records of a leader epoch end (OffsetForLeaderEpoch, KIP-320): a position behind records of that epoch is valid up
-    /// to there.
+    /// The end offset of this leader epoch (OffsetForLeaderEpoch, KIP-320). A position after records of that epoch is
+    /// valid up to that offset.
     EpochEnd(i32),
 }
 
@@ -307,111 +318,115 @@ pub struct EpochEnd {
     pub offset: i64,
 }
 
-/// What a leader said of the epoch that a position is behind (KIP-320).
+/// A leader's response to the validation of a position (KIP-320).
+#[doc(alias = "OffsetForLeaderEpoch")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum EpochAnswer {
-    /// Its records end there.
+    /// The epoch's records end at this offset.
     Ends(EpochEnd),
-    /// It knows nothing of the epoch.
+    /// The leader does not know the epoch.
     Undefined,
-    /// It cannot be asked: OffsetForLeaderEpoch before version 3 is not for consumers.
+    /// The leader cannot validate positions: OffsetForLeaderEpoch before version 3 is not for consumers.
     Unsupported,
 }
 
-/// Something that the leader of a partition must be asked.
+/// An offset lookup or a validation to send to a partition's leader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Lookup {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
     /// Its name.
     pub name: TopicPartition,
-    /// The answer counts only while the partition is in this epoch: a seek always wins.
+    /// The result applies only while the partition is in this fetch epoch, so a later seek takes precedence.
     pub epoch: FetchEpoch,
-    /// What to ask for.
+    /// The offset to look up.
     pub sought: Sought,
 }
 
 /// A committed position that must be looked up.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LookupCommitted {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
     /// Its name.
     pub name: TopicPartition,
-    /// The answer counts only while the partition is in this epoch: a seek always wins. A leader move leaves it valid, since the
-    /// answer is not the leader's.
+    /// The result applies only while the partition is in this data epoch, so a later seek takes precedence. A leader
+    /// change does not invalidate it, because the result comes from the coordinator.
     pub epoch: FetchEpoch,
 }
 
-/// What the buffer wants others to know or do.
+/// An output of the buffer's state machine, which the shell performs.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Effect<D> {
     /// To the planner: a reservation was granted.
     Granted(Grant),
-    /// To the planner: these partitions are assigned now, those no longer.
+    /// To the planner and the metadata actor: the assignment changed.
     Assignment {
-        /// New ones.
+        /// The newly assigned partitions.
         added: Vec<(PartitionId, TopicPartition)>,
-        /// Gone ones.
+        /// The partitions that are no longer assigned.
         removed: Vec<PartitionId>,
     },
-    /// To the reader that waits.
+    /// To the reader: the response to its take.
     Answer(TakeId, Lease<D>),
-    /// To metadata: ask the leader this.
+    /// To the metadata actor: send this lookup to the partition's leader.
     Lookup(Lookup),
-    /// To the coordinator: find what the group committed.
+    /// To the coordinator: look up the group's committed offset.
     LookupCommitted(LookupCommitted),
-    /// To metadata: what is known of this partition's topic is out of date.
+    /// To the metadata actor: the metadata of this partition's topic is stale.
     RefreshMetadata(TopicPartition),
-    /// To the session whose reply waits at its length: memory is set aside, read it.
+    /// To the session whose response waits for memory: the memory is reserved, so read the response.
     ReadReply(TicketId),
-    /// To the session whose reply waited too long: read it without keeping it.
+    /// To the session whose response waited too long for memory: read the response and discard it.
     DiscardReply(TicketId),
-    /// To the reader: look again before you give out another record.
+    /// To the reader: check the shared state for changes before delivering another record.
     Changed,
-    /// For the shared table: records below this epoch are void, and the position is now this.
+    /// For the shared state: the partition has a new position, and records of older epochs are stale.
     Position {
-        /// Which partition.
+        /// The partition.
         partition: PartitionId,
-        /// Records of an older epoch are void.
+        /// Records of an older epoch are stale.
         data_epoch: FetchEpoch,
-        /// The next offset that the application will be given; `None` while it is being looked up.
+        /// The next offset to deliver; `None` while it is being looked up.
         offset: Option<i64>,
         /// Leader epoch of the last record before it, if that is known.
         leader_epoch: Option<i32>,
     },
-    /// For the shared table: whether the partition is paused.
+    /// For the shared state: whether the partition is paused.
     Paused(PartitionId, bool),
-    /// For the shared table: what a reply told about the log.
+    /// For the shared state: the log offsets that a response reported.
     Watermarks {
-        /// Which partition.
+        /// The partition.
         partition: PartitionId,
-        /// -1 if unknown.
+        /// The high watermark, or -1 if unknown.
         high_watermark: i64,
-        /// -1 if unknown.
+        /// The last stable offset, or -1 if unknown.
         last_stable_offset: i64,
-        /// -1 if unknown.
+        /// The log start offset, or -1 if unknown.
         log_start_offset: i64,
     },
-    /// To the planner: this partition is to be read from a follower (KIP-392), or from its leader again. Until the planner names the
-    /// node that is asked, nobody is.
+    /// To the planner: fetch this partition from a follower (KIP-392), or from its leader again. It is not fetched
+    /// until the planner offers a node for it.
     ReadFrom(PartitionId, Option<NodeId>),
-    /// For the log: the leader's log ends below the position, and the application does not see it since the position is reset.
+    /// For the log: the leader's log diverges below the position. The application gets no error, because the position
+    /// is reset.
     Truncated {
-        /// Which partition.
+        /// The partition.
         name: TopicPartition,
         /// The position.
         offset: i64,
-        /// What the leader still has of the records before it; `None` if it does not know their epoch.
+        /// The divergence offset; `None` if the leader does not know the epoch of the fetched records.
         end: Option<EpochEnd>,
     },
-    /// For the log: a partition's fetch was answered with an error that the application does not see.
+    /// For the log: a partition's fetch returned an error that the buffer handles without reporting it to the
+    /// application.
+    #[doc(alias = "FetchError")]
     Troubled {
-        /// Which partition.
+        /// The partition.
         name: TopicPartition,
-        /// The broker's code.
+        /// The broker's error code.
         error_code: i16,
-        /// At which offset.
+        /// The fetch offset.
         offset: i64,
     },
 }

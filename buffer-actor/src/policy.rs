@@ -1,40 +1,43 @@
-//! What to do with a node some of whose partitions are buffered: the default, and for comparison the four options that
-//! were weighed in KAFKA-17182.
+//! Strategies for fetching from a node while some of its partitions have buffered records: the default and, for
+//! comparison, the four options considered in KAFKA-17182.
 
 use std::str::FromStr;
 
 /// The planner's strategy for buffered partitions.
 ///
-/// Everything but [`Policy::ReadAhead`] is there for the lab that compares them.
+/// The variants other than [`Policy::ReadAhead`] exist for the benchmark that compares them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum Policy {
-    /// Ask for the offset after what is buffered. The partition stays in its session and fetching goes on (I5).
+    /// Fetch from the offset after the buffered records. The partition stays in its session, and fetching continues
+    /// (I5).
     #[default]
     ReadAhead,
     /// Leave buffered partitions out of the request, so that the session forgets them (option 1, Java before 4.0).
     OmitBuffered,
     /// Send nothing to any node while anything is buffered (option 2).
     StopWhileBuffered,
-    /// Name buffered partitions with a partition limit of one byte (option 3).
+    /// Request buffered partitions with a partition limit of one byte (option 3).
     MaxBytesOne,
     /// Send nothing to a node that leads a buffered partition (option 4, Java from 4.0 on).
     SkipNode,
 }
 
 impl Policy {
-    /// Whether the second lane is used. The variants are measured as their authors meant them: with one lane.
+    /// Whether lane 2 is used. The options of KAFKA-17182 are measured as they were proposed, with one connection per
+    /// broker.
     pub const fn uses_quick_lane(self) -> bool {
         matches!(self, Self::ReadAhead)
     }
 
-    /// Whether the end of a lease changes what may be asked for.
-    pub(crate) const fn looks_at_leases(self) -> bool {
+    /// Whether the end of a lease can change what may be fetched.
+    pub(crate) const fn depends_on_leases(self) -> bool {
         !matches!(self, Self::ReadAhead)
     }
 
-    /// What becomes of one partition that is ready to be fetched.
+    /// Decides how a request treats one partition that is ready to be fetched.
     ///
-    /// `buffered`: it has records that the application was not given yet. `any_buffered`: some assigned partition has.
+    /// `buffered` means that this partition has undelivered records, and `any_buffered` that some assigned partition
+    /// has.
     pub(crate) const fn treat(self, buffered: bool, any_buffered: bool) -> Treatment {
         match self {
             Self::ReadAhead => Treatment::Ask,
@@ -49,7 +52,7 @@ impl Policy {
     }
 }
 
-/// The answer of [`Policy::treat`].
+/// The result of [`Policy::treat`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Treatment {
     Ask,
@@ -85,9 +88,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_policy_treats_a_buffered_partition_its_own_way() {
+    fn each_policy_has_its_expected_treatment_of_buffered_partitions() {
         use Treatment::*;
-        // policy, then (buffered, any buffered): (no, no), (no, yes), (yes, yes)
+        // Columns: policy, then the treatment when no partition, only another partition, or this partition is buffered.
         let table = [
             ("read-ahead", [Ask, Ask, Ask]),
             ("omit", [Ask, Ask, LeaveOut]),

@@ -1,4 +1,4 @@
-//! Records on their way from a reply to the application.
+//! The types that carry records from a Fetch response to the application.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,18 +12,18 @@ use crate::memory::Claim;
 use crate::model::Completed;
 use crate::shared::PartitionState;
 
-/// The `records` field of one partition of a reply, and what is needed to read it.
+/// The `records` field of one partition in a response, with what is needed to decode it.
 #[derive(Clone)]
 pub struct FetchedRecords {
-    /// A slice of the reply's buffer, which counts against the budget as long as this lives.
+    /// A slice of the response's buffer, which counts against the budget for as long as the slice exists.
     pub bytes: Bytes,
     /// The aborted transactions that overlap it (KIP-98).
     pub aborted: Vec<AbortedTransaction>,
-    /// On the whole reply, from when the buffer has it.
+    /// Marks the whole response as still needed by the consumer. The buffer sets it when the response arrives.
     pub claim: Option<Claim>,
 }
 
-/// Without what is in them: the state of the buffer is logged after a panic, and records are nobody's to log.
+/// Omits the records' contents, because the buffer's state is logged after a panic and records may be confidential.
 impl fmt::Debug for FetchedRecords {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("FetchedRecords")
@@ -33,7 +33,7 @@ impl fmt::Debug for FetchedRecords {
     }
 }
 
-/// What the reader is given of a partition.
+/// One partition's records or error, as leased to the reader.
 #[derive(Debug)]
 pub enum LeasedItem {
     /// Records.
@@ -47,19 +47,19 @@ pub enum LeasedItem {
     Error(LeasedError),
 }
 
-/// An error on its way to the application.
+/// A partition's error that the reader has yet to return to the application.
 #[derive(Debug)]
 pub struct LeasedError {
     /// The partition.
     pub state: Arc<PartitionState>,
-    /// What it was reported of: void as soon as records of this epoch are.
+    /// The partition's data epoch when the error was leased. The error becomes stale with the records of this epoch.
     pub epoch: FetchEpoch,
-    /// What to tell.
+    /// The error for `poll` to return.
     pub error: PartitionError,
 }
 
 impl LeasedError {
-    /// No seek, reset or unassignment came in between.
+    /// Whether the error still applies: no seek, reset or unassignment has happened since.
     pub fn is_valid(&self) -> bool {
         self.state.is_valid(self.epoch)
     }
@@ -69,9 +69,9 @@ impl LeasedError {
 mod tests {
     use super::*;
 
-    /// States of machines are logged when an actor panics, and so is what they hold.
+    /// A machine's state, including its buffered records, is logged when an actor panics.
     #[test]
-    fn records_are_not_shown() {
+    fn debug_output_omits_record_contents() {
         let fetched = FetchedRecords {
             bytes: Bytes::from_static(b"card 4111"),
             aborted: Vec::new(),

@@ -1,5 +1,5 @@
-//! What is read without a message: positions and pause flags by partition, and the word that says that something changed.
-//! For observation, and for the reader to judge what it holds; never for a decision about a fetch.
+//! State that other threads read without a message: each partition's positions and pause flag, and a change counter. It
+//! serves monitoring, and lets the reader check whether its records are stale. Fetch decisions never depend on it.
 
 mod end;
 mod jump;
@@ -31,7 +31,7 @@ use crate::model::Completed;
 use crate::records::FetchedRecords;
 use crate::take_slot::TakeSlot;
 
-/// In place of a node's id: no follower, as in the protocol.
+/// The node id that means "no follower", as in the Fetch protocol.
 const LEADER: i32 = -1;
 
 /// The data epoch of a partition that is no longer assigned.
@@ -39,26 +39,27 @@ const RETIRED: FetchEpoch = FetchEpoch(u64::MAX);
 
 type ByTopic<T> = (Arc<str>, T);
 
-/// Offsets of one partition that the application is told of or commits.
+/// The offsets of one partition that the application reads or commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offsets {
-    /// Records below this epoch are void, and so are offsets reported for them.
+    /// Records below this epoch are stale, and so are offsets reported for them.
     pub data_epoch: FetchEpoch,
-    /// The next offset that the application will be given; `None` while it is looked up.
+    /// The consumed position: the next offset to deliver. `None` while it is being looked up.
+    #[doc(alias = "position")]
     pub given: Option<i64>,
-    /// The next offset that the application has not processed: what was given when the current poll began.
+    /// The next offset that the application has not processed: the position when the current poll began.
     pub processed: Option<i64>,
-    /// Leader epoch of the last record before `given`, if it had one: of the last that was given, or as the group committed it.
+    /// The leader epoch of the last record before `given`, if known. It comes from the last delivered record or the
+    /// committed offset.
     pub leader_epoch: Option<i32>,
 }
 
-/// How far the application was behind the end of a partition, and before it ahead of its beginning, in records, after the polls
-/// of the last minute.
+/// A partition's lag and lead in records, sampled after the polls of the last minute.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Lags {
-    /// Behind the end.
+    /// The distance from the position to the end of the log.
     pub lag: Sampled,
-    /// Ahead of the beginning.
+    /// The distance from the start of the log to the position.
     pub lead: Sampled,
 }
 
@@ -68,11 +69,11 @@ struct LagSamples {
     lead: Samples,
 }
 
-/// What everyone may know of an assigned partition.
+/// The state of an assigned partition that any thread may read.
 #[derive(Debug)]
 pub struct PartitionState {
     name: TopicPartition,
-    /// As in `progress`, to be read without the lock.
+    /// A copy of the data epoch in `progress`, which can be read without the lock.
     data_epoch: AtomicU64,
     paused: AtomicBool,
     progress: Mutex<Progress>,
@@ -80,12 +81,12 @@ pub struct PartitionState {
     last_stable_offset: AtomicI64,
     log_start_offset: AtomicI64,
     end: Mutex<EndState>,
-    /// -1 for the leader.
+    /// The follower's node id, or -1 while the partition is fetched from its leader.
     read_replica: AtomicI32,
-    /// Of its topic.
+    /// The delivery counters of the partition's topic.
     consumed: Arc<Consumed>,
     lags: Mutex<LagSamples>,
-    /// Bytes of it that the reader or the application has.
+    /// The partition's bytes that the reader or the application holds.
     lent: AtomicU64,
     lease: Mutex<Option<Completed<FetchedRecords>>>,
     read_mark: lease::ReadMark,
@@ -111,17 +112,17 @@ impl PartitionState {
         }
     }
 
-    /// Its name.
+    /// The partition's topic and index.
     pub const fn name(&self) -> &TopicPartition {
         &self.name
     }
 
-    /// Whether the application paused it.
+    /// Whether the application has paused the partition.
     pub fn is_paused(&self) -> bool {
         self.paused.load(Ordering::Acquire)
     }
 
-    /// Bytes of its records that are in the reader's or the application's hands, decompressed ones included.
+    /// The partition's bytes that the reader or the application holds, including decompressed batches.
     pub fn lent(&self) -> u64 {
         self.lent.load(Ordering::Relaxed)
     }
@@ -134,43 +135,43 @@ impl PartitionState {
         self.lent.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// Whether records fetched under `epoch` still count (I6).
+    /// Whether records fetched under `epoch` may still be delivered (I6).
     pub fn is_valid(&self, epoch: FetchEpoch) -> bool {
         epoch.0 >= self.data_epoch.load(Ordering::Acquire)
     }
 
-    /// Position and what was processed.
+    /// The consumed position and the processed offset.
     pub fn offsets(&self) -> Offsets {
         self.lock().offsets
     }
 
-    /// The high watermark that the last reply told, -1 before.
+    /// The high watermark from the last response, or -1 before the first.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Relaxed)
     }
 
-    /// The last stable offset that the last reply told, -1 before.
+    /// The last stable offset from the last response, or -1 before the first.
     pub fn last_stable_offset(&self) -> i64 {
         self.last_stable_offset.load(Ordering::Relaxed)
     }
 
-    /// The first offset of the log as the last reply told it, -1 before.
+    /// The log start offset from the last response, or -1 before the first.
     pub fn log_start_offset(&self) -> i64 {
         self.log_start_offset.load(Ordering::Relaxed)
     }
 
-    /// The follower that is read from in place of the leader, if one is (KIP-392).
+    /// The follower that the partition is fetched from instead of the leader, if any (KIP-392).
     pub fn read_replica(&self) -> Option<NodeId> {
         let node = self.read_replica.load(Ordering::Relaxed);
         (node != LEADER).then_some(NodeId(node))
     }
 
-    /// Counts what the application was given.
+    /// Adds delivered records to the topic's counters.
     pub fn consumed(&self, now: Instant, portion: Portion) {
         self.consumed.add(now, portion);
     }
 
-    /// Takes note of how far `position` is from the ends of the log. An end that no broker told is left out (F065).
+    /// Samples the lag and lead of `position`. Each is skipped while its end of the log is unknown (F065).
     pub fn observe_lag(&self, now: Instant, position: i64, end: i64) {
         let start = self.log_start_offset();
         let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
@@ -184,7 +185,7 @@ impl PartitionState {
         }
     }
 
-    /// What was observed.
+    /// The recent lag and lead samples.
     pub fn lags(&self, now: Instant) -> Lags {
         let lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
         Lags {
@@ -215,7 +216,7 @@ impl PartitionState {
         self.log_start_offset.store(start, Ordering::Relaxed);
         self.end_state().watermarks_received();
         if let Some(position) = self.offsets().given {
-            // which end counts is the reader's to know
+            // Only the lead is sampled here. The lag depends on the isolation level, which the reader knows.
             self.observe_lag(now, position, -1);
         }
     }
@@ -225,7 +226,7 @@ impl PartitionState {
         self.read_replica.store(node, Ordering::Relaxed);
     }
 
-    /// Nothing that was read of it counts any more: it is not assigned.
+    /// Marks the partition as unassigned, which makes all of its fetched records stale.
     pub(crate) fn retire(&self) {
         self.data_epoch.store(RETIRED.0, Ordering::Release);
         self.lock().offsets.data_epoch = RETIRED;
@@ -236,7 +237,7 @@ impl PartitionState {
     }
 }
 
-/// All assigned partitions, and the change word. Cheap to clone.
+/// The state of all assigned partitions, and the change counter. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct SharedState(Arc<Inner>);
 
@@ -256,12 +257,12 @@ struct Inner {
 }
 
 impl SharedState {
-    /// What handles told actors to do and is not done yet.
+    /// The commands that handles have sent to actors and that have not completed yet.
     pub fn commands(&self) -> &Commands {
         &self.0.commands
     }
 
-    /// Where the reader leaves takes.
+    /// The slot in which the reader leaves a take that need not wake the buffer.
     pub fn takes(&self) -> &TakeSlot {
         &self.0.takes
     }
@@ -345,7 +346,7 @@ impl SharedState {
             .collect()
     }
 
-    /// What was delivered of each topic that is or recently was assigned.
+    /// The delivery counters of each topic that is or recently was assigned.
     pub fn consumed(&self) -> Vec<(Arc<str>, Arc<Consumed>)> {
         self.by_topic().list()
     }
@@ -372,17 +373,17 @@ impl SharedState {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The change word: if it is not what it was, the reader must look before it gives out another record.
+    /// The change counter. When it has changed, the reader must check its state before it delivers another record.
     pub fn changes(&self) -> u64 {
         self.0.changes.load(Ordering::Acquire)
     }
 
-    /// Moves the change word.
+    /// Increments the change counter.
     pub fn notify(&self) {
         self.0.changes.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// A partition that is to be assigned.
+    /// Creates the state of a partition that is about to be assigned.
     pub(crate) fn partition(&self, name: TopicPartition) -> PartitionState {
         let consumed = self.by_topic().assign(name.topic());
         PartitionState::new(name, consumed)
@@ -396,7 +397,7 @@ impl SharedState {
     }
 
     pub(crate) fn remove(&self, state: &Arc<PartitionState>) {
-        // not one that was assigned anew under the same name
+        // A newer assignment of the same partition must not be removed.
         self.0
             .partitions
             .remove_if(&state.name, |_, current| Arc::ptr_eq(current, state));
@@ -417,12 +418,12 @@ mod tests {
         assert!(!state.give(FetchEpoch(1), 20, Some(3)));
         assert_eq!(state.offsets().given, Some(5));
         assert!(!state.is_valid(FetchEpoch(1)));
-        // a leader move gives requests a new epoch and leaves records valid
+        // A leader change raises the fetch epoch above the data epoch, and records of that epoch are valid.
         assert!(state.give(FetchEpoch(3), 7, None));
     }
 
     #[test]
-    fn processed_is_what_was_given_when_the_poll_began() {
+    fn processed_offset_is_the_position_at_the_start_of_the_poll() {
         let state = SharedState::default().partition(TopicPartition::new("t", 0));
         state.jump(FetchEpoch(1), Some(0), None);
         state.process();
@@ -433,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_unassigned_is_void_and_a_successor_stays() {
+    fn removing_a_partition_invalidates_it_but_keeps_a_newer_assignment() {
         let shared = SharedState::default();
         let name = TopicPartition::new("t", 0);
         let old = Arc::new(shared.partition(name.clone()));

@@ -1,54 +1,55 @@
-//! Where the reader leaves a take that need not wake the buffer.
+//! A slot in which the reader leaves a take that need not wake the buffer.
 //!
-//! A reader that comes back for more finds the buffer empty wherever a broker has no backlog for it, and its take then changes
-//! nothing but that somebody waits. To wake the connections' thread for that is half of what a small fetch costs. So while the
-//! buffer knows that nothing but an event of its own can bring something, the take is left here, and is the first that it
-//! looks at when such an event comes.
+//! When the brokers have no backlog, a reader that requests more records finds the buffer empty, and its take only
+//! waits. Waking the actor thread for that is half the cost of a small fetch. So while only a later event can bring
+//! records, the take is left here, and the buffer handles it just before that event.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::messages::Take;
 
-/// For so long after it was given something, a reader is expected back. Once, when it has passed, the buffer looks whether one waits whose
-/// deadline it must keep.
-const RETURN: Duration = Duration::from_millis(20);
+/// The slot stays open for this long after the reader was leased records. The buffer then checks it once, so that the
+/// deadline of a take left there is kept.
+const OPEN_PERIOD: Duration = Duration::from_millis(20);
 
-/// One reader and one buffer share it. Cheap to clone.
+/// The slot that one reader and one buffer share. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct TakeSlot(Arc<Mutex<Slot>>);
 
 #[derive(Debug, Default)]
 struct Slot {
-    /// When the buffer looks here at the latest. `None`: it must be sent a message.
-    looks_by: Option<Instant>,
+    /// The latest time at which the buffer checks the slot. With `None`, the slot is closed and a take must be sent as
+    /// a message.
+    checked_by: Option<Instant>,
     left: Option<Take>,
 }
 
 impl TakeSlot {
-    /// Reader: leaves a take of a reader that has nothing in hand and awaits no other answer, which is answered as one that is sent. Returns it
-    /// if it must be sent.
+    /// Leaves a take in the slot, where it gets the same response as a message would. The reader must hold no records
+    /// and await no other response. Returns the take if it must be sent as a message instead.
     pub fn leave(&self, take: Take) -> Option<Take> {
         let mut slot = self.lock();
-        let looks = slot.looks_by.zip(take.request.until);
-        if looks.is_none_or(|(by, until)| until < by) {
+        let deadlines = slot.checked_by.zip(take.request.until);
+        if deadlines.is_none_or(|(by, until)| until < by) {
             return Some(take);
         }
-        slot.looks_by = None;
+        slot.checked_by = None;
         slot.left = Some(take);
         None
     }
 
-    /// Buffer: begins an event, before which the take that was left counts as come. Until the next [`open`](Self::open) none is left.
+    /// Removes the waiting take and closes the slot until the next [`open`](Self::open). The buffer calls this before
+    /// each event.
     pub(crate) fn collect(&self) -> Option<Take> {
         let mut slot = self.lock();
-        slot.looks_by = None;
+        slot.checked_by = None;
         slot.left.take()
     }
 
-    /// Buffer: a take that comes before the next event would only wait, and there will be an event by then.
-    pub(crate) fn open(&self, looks_by: Option<Instant>) {
-        self.lock().looks_by = looks_by;
+    /// Opens the slot. The buffer calls this when a take would only wait, and guarantees an event by `checked_by`.
+    pub(crate) fn open(&self, checked_by: Option<Instant>) {
+        self.lock().checked_by = checked_by;
     }
 
     fn lock(&self) -> MutexGuard<'_, Slot> {
@@ -56,22 +57,22 @@ impl TakeSlot {
     }
 }
 
-/// Until when the reader is expected back.
+/// The time until which the reader's next take is expected.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReader(Option<Instant>);
 
 impl ExpectedReader {
-    /// It was given something.
+    /// Starts the period, unless it is running, because the reader was leased records.
     pub(crate) fn answered(&mut self, now: Instant) {
-        self.0.get_or_insert(now + RETURN);
+        self.0.get_or_insert(now + OPEN_PERIOD);
     }
 
-    /// When to look whether it came back; `None` if it is not expected.
+    /// When to check the slot for the reader's take; `None` if no take is expected.
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         self.0
     }
 
-    /// Time has passed.
+    /// Ends the period if it has expired.
     pub(crate) fn timeout(&mut self, now: Instant) {
         self.0.take_if(|by| *by <= now);
     }
@@ -103,10 +104,10 @@ mod tests {
     }
 
     #[test]
-    fn a_take_is_left_only_where_the_buffer_looks_in_time() {
+    fn slot_accepts_a_take_only_if_it_is_checked_by_the_takes_deadline() {
         let (slot, by) = (TakeSlot::default(), now());
         let (before, after) = (by - Duration::from_millis(1), by + Duration::from_millis(1));
-        // when the buffer looks, until when the take waits -> it is left
+        // Columns: when the buffer checks the slot, the take's deadline, whether the take is left in the slot.
         let table = [
             (None, Some(after), false),
             (Some(by), Some(after), true),
@@ -114,15 +115,15 @@ mod tests {
             (Some(by), Some(before), false),
             (Some(by), None, false),
         ];
-        for (looks_by, until, is_left) in table {
-            slot.open(looks_by);
+        for (checked_by, until, is_left) in table {
+            slot.open(checked_by);
             assert_eq!(slot.leave(take(until)).is_none(), is_left);
             assert_eq!(slot.collect().is_some(), is_left);
         }
     }
 
     #[test]
-    fn one_take_is_left_and_none_while_the_buffer_is_at_work() {
+    fn slot_holds_one_take_and_is_closed_during_an_event() {
         let (slot, by) = (TakeSlot::default(), now());
         slot.open(Some(by));
         assert!(slot.leave(take(Some(by))).is_none());
@@ -133,15 +134,15 @@ mod tests {
     }
 
     #[test]
-    fn the_reader_is_expected_from_its_first_answer_on_and_no_longer() {
+    fn open_period_starts_at_the_first_lease_and_is_not_extended() {
         let (mut expected, begin) = (ExpectedReader::default(), now());
         assert_eq!(expected.poll_timeout(), None);
         expected.answered(begin);
-        expected.answered(begin + RETURN / 2);
-        assert_eq!(expected.poll_timeout(), Some(begin + RETURN));
-        expected.timeout(begin + RETURN / 2);
-        assert_eq!(expected.poll_timeout(), Some(begin + RETURN));
-        expected.timeout(begin + RETURN);
+        expected.answered(begin + OPEN_PERIOD / 2);
+        assert_eq!(expected.poll_timeout(), Some(begin + OPEN_PERIOD));
+        expected.timeout(begin + OPEN_PERIOD / 2);
+        assert_eq!(expected.poll_timeout(), Some(begin + OPEN_PERIOD));
+        expected.timeout(begin + OPEN_PERIOD);
         assert_eq!(expected.poll_timeout(), None);
     }
 }

@@ -5,8 +5,8 @@ use actix::Recipient;
 use crate::ids::TicketId;
 use crate::messages::Abandoned;
 
-/// Custody of the partitions of one grant. It cannot be cloned; dropped unused, wherever that happens (a dead session, a lost
-/// message, a panicked handler), it tells the buffer, which takes custody back (I4).
+/// Holds the custody of one grant's partitions, and cannot be cloned. If it is dropped unused, for example with a dead
+/// session, a lost message or a panicked handler, it notifies the buffer, which takes custody back (I4).
 #[derive(Debug)]
 pub struct Ticket {
     id: TicketId,
@@ -14,7 +14,8 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    /// A ticket that reports to `buffer` when it is dropped. For the buffer, and for probes in tests of its neighbours.
+    /// Creates a ticket that reports to `buffer` when it is dropped. Only the buffer and the tests of its neighbours
+    /// need this.
     pub const fn new(id: TicketId, buffer: Recipient<Abandoned>) -> Self {
         Self {
             id,
@@ -22,12 +23,12 @@ impl Ticket {
         }
     }
 
-    /// Which one.
+    /// The id of the granted request.
     pub const fn id(&self) -> TicketId {
         self.id
     }
 
-    /// The ticket came back by a message; its drop means nothing any more.
+    /// Consumes a ticket that was returned in a message, so that its drop reports nothing.
     pub(crate) fn redeem(mut self) -> TicketId {
         self.buffer = None;
         self.id

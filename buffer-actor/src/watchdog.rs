@@ -1,5 +1,5 @@
-//! The watchdog: names a partition that is fetchable and that nobody asks for. That is a fault of this client, and without a
-//! word it would look like a partition without traffic.
+//! The watchdog reports partitions that are fetchable but in no request. That is a bug in this client, and without a
+//! warning it would look like a partition without traffic.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,10 +9,10 @@ use kafka_types::NodeId;
 use crate::ids::PartitionId;
 use crate::machine::Unasked;
 
-/// It looks so many times in the time that a partition may go without a request.
-const LOOKS: u32 = 4;
+/// The number of checks within the time that a partition may go without a request.
+const CHECKS_PER_LIMIT: u32 = 4;
 
-/// Looks at all partitions from time to time; costs nothing in between, whatever is fetched.
+/// Checks all partitions periodically, so that it adds no cost to a fetch.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     limit: Duration,
@@ -24,21 +24,22 @@ pub(crate) struct Watchdog {
 
 #[derive(Debug, Clone, Copy)]
 struct Suspect {
-    /// When it was first seen without a request.
+    /// When the partition was first seen without a request.
     since: Instant,
-    named: bool,
+    is_reported: bool,
 }
 
-/// What there is to warn of.
+/// A partition to warn about.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) unasked: Unasked,
-    /// For how long it had no request, at least.
+    /// A lower bound on the time for which the partition has had no request.
     pub(crate) lasted: Duration,
 }
 
 impl Watchdog {
-    /// A partition may be without a request for `limit`. It is named once `limit` has passed, and before half as long again has.
+    /// Creates a watchdog that reports a partition after it has had no request for between `limit` and 1.5 times
+    /// `limit`.
     pub(crate) const fn new(limit: Duration) -> Self {
         Self {
             limit,
@@ -48,12 +49,12 @@ impl Watchdog {
         }
     }
 
-    /// When to look next; never while nothing is assigned.
+    /// When the next check is due; `None` while nothing is assigned.
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         self.next
     }
 
-    /// Something happened: is there anything to look after?
+    /// Starts the periodic checks if partitions are assigned, and stops them otherwise.
     pub(crate) fn arm(&mut self, now: Instant, is_assigned: bool) {
         if !is_assigned {
             self.next = None;
@@ -69,13 +70,13 @@ impl Watchdog {
         *end = until.max(*end);
     }
 
-    /// A limit beyond the end of time is none.
+    /// Schedules the next check. A limit that overflows the clock sets no timer.
     fn plan(&mut self, now: Instant) {
-        self.next = now.checked_add(self.limit / LOOKS);
+        self.next = now.checked_add(self.limit / CHECKS_PER_LIMIT);
     }
 
-    /// Takes in what a look found. Returns what was not named before and has lasted too long.
-    pub(crate) fn look(&mut self, now: Instant, unasked: Vec<Unasked>) -> Vec<Finding> {
+    /// Records the result of a check. Returns the partitions that have exceeded the limit and were not reported before.
+    pub(crate) fn check(&mut self, now: Instant, unasked: Vec<Unasked>) -> Vec<Finding> {
         self.plan(now);
         let before = std::mem::take(&mut self.suspects);
         let mut findings = Vec::new();
@@ -86,12 +87,12 @@ impl Watchdog {
             }
             let mut suspect = before.get(&unasked.partition).copied().unwrap_or(Suspect {
                 since: now,
-                named: false,
+                is_reported: false,
             });
             let lasted = now.saturating_duration_since(suspect.since);
             let partition = unasked.partition;
-            if lasted >= self.limit && !suspect.named {
-                suspect.named = true;
+            if lasted >= self.limit && !suspect.is_reported {
+                suspect.is_reported = true;
                 findings.push(Finding { unasked, lasted });
             }
             self.suspects.insert(partition, suspect);
@@ -99,11 +100,11 @@ impl Watchdog {
         findings
     }
 
-    /// How many partitions have been without a request for too long, as of the last look.
+    /// How many partitions have been without a request for too long, as of the last check.
     pub(crate) fn count(&self) -> usize {
         self.suspects
             .values()
-            .filter(|suspect| suspect.named)
+            .filter(|suspect| suspect.is_reported)
             .count()
     }
 }
@@ -131,7 +132,8 @@ mod tests {
         }
     }
 
-    /// Looks whenever it wants to, up to so many seconds; what it finds by second. `seen` says what is unasked then.
+    /// Runs the watchdog for `seconds`, and returns each finding as (second, partition, duration). `seen` supplies the
+    /// partitions without a request at each second.
     fn watch(seconds: u64, seen: impl Fn(u64) -> Vec<Unasked>) -> Vec<(u64, u32, Duration)> {
         let begin = start();
         let mut watchdog = Watchdog::new(LIMIT);
@@ -141,7 +143,7 @@ mod tests {
             && at <= begin + Duration::from_secs(seconds)
         {
             let second = (at - begin).as_secs();
-            for finding in watchdog.look(at, seen(second)) {
+            for finding in watchdog.check(at, seen(second)) {
                 let slot = finding.unasked.name.partition() as u32;
                 found.push((second, slot, finding.lasted));
             }
@@ -150,14 +152,14 @@ mod tests {
     }
 
     #[test]
-    fn what_lasts_is_named_once_after_the_limit_and_before_half_as_long_again() {
+    fn stalled_partition_is_reported_once_within_one_and_a_half_limits() {
         let found = watch(400, |_| vec![unasked(3)]);
         assert_eq!(found, [(50, 3, LIMIT)]);
         assert!(50 <= LIMIT.as_secs() * 3 / 2);
     }
 
     #[test]
-    fn what_is_asked_for_in_between_begins_anew() {
+    fn request_restarts_the_stall_timer() {
         let found = watch(400, |second| match second {
             40 => vec![],
             _ => vec![unasked(3)],
@@ -174,25 +176,25 @@ mod tests {
     }
 
     #[test]
-    fn each_is_judged_by_itself_and_counted_while_it_lasts() {
+    fn each_partition_is_timed_separately_and_counted_while_stalled() {
         let begin = start();
         let mut watchdog = Watchdog::new(LIMIT);
         let at = |seconds| begin + Duration::from_secs(seconds);
-        watchdog.look(at(0), vec![unasked(1), unasked(2)]);
-        watchdog.look(at(20), vec![unasked(2), unasked(3)]);
+        watchdog.check(at(0), vec![unasked(1), unasked(2)]);
+        watchdog.check(at(20), vec![unasked(2), unasked(3)]);
         assert_eq!(watchdog.count(), 0);
-        let named: Vec<_> = watchdog.look(at(45), vec![unasked(2), unasked(3)]);
-        assert_eq!(named.len(), 1);
-        assert_eq!(named[0].unasked, unasked(2));
+        let findings: Vec<_> = watchdog.check(at(45), vec![unasked(2), unasked(3)]);
+        assert_eq!(findings.len(), 1);
+        assert_eq!(findings[0].unasked, unasked(2));
         assert_eq!(watchdog.count(), 1);
-        watchdog.look(at(55), vec![unasked(3)]);
+        watchdog.check(at(55), vec![unasked(3)]);
         assert_eq!(watchdog.count(), 0);
-        watchdog.look(at(60), vec![unasked(3)]);
+        watchdog.check(at(60), vec![unasked(3)]);
         assert_eq!(watchdog.count(), 1);
     }
 
     #[test]
-    fn nothing_assigned_is_nothing_to_look_after() {
+    fn watchdog_sets_no_timer_without_an_assignment() {
         let begin = start();
         let mut watchdog = Watchdog::new(LIMIT);
         watchdog.arm(begin, false);
@@ -201,20 +203,20 @@ mod tests {
         let first = watchdog.poll_timeout();
         watchdog.arm(begin + Duration::from_secs(1), true);
         assert_eq!(watchdog.poll_timeout(), first);
-        watchdog.look(begin, vec![unasked(1)]);
-        watchdog.look(begin + LIMIT, vec![unasked(1)]);
+        watchdog.check(begin, vec![unasked(1)]);
+        watchdog.check(begin + LIMIT, vec![unasked(1)]);
         assert_eq!(watchdog.count(), 1);
         watchdog.arm(begin + LIMIT, false);
         assert_eq!((watchdog.poll_timeout(), watchdog.count()), (None, 0));
     }
 
     #[test]
-    fn a_limit_beyond_the_end_of_time_is_none() {
+    fn overflowing_limit_sets_no_timer() {
         let begin = start();
         let beyond = begin + Duration::MAX / 4;
         let mut watchdog = Watchdog::new(Duration::MAX);
         watchdog.arm(beyond, true);
-        watchdog.look(beyond, Vec::new());
+        watchdog.check(beyond, Vec::new());
         assert_eq!(watchdog.poll_timeout(), None);
     }
 }

@@ -1,4 +1,5 @@
-//! Resident memory under glibc's allocator. A target of its own, because it measures the whole process.
+//! Tests resident memory under glibc's allocator. This is a separate test target, because it measures the whole
+//! process.
 
 #![cfg(all(target_os = "linux", target_env = "gnu"))]
 

@@ -1,4 +1,4 @@
-//! What others found out about the cluster: positions, leaders, errors, topics that were made anew.
+//! Handles other actors' findings about the cluster: positions, leaders, errors and recreated topics.
 
 use std::sync::Arc;
 

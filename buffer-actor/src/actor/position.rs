@@ -27,7 +27,7 @@ impl BufferActor {
         };
         let name = state.name().clone();
         for found in self.awaited.remove(&name).into_iter().flatten() {
-            // whoever stopped waiting does not mind
+            // The caller may have stopped waiting.
             let _ = found.send(offset);
         }
     }
@@ -82,7 +82,8 @@ impl Handler<Seek> for BufferActor {
             }
             SeekTo::End(end) => machine.seek_to(now, &name, end, effects),
         });
-        // The next commit still covers a partition that is being revoked, and must not pass the records that this seek wants again.
+        // The next commit still covers a partition that is being revoked, and must not skip the records that this seek
+        // rewinds to.
         let (offset, leader_epoch) = match message.to {
             SeekTo::Offset(offset) => (Some(offset), None),
             SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),

@@ -17,7 +17,7 @@ pub struct BufferReport {
     pub partitions: Vec<(Arc<PartitionState>, FetchReport)>,
     /// Bytes of the budget in use.
     pub memory_used: u64,
-    /// The part of them that is reserved for requests in flight.
+    /// The part of `memory_used` that is reserved for requests in flight.
     pub memory_reserved: u64,
 }
 
@@ -25,7 +25,7 @@ impl Handler<Inspect<BufferReport>> for BufferActor {
     type Result = MessageResult<Inspect<BufferReport>>;
 
     fn handle(&mut self, _: Inspect<BufferReport>, ctx: &mut Context<Self>) -> Self::Result {
-        // Accounts for the records that were dropped since the last message.
+        // This empty step accounts for the records that were dropped since the last message.
         self.step(ctx, |_, _, _| ());
         let report = |(id, _)| Some((Arc::clone(self.state(id)?), self.machine.fetch_report(id)?));
         MessageResult(BufferReport {

@@ -1,4 +1,4 @@
-//! What the buffer says of itself: its state to whoever asks, and a word of warning where nobody would ask.
+//! The buffer's self-monitoring: its response to [`GetStatus`], and the watchdog's warnings.
 
 #[cfg(test)]
 mod tests;
@@ -9,19 +9,19 @@ use tracing::warn;
 use super::BufferActor;
 use crate::messages::{BufferStatus, GetStatus, Throttled};
 
-/// So many partitions are named one by one; of more at once only the number is told.
-const NAMED: usize = 10;
+/// One watchdog check logs at most this many partitions by name, and only the count of the others.
+const MAX_LOGGED_PARTITIONS: usize = 10;
 
 impl BufferActor {
-    /// Lets the watchdog look, if it is time.
+    /// Runs the watchdog's check if it is due, and logs the findings.
     pub(super) fn watch(&mut self) {
         let now = tokio::time::Instant::now().into_std();
         if self.watchdog.poll_timeout().is_none_or(|at| at > now) {
             return;
         }
         let unasked = self.machine.look_for_unasked();
-        let findings = self.watchdog.look(now, unasked);
-        for finding in findings.iter().take(NAMED) {
+        let findings = self.watchdog.check(now, unasked);
+        for finding in findings.iter().take(MAX_LOGGED_PARTITIONS) {
             let unasked = &finding.unasked;
             warn!(
                 broker = %unasked.node,
@@ -34,9 +34,9 @@ impl BufferActor {
                  in this client: report it with this log"
             );
         }
-        if findings.len() > NAMED {
+        if findings.len() > MAX_LOGGED_PARTITIONS {
             warn!(
-                more = findings.len() - NAMED,
+                more = findings.len() - MAX_LOGGED_PARTITIONS,
                 "more fetchable partitions have no Fetch request"
             );
         }
@@ -55,7 +55,8 @@ impl Handler<Throttled> for BufferActor {
 impl Handler<GetStatus> for BufferActor {
     type Result = MessageResult<GetStatus>;
 
-    /// Not counted as a message: looking changes nothing. What was dropped since the last message is no longer in use.
+    /// A status request does not count as a message, so that reading the metrics does not change them. The step
+    /// accounts for the records that were dropped since the last message.
     fn handle(&mut self, _: GetStatus, ctx: &mut Context<Self>) -> MessageResult<GetStatus> {
         let now = self.step(ctx, |_, now, _| now);
         let reasons = self

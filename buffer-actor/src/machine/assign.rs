@@ -1,4 +1,4 @@
-//! What is assigned.
+//! Changes of the assignment.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -11,8 +11,8 @@ use crate::ids::PartitionId;
 use crate::model::{Effect, Start};
 
 impl<D> BufferMachine<D> {
-    /// Replaces the assignment. Partitions that stay keep position, pause flag, buffered data and their request in flight; those that go lose
-    /// all of it; those that come start where they are told.
+    /// Replaces the assignment. Partitions that stay keep their position, pause flag, buffered records and request in
+    /// flight. Removed partitions lose all of these, and added ones begin at their [`Start`].
     pub fn assign(
         &mut self,
         now: Instant,
@@ -29,7 +29,7 @@ impl<D> BufferMachine<D> {
         for &id in &gone {
             self.unassign(id);
         }
-        self.forget_gone();
+        self.forget_unassigned();
         let mut added = Vec::new();
         let mut begun = Vec::new();
         for (name, start) in wanted {

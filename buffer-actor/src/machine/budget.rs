@@ -1,10 +1,11 @@
-//! The byte budget (KIP-81): what is reserved for requests in flight and what is alive of replies.
+//! The byte budget (KIP-81). It counts the reservations of requests in flight and the response bytes still in memory.
 
-/// Shares are not cut below this while memory is scarce: small requests waste, since the broker cuts the last batch.
+/// A request waits rather than shrink below this size. Small requests waste traffic, because the broker truncates the
+/// last batch.
 const SMALLEST_USEFUL: u64 = 1 << 20;
 
-/// Bytes that the framing of a reply may take: a fixed part, and for each partition its fields, its share of the topic's
-/// name or id, and the longest tagged fields that a broker sends.
+/// An upper bound on a response's bytes other than records: a fixed part, plus each partition's fields, its share of
+/// the topic name or id, and the longest tagged fields that a broker sends.
 pub(super) const fn framing(partitions: usize) -> u64 {
     (partitions as u64).saturating_mul(160).saturating_add(256)
 }
@@ -12,20 +13,21 @@ pub(super) const fn framing(partitions: usize) -> u64 {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Budget {
     limit: u64,
-    /// Set aside for requests in flight.
+    /// Bytes reserved for requests in flight.
     reserved: u64,
-    /// Alive: buffered, leased, kept by the application, and decompressed.
+    /// Bytes in memory: buffered, leased, held by the application, or decompressed. Negative if a release was counted
+    /// first.
     held: i64,
 }
 
-/// How much a request may ask for, before its framing.
+/// The acceptable sizes of a request in bytes, without the response's framing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Wish {
-    /// What it would like.
+pub(super) struct SizeRange {
+    /// The preferred size.
     pub(super) most: u64,
-    /// What it takes rather than wait.
+    /// The smallest size that the request accepts instead of waiting for memory.
     pub(super) least: u64,
-    /// Never below it, however scarce memory is.
+    /// The lower bound, however scarce memory is.
     pub(super) floor: u64,
 }
 
@@ -54,36 +56,36 @@ impl Budget {
         self.reserved += bytes;
     }
 
-    /// A request ended: what it had reserved comes back, what it received is alive.
+    /// Ends a request: frees its reservation and counts the bytes that it received instead.
     pub(super) fn convert(&mut self, reserved: u64, received: u64) {
         self.reserved = self.reserved.saturating_sub(reserved);
         self.held = self.held.saturating_add_unsigned(received);
     }
 
-    /// Bytes came to life outside a request: a batch was decompressed.
+    /// Counts bytes that no reservation covers, such as a decompressed batch.
     pub(super) const fn charge(&mut self, bytes: u64) {
         self.held = self.held.saturating_add_unsigned(bytes);
     }
 
-    /// The last slice of a buffer was dropped. May come before the reply it belonged to was converted.
+    /// Frees the bytes of a buffer whose last slice was dropped. This may precede the `convert` of the same response.
     pub(super) const fn release(&mut self, bytes: u64) {
         self.held = self.held.saturating_sub_unsigned(bytes);
     }
 
-    /// What is free for the records of a request for `partitions`, its framing taken off.
+    /// The bytes free for the records of a request with this many partitions, after the response's framing.
     pub(super) fn free_for(&self, partitions: usize) -> u64 {
         self.free().saturating_sub(framing(partitions))
     }
 
-    /// Sizes a request for `partitions` of one of `nodes` nodes in use.
-    pub(super) fn wish(
+    /// Sizes a request for `partitions` partitions while `nodes` nodes share the budget.
+    pub(super) fn size_range(
         &self,
         nodes: usize,
         partitions: usize,
         fetch_max: u32,
         partition_max: u32,
         largest: u64,
-    ) -> Wish {
+    ) -> SizeRange {
         let share = (self.limit / (2 * nodes.max(1) as u64)).max(1);
         // The broker cuts a response's last batch at the limit, and sends it again. If the largest batch cannot fit anyway, a
         // smaller request wastes less on it.
@@ -96,8 +98,8 @@ impl Budget {
             .min((partitions as u64).saturating_mul(u64::from(partition_max)))
             .min(share)
             .max(1);
-        // A node whose batches are larger than its share would starve the others if it reserved them: its replies wait at
-        // their length instead.
+        // A node whose batches exceed its share would starve the other nodes if it reserved a whole batch. Its
+        // responses wait for the extra memory instead, once their length is known.
         let floor = largest.min(share).max(1);
         let most = most.max(floor);
         let least = if self.free_for(partitions) < self.limit / 2 {
@@ -105,7 +107,7 @@ impl Budget {
         } else {
             most
         };
-        Wish { most, least, floor }
+        SizeRange { most, least, floor }
     }
 }
 
@@ -116,8 +118,8 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn a_wish_is_the_smallest_of_the_three_limits() {
-        // limit, nodes, partitions, fetch.max, partition.max -> most
+    fn request_size_is_the_minimum_of_fetch_limit_partition_limits_and_budget_share() {
+        // Columns: budget, nodes, partitions, `fetch.max.bytes`, `max.partition.fetch.bytes`, expected size.
         let table = [
             (64 * MIB, 1, 4, 50 << 20, 1 << 20, 4 * MIB),
             (64 * MIB, 1, 100, 50 << 20, 1 << 20, 32 * MIB),
@@ -126,27 +128,30 @@ mod tests {
             (MIB, 2, 4, 50 << 20, 1 << 20, MIB / 4),
         ];
         for (limit, nodes, partitions, fetch, partition, most) in table {
-            let wish = Budget::new(limit).wish(nodes, partitions, fetch, partition, 0);
-            assert_eq!((wish.most, wish.least), (most, most));
+            let sizes = Budget::new(limit).size_range(nodes, partitions, fetch, partition, 0);
+            assert_eq!((sizes.most, sizes.least), (most, most));
         }
     }
 
     #[test]
-    fn it_shrinks_only_when_over_half_is_used_and_never_below_a_mebibyte_or_the_largest_batch() {
+    fn request_shrinks_at_half_budget_but_not_below_one_mib_or_the_largest_batch() {
         let mut budget = Budget::new(64 * MIB);
         budget.reserve(33 * MIB);
-        let wish = budget.wish(1, 8, 50 << 20, 1 << 20, 0);
-        assert_eq!((wish.most, wish.least), (8 * MIB, MIB));
-        assert_eq!(budget.wish(1, 8, 50 << 20, 1 << 20, 3 * MIB).least, 3 * MIB);
+        let sizes = budget.size_range(1, 8, 50 << 20, 1 << 20, 0);
+        assert_eq!((sizes.most, sizes.least), (8 * MIB, MIB));
+        assert_eq!(
+            budget.size_range(1, 8, 50 << 20, 1 << 20, 3 * MIB).least,
+            3 * MIB
+        );
         assert_eq!(budget.free(), 31 * MIB);
-        // a share of half the budget does not fit beside its framing when exactly the other half is in use
+        // With exactly half of the budget in use, a share of one half does not fit, because the framing comes on top.
         let mut half = Budget::new(64 * MIB);
         half.reserve(32 * MIB);
-        assert_eq!(half.wish(1, 64, 50 << 20, 1 << 20, 0).least, MIB);
+        assert_eq!(half.size_range(1, 64, 50 << 20, 1 << 20, 0).least, MIB);
     }
 
     #[test]
-    fn bytes_released_before_their_reply_is_converted_are_not_lost() {
+    fn release_before_the_request_ends_is_still_counted() {
         let mut budget = Budget::new(100);
         budget.reserve(60);
         budget.release(40);
@@ -156,9 +161,9 @@ mod tests {
     }
 
     #[test]
-    fn hostile_numbers_do_not_overflow() {
+    fn extreme_limits_do_not_overflow_the_request_size() {
         let budget = Budget::new(u64::MAX);
-        let wish = budget.wish(0, usize::MAX, u32::MAX, u32::MAX, u64::MAX);
-        assert!(wish.most >= wish.least);
+        let sizes = budget.size_range(0, usize::MAX, u32::MAX, u32::MAX, u64::MAX);
+        assert!(sizes.most >= sizes.least);
     }
 }

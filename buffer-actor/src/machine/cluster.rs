@@ -1,4 +1,4 @@
-//! What others found out about the cluster: positions, leaders, errors, topics that were made anew.
+//! Applies other actors' findings about the cluster: positions, leaders, errors and recreated topics.
 
 use std::time::Instant;
 
@@ -12,7 +12,7 @@ use crate::messages::IdChange;
 use crate::model::{CommittedOffset, Effect, Item, Lookup, ResetPolicy, Sought};
 
 impl<D> BufferMachine<D> {
-    /// A lookup succeeded. It counts only if the partition still waits for it.
+    /// Applies the results of offset lookups. A result is ignored unless its partition still waits for it.
     pub fn position_found(
         &mut self,
         found: impl IntoIterator<Item = (PartitionId, FetchEpoch, i64)>,
@@ -38,8 +38,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// The coordinator answered what the group committed. It counts only for partitions that still wait for it. Where nothing
-    /// was committed, the reset policy says what happens.
+    /// Applies the group's committed offsets to the partitions that still wait for them. A partition without a
+    /// committed offset follows the reset policy.
     pub fn committed_found(
         &mut self,
         now: Instant,
@@ -83,7 +83,7 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Somebody found out that a partition cannot be read for now; whoever found out tells when that changes or says it again.
+    /// Queues an error that another actor found for a partition. That actor reports it again for as long as it lasts.
     pub fn report_error(
         &mut self,
         now: Instant,
@@ -92,7 +92,7 @@ impl<D> BufferMachine<D> {
         effects: &mut Effects<D>,
     ) {
         if let Some(id) = self.partitions.find(name) {
-            // a seek may have made the lookup unnecessary
+            // A seek may have made the lookup unnecessary.
             if matches!(error, PartitionError::LookupFailed { .. }) && !self.awaits_lookup(id) {
                 return;
             }
@@ -109,7 +109,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// The planner learned of new leaders: what is in flight to the old ones is void, what was read from them stays.
+    /// Applies leader changes. Requests in flight to the old leaders become stale, but the records already fetched
+    /// stay.
     pub fn leaders_changed(
         &mut self,
         moved: impl IntoIterator<Item = PartitionId>,
@@ -118,10 +119,12 @@ impl<D> BufferMachine<D> {
         for id in moved {
             let mut epoch = self.next_epoch();
             let known = self.partitions.get(id);
-            // no leader is asked for one without a position: its pause is that between two errors
-            let untold = known.filter(|partition| partition.position == Position::Missing);
-            let next_telling = untold.and_then(|partition| partition.backoff_until);
-            if next_telling.is_none() {
+            // A partition without a position sends no request. Its backoff only spaces out the repeated error, so it
+            // continues.
+            let without_position =
+                known.filter(|partition| partition.position == Position::Missing);
+            let next_report = without_position.and_then(|partition| partition.backoff_until);
+            if next_report.is_none() {
                 self.end_backoff(id);
             }
             let Some(partition) = self.partitions.get_mut(id) else {
@@ -130,9 +133,10 @@ impl<D> BufferMachine<D> {
             if mutated!(self, MoveKeepsEpoch) {
                 epoch = partition.epoch;
             }
-            partition.void_requests(epoch);
-            partition.backoff_until = next_telling;
-            // a lookup in flight went to the old leader and answers for the old epoch
+            partition.invalidate_requests(epoch);
+            partition.backoff_until = next_report;
+            // A lookup in flight went to the old leader and its result will have the old epoch, so the lookup is
+            // repeated.
             if let Position::Wanted(to) = partition.position {
                 effects.push(Effect::Lookup(Lookup {
                     partition: id,
@@ -143,7 +147,8 @@ impl<D> BufferMachine<D> {
             }
             self.check_partition(id);
             self.read_from_leader(id, effects);
-            // until its new leader is offered, no node is: what stands for the old one names it still
+            // The old leader's standing offer still lists the partition, so no node fetches it until the new leader is
+            // offered.
             self.set_home(id, None);
         }
         self.settle(effects);
@@ -165,7 +170,8 @@ impl<D> BufferMachine<D> {
             return false;
         }
         if self.config.reset == ResetPolicy::Latest {
-            // the position skips no more than the log end would, and nothing on a standby with the same offsets
+            // Keeping the position skips no more records than a reset to the log end, and none on a standby cluster
+            // with the same offsets.
             for id in partitions {
                 self.forget_leader_epochs(id);
             }
@@ -179,7 +185,8 @@ impl<D> BufferMachine<D> {
         )
     }
 
-    /// The coordinator may have returned these offsets just before it deleted them with the old topic. A seek of the application stays.
+    /// Repeats the lookup of committed offsets, which the coordinator may have returned just before it deleted them
+    /// with the old topic. A position that the application set by a seek stays.
     fn look_up_commits_again(
         &mut self,
         now: Instant,
@@ -214,8 +221,8 @@ impl<D> BufferMachine<D> {
         self.check_partition(id);
     }
 
-    /// The topics of these were deleted and created again under their names (KIP-516): a position in the old log means nothing
-    /// in the new one, and what was fetched of it is void.
+    /// Resets the partitions of topics that were deleted and recreated under the same name (KIP-516). An offset of the
+    /// old log means nothing in the new one, so the fetched records are dropped too.
     pub fn topics_recreated(
         &mut self,
         now: Instant,

@@ -1,4 +1,4 @@
-//! What a reply does: positions move, data is buffered, errors are answered (consumer-behaviour: FetchCollector).
+//! Applies a Fetch response: advances positions, buffers records and handles errors, like Java's `FetchCollector`.
 
 use std::time::Instant;
 
@@ -6,18 +6,19 @@ use kafka_types::ErrorCode;
 
 use super::fetch_limit::FetchLimit;
 use super::partition::{Custody, LeaderEnd, Partition, Position};
-use super::{BufferMachine, Effects, Pause, Ticket};
+use super::{BackoffKind, BufferMachine, Effects, Ticket};
 use crate::error::PartitionError;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Completed, Effect, Fetched, Flaw, Item, Outcome, PartitionReply, ResetPolicy};
 
-/// Replies without one whole batch, in a row, before the application is told.
+/// After this many consecutive responses without a whole batch, the application gets an error.
 const TRIES_WITHOUT_PROGRESS: u32 = 3;
 
 impl<D> BufferMachine<D> {
-    /// A granted request ended. `received` is what of its reply is alive, in bytes.
+    /// Ends a granted request. `received` is the size of its response in memory, in bytes.
     ///
-    /// A ticket that comes back twice, or a reply of an older epoch, changes nothing but the budget (I3).
+    /// A ticket that has already ended is ignored. A response for an older epoch moves no position and buffers nothing
+    /// (I3).
     pub fn done(
         &mut self,
         now: Instant,
@@ -42,21 +43,22 @@ impl<D> BufferMachine<D> {
         match outcome {
             Outcome::Reply(replies) => {
                 self.find_passed_over(&live, &replies);
-                let brings = |reply: &&PartitionReply<D>| reply.fetched.is_some();
-                live.origin.parts = replies.iter().filter(brings).count() as u32;
+                let has_records = |reply: &&PartitionReply<D>| reply.fetched.is_some();
+                live.origin.parts = replies.iter().filter(has_records).count() as u32;
                 for reply in replies {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
             }
-            // what made lane 2 ask at once has not been served
+            // The partitions were not served, so they are as urgent for lane 2 as before the request.
             Outcome::Abandoned | Outcome::Discarded => {
-                self.of_ticket(&live, |partition| partition.eager = true);
+                self.update_partitions_of(&live, |partition| partition.eager = true);
             }
-            // lane 1 takes them: a second connection that does not work must not keep them from being fetched
+            // Lane 1 takes over the partitions of a failed lane 2, so that a broken second connection cannot stall
+            // them.
             Outcome::Failed => {
                 if live.lane == Lane::Quick {
-                    self.of_ticket(&live, |partition| {
-                        partition.on_trial = false;
+                    self.update_partitions_of(&live, |partition| {
+                        partition.is_recovering = false;
                         partition.quick_failed = true;
                     });
                 }
@@ -64,15 +66,15 @@ impl<D> BufferMachine<D> {
             }
         }
         match live.lane {
-            // the others stay with the session
-            Lane::Session => self.free_strays(live.node),
+            // Only partitions that moved to another node are released. The others stay in the session's custody.
+            Lane::Session => self.release_moved(live.node),
             Lane::Quick => {
                 for ask in live.asked() {
                     if let Some(partition) = self.partitions.get_mut(ask.partition)
                         && partition.custody == Custody::Request(ticket)
                     {
                         partition.release();
-                        // another node may lead it by now
+                        // Another node may lead the partition by now.
                         self.check_partition(ask.partition);
                     }
                 }
@@ -82,8 +84,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// The partitions of which a ticket has custody still.
-    fn of_ticket(&mut self, live: &Ticket, change: impl Fn(&mut Partition<D>)) {
+    /// Applies `change` to the request's partitions whose epoch has not changed since the grant.
+    fn update_partitions_of(&mut self, live: &Ticket, change: impl Fn(&mut Partition<D>)) {
         for ask in live.asked() {
             if let Some(partition) = self.partitions.get_mut(ask.partition)
                 && partition.epoch == ask.epoch
@@ -93,8 +95,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Whether a reply is used: epochs are compared, not offsets (I3).
-    fn counts(&self, ticket: TicketId, reply: &PartitionReply<D>) -> bool {
+    /// Whether a partition's response is still valid. Epochs are compared, not offsets (I3).
+    fn is_valid_reply(&self, ticket: TicketId, reply: &PartitionReply<D>) -> bool {
         self.partitions
             .get(reply.partition)
             .is_some_and(|partition| {
@@ -104,7 +106,7 @@ impl<D> BufferMachine<D> {
     }
 
     #[cfg(feature = "mutants")]
-    fn counts_by_offset(&self, live: &Ticket, reply: &PartitionReply<D>) -> bool {
+    fn is_valid_by_offset(&self, live: &Ticket, reply: &PartitionReply<D>) -> bool {
         live.asked().any(|ask| {
             let found = self.partitions.get(ask.partition);
             let position = found.map(|partition| partition.position);
@@ -121,17 +123,17 @@ impl<D> BufferMachine<D> {
         effects: &mut Effects<D>,
     ) {
         let id = reply.partition;
-        let counts = self.counts(ticket, &reply);
+        let is_valid_reply = self.is_valid_reply(ticket, &reply);
         #[cfg(feature = "mutants")]
-        let counts = if mutated!(self, JudgesByOffset) {
-            self.counts_by_offset(live, &reply)
+        let is_valid_reply = if mutated!(self, JudgesByOffset) {
+            self.is_valid_by_offset(live, &reply)
         } else {
-            counts
+            is_valid_reply
         };
         let Some(partition) = self.partitions.get_mut(id) else {
             return;
         };
-        if !counts {
+        if !is_valid_reply {
             self.counters.stale_replies += 1;
             return;
         }
@@ -148,7 +150,7 @@ impl<D> BufferMachine<D> {
             self.diverged(now, id, Some(end), effects);
             return;
         }
-        partition.on_trial = false;
+        partition.is_recovering = false;
         partition.withdraw_transient_error();
         if reply.high_watermark >= 0 {
             partition.high_watermark = reply.high_watermark;
@@ -199,12 +201,13 @@ impl<D> BufferMachine<D> {
         };
         if let Some(needed) = needed {
             partition.fetch_limit = FetchLimit::NONE;
-            // Lane 2 asks for it alone, where the first-batch rule (KIP-74) brings it whole if the broker knows that rule.
+            // The retry fetches the partition on lane 2, apart from the session. A broker that implements KIP-74
+            // returns the first batch of a response whole.
             if partition.failures + 1 >= TRIES_WITHOUT_PROGRESS {
                 let partition = partition.name.clone();
                 let allowed = live.max_bytes.min(self.config.max_partition_fetch_bytes);
                 let error = match needed {
-                    // nothing says how large a batch is, so no limit that could be raised
+                    // The batch size is unknown, so the error cannot suggest raising a limit.
                     0 => PartitionError::NoProgress { partition, offset },
                     needed => PartitionError::RecordTooLarge {
                         partition,
@@ -216,7 +219,7 @@ impl<D> BufferMachine<D> {
                 self.report(id, error);
                 self.notice_data(now, id, effects);
             }
-            self.back_off(now, id, Pause::Growing);
+            self.back_off(now, id, BackoffKind::Exponential);
             return;
         }
         partition.failures = 0;
@@ -226,7 +229,7 @@ impl<D> BufferMachine<D> {
         partition.blocked = fetched.flaw == Flaw::Corrupt;
         partition.position = Position::At(fetched.next_offset.max(offset));
         let from_epoch = std::mem::replace(&mut partition.offset_epoch, fetched.leader_epoch);
-        // a partition that gave data on lane 2 has more, perhaps: it need not wait for lane 1
+        // A partition that returned records on lane 2 may have more, so it need not wait for lane 1.
         partition.eager = live.lane == Lane::Quick;
         let bytes = fetched.bytes;
         let completed = Completed {
@@ -250,7 +253,7 @@ impl<D> BufferMachine<D> {
         self.notice_data(now, id, effects);
     }
 
-    /// The table of consumer-behaviour, section 4. The position stays where it is unless the policy resets it.
+    /// Handles a partition's error code in a Fetch response. The position stays unless the reset policy moves it.
     fn partition_error(
         &mut self,
         now: Instant,
@@ -260,7 +263,7 @@ impl<D> BufferMachine<D> {
         error_code: i16,
         effects: &mut Effects<D>,
     ) {
-        // one that was read from until its lease ended, while the request was under way, is asked as a follower, too
+        // A preferred replica that expired while the request was in flight still counts as a follower.
         let home = self.partitions.get(id).and_then(|found| found.home);
         let follows = self.follows(id, live.node) || home != Some(live.node);
         let Some(name) = self.name(id).cloned() else {
@@ -278,20 +281,23 @@ impl<D> BufferMachine<D> {
             },
         };
         match ErrorCode(error_code) {
-            // a follower may lag behind, or have less of the log: only the leader's word counts (KIP-392)
+            // A follower may lag or hold less of the log, so only the leader decides whether an offset is out of range
+            // (KIP-392).
             ErrorCode::OFFSET_OUT_OF_RANGE if follows => {
                 self.read_from_leader(id, effects);
-                // it does not pause, and nothing else would make lane 2 ask for a partition that is on trial
+                // No backoff follows, and without this flag lane 2 would never retry a partition that is recovering
+                // from an error.
                 if let Some(partition) = self.partitions.get_mut(id) {
                     partition.eager = true;
                 }
             }
-            // what was read while it was in the log is given first, as of a log that was truncated; the position is asked of again meanwhile
+            // Buffered records are delivered before the reset, as after a truncation. Meanwhile the same offset is
+            // retried with backoff.
             ErrorCode::OFFSET_OUT_OF_RANGE
                 if self.config.reset != ResetPolicy::None
                     && self.partitions.get(id).is_some_and(Partition::has_unread) =>
             {
-                self.back_off(now, id, Pause::Longest);
+                self.back_off(now, id, BackoffKind::Maximum);
                 if let Some(partition) = self.partitions.get_mut(id) {
                     partition.failures = 0;
                 }
@@ -313,7 +319,7 @@ impl<D> BufferMachine<D> {
                         offset,
                     },
                 );
-                self.back_off(now, id, Pause::Longest);
+                self.back_off(now, id, BackoffKind::Maximum);
             }
             ErrorCode::NOT_LEADER_OR_FOLLOWER
             | ErrorCode::REPLICA_NOT_AVAILABLE
@@ -322,7 +328,7 @@ impl<D> BufferMachine<D> {
             | ErrorCode::OFFSET_NOT_AVAILABLE => {
                 effects.push(Effect::RefreshMetadata(name));
                 self.read_from_leader(id, effects);
-                self.back_off(now, id, Pause::Growing);
+                self.back_off(now, id, BackoffKind::Exponential);
             }
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             | ErrorCode::UNKNOWN_TOPIC_ID
@@ -334,27 +340,28 @@ impl<D> BufferMachine<D> {
                 });
                 effects.push(Effect::RefreshMetadata(name));
                 self.read_from_leader(id, effects);
-                self.back_off(now, id, Pause::Longest);
+                self.back_off(now, id, BackoffKind::Maximum);
             }
-            // the broker has not heard of the leader that metadata named: it will
-            ErrorCode::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, Pause::Growing),
+            // The broker will soon learn of the leader epoch that the metadata already has.
+            ErrorCode::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, BackoffKind::Exponential),
             ErrorCode::UNKNOWN_SERVER_ERROR => {
                 effects.push(Effect::Troubled {
                     name,
                     error_code,
                     offset,
                 });
-                self.back_off(now, id, Pause::Growing);
+                self.back_off(now, id, BackoffKind::Exponential);
             }
             _ => {
                 self.report(id, reported(name));
-                self.back_off(now, id, Pause::Longest);
+                self.back_off(now, id, BackoffKind::Maximum);
             }
         }
         self.notice_data(now, id, effects);
     }
 
-    /// Looks for a new position: at once, but after a pause where the last one was found to be of no use, too.
+    /// Looks up a new position by the reset policy. If the partition has been failing, for example since an earlier
+    /// reset, its next fetch also backs off.
     fn reset(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let failures = self.partitions.get(id).map_or(0, |found| found.failures);
         self.jump_partition(now, id, self.reset_position(), None, effects);
@@ -362,7 +369,7 @@ impl<D> BufferMachine<D> {
             partition.failures = failures.max(1);
         }
         if failures > 0 {
-            self.back_off(now, id, Pause::Growing);
+            self.back_off(now, id, BackoffKind::Exponential);
         }
         self.notice_change(effects);
     }

@@ -18,7 +18,7 @@ const STEADY_LEASES: u8 = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetchLimit {
     bytes: u32,
-    /// Since the last pause.
+    /// The number of leases since the last pause.
     leases: u8,
 }
 
@@ -55,7 +55,7 @@ impl FetchLimit {
 }
 
 impl<D> BufferMachine<D> {
-    /// The most bytes that a request asks of the partition now, which is also its credit.
+    /// The partition's current fetch size in bytes, from which its credit also follows.
     pub fn fetch_bytes(&self, id: PartitionId) -> Option<u64> {
         Some(self.partitions.get(id)?.fetch_limit.cap(self.full_fetch()))
     }
@@ -81,7 +81,8 @@ impl<D> BufferMachine<D> {
         let assigned = self.partitions.iter().count().max(1) as u64;
         let share = (self.config.buffer_memory / (FETCHES_PER_SHARE * assigned))
             .max(self.full_fetch() / MAX_REDUCTION);
-        // Whole batches, because the broker cuts the last one at the limit. Below `fetch.min.bytes` it would delay the response.
+        // The limit is rounded to whole batches, because the broker truncates the last one. A limit below
+        // `fetch.min.bytes` would delay the response.
         let batch = self
             .nodes
             .values()

@@ -1,5 +1,5 @@
-//! The invariants that concern the buffer, as predicates. Checked after each event in debug builds, and in every state that
-//! the explorer visits.
+//! Checks of the buffer's invariants, which `ARCHITECTURE.md` lists. They run after each event in debug builds, and in
+//! every state that the explorer of `fetch-actor` visits.
 
 use super::partition::{Partition, Validity};
 use super::{BufferMachine, Position, Readiness, Ticket};
@@ -7,60 +7,60 @@ use crate::ids::{Lane, PartitionId, TicketId};
 use crate::machine::reserve::{Node, Wait};
 use crate::model::Item;
 
-/// A broken invariant: a fault of this crate.
+/// A broken invariant, which is a bug in this crate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
-    /// I1: a partition is in custody of a ticket that does not list it, or that is gone.
+    /// I1: a partition is in the custody of a ticket that does not list it or has ended.
     #[error("I1 custody: {partition:?} is held by {ticket:?}, which is not live for its epoch")]
     Custody {
-        /// Which partition.
+        /// The partition.
         partition: PartitionId,
         /// The ticket.
         ticket: TicketId,
     },
-    /// I2: a live ticket that its lane does not know, or the reverse.
+    /// I2: a live ticket is not the one that its lane has recorded.
     #[error("I2 one per node and lane: {ticket:?}")]
     Lane {
         /// The ticket.
         ticket: TicketId,
     },
-    /// I6: what is buffered of a partition does not continue without a gap up to its fetch position.
+    /// I6: a partition's buffered fetches are not contiguous up to its fetch position.
     #[error("I6 order: {partition:?} has a gap or a repetition at {offset}")]
     Order {
-        /// Which partition.
+        /// The partition.
         partition: PartitionId,
-        /// Where.
+        /// The offset of the gap or overlap.
         offset: i64,
     },
-    /// The sums of bytes do not agree with the queues.
+    /// The byte totals do not match the partitions' queues and leases.
     #[error("bytes queued or leased are not the sum of the partitions'")]
     Sums,
 }
 
-/// Why a partition has no request in flight (I8). Every partition has one of these at any moment.
+/// Why a partition has no request in flight (I8). Every partition has one of these reasons at any moment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Reason {
-    /// It has one.
+    /// The partition does have a request in flight.
     InFlight,
     /// The application paused it.
     Paused,
     /// Its position is being looked up, or must be set by the application.
     NoPosition,
-    /// The leader is asked whether the position is one of its log, or it is not (KIP-320).
+    /// Its position is being validated against the leader's log, or was found to diverge from it (KIP-320).
     Validation,
     /// A batch cannot be read; the application must seek.
     Blocked,
-    /// An error pause is running.
+    /// It is backing off after an error.
     Backoff,
-    /// Its read-ahead is at the limit, or another partition's is and the node's lanes are taken.
+    /// It has reached its credit (its prefetch limit), or another partition has and the node has no lane left for it.
     Credit,
     /// It waits for memory.
     Budget,
-    /// The node's lanes are busy with others; the next request of lane 1 names it.
+    /// The node's lanes are busy with other partitions. The next request of lane 1 will include it.
     NextRequest,
-    /// No node is known to lead it, or its node cannot be asked now.
+    /// Its leader is unknown, or its node cannot take a request now.
     NoNode,
 }
 
@@ -90,14 +90,14 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Of a partition that could be asked for, as far as it goes. `node`: the one that would be asked.
+    /// Why `node` does not fetch a partition that is itself ready to be fetched.
     pub(super) fn reason_of_node(&self, partition: &Partition<D>, node: Option<&Node>) -> Reason {
         let Some(node) = node else {
             return Reason::NoNode;
         };
         let [session, quick] = Lane::ALL.map(|lane| (node.wait(lane), node.ticket(lane)));
-        // on trial after an error, it waits for lane 2 alone
-        let others = if partition.on_trial && self.config.policy.uses_quick_lane() {
+        // A partition that is recovering from an error waits only for lane 2.
+        let others = if partition.is_recovering && self.config.policy.uses_quick_lane() {
             None
         } else {
             match session {
@@ -114,10 +114,10 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Checks I1, I2 and I6 as far as the buffer alone can tell.
+    /// Checks the parts of I1, I2 and I6 that depend only on the buffer's state.
     ///
     /// # Errors
-    /// The first that does not hold.
+    /// The first violation found.
     pub fn check_invariants(&self) -> Result<(), Violation> {
         self.check_custody()?;
         let (mut queued, mut leased) = (0, 0);
@@ -168,7 +168,7 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// I1. Counts first, since looking for each partition in its ticket's list takes the square of their number.
+    /// Checks I1. It compares counts first, because searching each partition in its ticket's list takes quadratic time.
     fn check_custody(&self) -> Result<(), Violation> {
         let is_held = |ticket, id, epoch| {
             let partition = self.partitions.get(id);
@@ -178,12 +178,12 @@ impl<D> BufferMachine<D> {
             live.asked()
                 .map(move |ask| (ticket, ask.partition, ask.epoch))
         });
-        let rightly = listed.filter(|&(ticket, id, epoch)| is_held(ticket, id, epoch));
+        let matching = listed.filter(|&(ticket, id, epoch)| is_held(ticket, id, epoch));
         let held = || {
             let all = self.partitions.iter();
             all.filter_map(|(id, partition)| Some((self.holder(partition)?, id, partition.epoch)))
         };
-        if rightly.count() == held().count() {
+        if matching.count() == held().count() {
             return Ok(());
         }
         let is_listed = |ticket, id, epoch| {

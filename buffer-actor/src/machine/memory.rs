@@ -1,6 +1,7 @@
-//! When memory is short: replies that are larger than what was reserved for them, since a broker sends at least one whole batch
-//! (KIP-74), and data of paused partitions that gives way. Such replies wait at their length for the difference, as KIP-72
-//! does, while what is in flight elsewhere goes on.
+//! Handles memory shortages: oversized responses, and the eviction of paused partitions' records.
+//!
+//! A response can exceed its reservation, because a broker sends at least one whole batch (KIP-74). After its length is
+//! read, such a response waits for the missing memory, as in KIP-72. Other requests in flight continue meanwhile.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -14,7 +15,7 @@ use crate::model::{Effect, Item, Origin};
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct MemoryQueue {
     waiting: VecDeque<WaitingReply>,
-    /// The reply that was let in over the budget and is still being read.
+    /// The response that was admitted beyond the budget and is still being read.
     overdrawn: Option<TicketId>,
 }
 
@@ -57,7 +58,7 @@ impl MemoryQueue {
 }
 
 impl<D> BufferMachine<D> {
-    /// The reply of `ticket` is `more` bytes longer than what is reserved for it, and waits unread.
+    /// Requests memory for the response of `ticket`, which exceeds its reservation by `more` bytes and waits unread.
     pub fn need_more(
         &mut self,
         now: Instant,
@@ -96,8 +97,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Whether a response may take `bytes` more. One at a time may overdraw the budget, as soon as no records are buffered or
-    /// leased. Reservations do not count for that: two nodes that wait for each other's would block for ever.
+    /// Whether a response may take `bytes` more. One at a time may overdraw the budget, as soon as no records are
+    /// buffered or leased. Reservations do not prevent that, because two nodes that waited for each other's
+    /// reservations would deadlock.
     ///
     /// `dropped` sums the bytes of paused partitions that were dropped to make room and are about to be released.
     pub(super) fn admission(&mut self, bytes: u64, dropped: &mut u64) -> Option<Admission> {
@@ -120,7 +122,7 @@ impl<D> BufferMachine<D> {
             // No request is granted before this response is admitted, so every partition waits for it.
             let all = self.partitions.iter().map(|(id, _)| id).collect();
             let made = self.make_room(all, bytes - free);
-            // With the last of the paused data gone, the response may overdraw.
+            // Once the last records of paused partitions are evicted, the response may overdraw.
             let emptied = queued > 0 && self.queued_bytes == 0;
             if made == 0 && !emptied {
                 return None;
@@ -136,11 +138,12 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Memory is short: if one of `asked` has nothing for the application to read, buffered data of paused partitions gives
-    /// way, which will be fetched again; what came last goes first. Returns how many bytes are free by that for certain.
+    /// Evicts buffered records of paused partitions, newest first, if an unpaused partition in `asked` has nothing
+    /// buffered. The evicted records are fetched again later. Returns how many bytes this is certain to free.
     ///
-    /// Partitions share the memory of the reply that they came in, so it takes all that is left of one to free it. What a reader
-    /// had a part of may live on in its hands: that is free when it is released, which looks at standing reservations again.
+    /// The partitions of one response share its buffer, so it is freed only when all of them are dropped. The reader or
+    /// the application may still hold a part that was leased. That memory counts as free only at its release, which
+    /// re-examines the standing reservations.
     pub(super) fn make_room(&mut self, asked: Vec<PartitionId>, lacking: u64) -> u64 {
         let starving = asked.into_iter().any(|id| {
             let partition = self.partitions.get(id);
@@ -151,9 +154,9 @@ impl<D> BufferMachine<D> {
             && expected < lacking
             && let Some(origin) = self.newest_paused()
         {
-            let all_of_it = self.drop_paused_of(origin) == origin.parts;
+            let is_fully_dropped = self.drop_paused_of(origin) == origin.parts;
             expected += origin.bytes;
-            if all_of_it {
+            if is_fully_dropped {
                 made += origin.bytes;
             }
         }
@@ -163,26 +166,27 @@ impl<D> BufferMachine<D> {
         made
     }
 
-    /// The reply that brought the newest of what paused partitions have buffered.
+    /// The newest response of which a paused partition has buffered records.
     fn newest_paused(&self) -> Option<Origin> {
         let paused = self.partitions.iter().filter(|(_, found)| found.paused);
         let newest = paused.filter_map(|(_, partition)| partition.newest_origin());
         newest.max_by_key(|origin| origin.ticket)
     }
 
-    /// Drops what paused partitions have of the reply, the newest that they have. Returns how many of these parts were never leased.
+    /// Evicts this response's completed fetch from each paused partition where it is the newest. Returns how many of
+    /// the evicted fetches were never leased.
     fn drop_paused_of(&mut self, origin: Origin) -> u32 {
-        let of_it = self
+        let sharing = self
             .partitions
             .iter()
             .filter(|(_, partition)| partition.paused && partition.newest_origin() == Some(origin));
-        let ids: Vec<PartitionId> = of_it.map(|(id, _)| id).collect();
+        let ids: Vec<PartitionId> = sharing.map(|(id, _)| id).collect();
         ids.into_iter()
             .map(|id| u32::from(self.drop_newest(id)))
             .sum()
     }
 
-    /// Returns whether it dropped a completed fetch that was never leased.
+    /// Evicts the partition's newest completed fetch. Returns true if there was one and it was never leased.
     fn drop_newest(&mut self, id: PartitionId) -> bool {
         let epoch = self.next_epoch();
         let Some(partition) = self.partitions.get_mut(id) else {
@@ -192,7 +196,7 @@ impl<D> BufferMachine<D> {
         let Some(index) = partition.queue.iter().rposition(is_data) else {
             return false;
         };
-        // nothing may stay behind what is dropped: the position goes back to its beginning
+        // The position rewinds to the start of the evicted fetch, so everything queued after it is dropped too.
         let dropped = partition.queue.split_off(index);
         let Some(Item::Data(completed)) = dropped.front() else {
             return false;
@@ -203,7 +207,7 @@ impl<D> BufferMachine<D> {
         partition.blocked = false;
         partition.queued_bytes -= bytes;
         self.queued_bytes -= bytes;
-        // what is in flight for it continues what was dropped
+        // The request in flight continues after the evicted records, so it becomes stale.
         partition.epoch = epoch;
         partition.release();
         self.counters.dropped_paused += 1;
@@ -225,23 +229,24 @@ impl<D> BufferMachine<D> {
         });
     }
 
-    /// Whether a release of bytes would let something go on.
+    /// Whether a request or a response is waiting for memory.
     pub fn waits_for_memory(&self) -> bool {
         !self.memory_queue.is_empty() || self.has_budget_waiters()
     }
 
-    /// Whether a node's session waits since a partition is at its read-ahead credit.
+    /// Whether a node's session is waiting because a partition has reached its credit (its prefetch limit).
     pub fn waits_for_credit(&self) -> bool {
         let mut nodes = self.nodes.values();
         nodes.any(|node| node.wait(Lane::Session) == Some(Wait::Credit))
     }
 
-    /// A batch was decompressed: its bytes count from now on, and may overdraw the budget (memory is needed to drain memory).
+    /// Counts the bytes of a decompressed batch. They may overdraw the budget, because buffered records can only be
+    /// drained by decompressing them.
     pub const fn charge(&mut self, bytes: u64) {
         self.budget.charge(bytes);
     }
 
-    /// Bytes of replies or decompressed batches are gone.
+    /// Returns the bytes of dropped responses or decompressed batches to the budget.
     pub fn release(&mut self, bytes: u64, effects: &mut Effects<D>) {
         self.budget.release(bytes);
         if !mutated!(self, ReleaseLooksNotAgain) {

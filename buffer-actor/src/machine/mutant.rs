@@ -1,7 +1,7 @@
-//! Faults that a machine can be asked to have, so that the explorer of `fetch-actor` can show that it finds them. Only with the
-//! feature `mutants`, which nothing but that test turns on; without it no trace of them is compiled.
+//! Faults that tests inject into the machine, to show that the explorer of `fetch-actor` finds them. They are compiled
+//! only with the feature `mutants`, which only tests enable.
 
-/// One fault.
+/// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Mutant {
@@ -9,42 +9,42 @@ pub enum Mutant {
     NoCustody,
     /// A session partition at its credit is left out of lane 1's request (I5).
     LeavesOutAtCredit,
-    /// No reply may overdraw the budget.
+    /// No response may overdraw the budget.
     NoOverdraw,
-    /// A reply overdraws only when nothing is reserved either.
+    /// A response may overdraw the budget only if no other request has a reservation.
     OverdrawWaitsForReservations,
-    /// A pause does not look at standing reservations again (I8).
+    /// A pause does not re-examine the standing reservations (I8).
     PauseLooksNotAgain,
-    /// A lease that brings a partition below its credit does not either.
+    /// A lease that brings a partition below its credit does not re-examine the standing reservations.
     LeaseLooksNotAgain,
-    /// Released bytes do not either.
+    /// A release of memory does not re-examine the standing reservations.
     ReleaseLooksNotAgain,
-    /// A seek does not either.
+    /// A seek does not re-examine the standing reservations.
     SeekLooksNotAgain,
-    /// A resume is no event for lane 2.
+    /// A resume does not make lane 2 fetch the partition at once.
     ResumeIsNoEvent,
-    /// After an empty answer lane 2 leaves a partition to lane 1, however long that one's poll is.
+    /// After an empty response, lane 2 leaves a partition to lane 1, however long lane 1's poll lasts.
     LeavesToLongPoll,
-    /// While lane 1 is out for long, lane 2 does not stand in for it.
+    /// Lane 2 does not substitute for lane 1 during an extended long poll.
     NobodyStandsIn,
-    /// A reply is judged by the offset it asked for in place of the epoch (I3).
+    /// A response is matched by its requested offset instead of its epoch (I3).
     JudgesByOffset,
     /// A seek begins no new epoch (I3).
     SeekKeepsEpoch,
-    /// A committed position counts although the application sought another since (I3).
+    /// A committed offset is applied although the application has called seek since the lookup (I3).
     CommittedAfterSeek,
-    /// A leader move voids no request (I3).
+    /// A leader change does not invalidate the request in flight (I3).
     MoveKeepsEpoch,
-    /// The reader is told of a change only if it was not told of another since its last take (I6).
+    /// The reader is notified of only the first change after each take (I6).
     TellsOfOneChange,
-    /// What a reader gives back is dropped (I6).
+    /// Unread records that the reader returns are dropped (I6).
     DropsWhatIsGivenBack,
-    /// Data of paused partitions does not give way to a reply that waits.
+    /// Records of paused partitions are not evicted for a response that waits for memory.
     PausedDataStays,
-    /// A discarded reply leaves its ticket live (I4).
+    /// A discarded response leaves its ticket live (I4).
     DiscardKeepsTicket,
-    /// The reader need not send a take though there is something for it (I8).
+    /// A take may wait in the take slot although records are ready (I8).
     TakesWaitThoughReady,
-    /// Nor though somebody waits for the end of its leases (I8).
+    /// A take may wait in the take slot although a request needs the memory of the reader's leases (I8).
     TakesWaitThoughMemoryIsShort,
 }

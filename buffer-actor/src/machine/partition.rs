@@ -1,4 +1,4 @@
-//! One assigned partition: its custody, its position, what is buffered of it.
+//! The state of one assigned partition: its custody, its position and its buffered records.
 
 use std::collections::VecDeque;
 use std::time::Instant;
@@ -13,29 +13,29 @@ use crate::model::{Effect, EpochEnd, Item, Origin, ResetTo};
 /// Where the partition is fetched next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Position {
-    /// The group's coordinator is asked what was committed.
+    /// The committed offset is being looked up at the group's coordinator.
     Committed,
-    /// Being looked up.
+    /// The offset is being looked up with ListOffsets.
     Wanted(ResetTo),
-    /// There is none, and the reset policy is `none`: the application must seek.
+    /// There is no position and the reset policy is `none`, so the application must seek.
     Missing,
     /// The fetch position.
     At(i64),
 }
 
-/// Whether the fetch position is one of the log that the leader has (KIP-320).
+/// Whether the fetch position is consistent with the leader's log (KIP-320).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Validity {
-    /// As far as is known, or it cannot be told.
+    /// No divergence is known, or the position cannot be validated.
     Valid,
-    /// The leader is asked; its answer comes with this epoch.
+    /// A validation is in flight, and its response will carry this fetch epoch.
     Asked(FetchEpoch),
-    /// It is not: the leader's log ends below it, or does not know the epoch of what was read. What is buffered was read while it was in
-    /// the log, and is given before anything is done about it.
+    /// The leader's log diverges below the position, or lacks the leader epoch of the fetched records. The buffered
+    /// records were in the log when they were fetched, so they are delivered before the divergence is handled.
     Diverged(Option<EpochEnd>),
 }
 
-/// A follower that is read from in place of the leader (KIP-392).
+/// A follower that the partition is fetched from instead of the leader (KIP-392).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Replica {
     pub(super) node: NodeId,
@@ -49,36 +49,38 @@ pub(super) struct LeaderEnd {
     pub(super) last_stable_offset: i64,
 }
 
-/// Whether a request may name the partition now.
+/// Whether a request may include the partition now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readiness {
-    /// No request may name it, and its session forgets it.
+    /// No request may include the partition, and it is removed from its fetch session.
     Excluded,
     /// A request in flight has custody (I1).
     Held(TicketId),
-    /// Read-ahead is at its limit: to be named again when the application took some.
+    /// The partition has reached its prefetch limit. It is fetched again once the application has taken some records.
     AtCredit,
-    /// At this offset.
+    /// The partition can be fetched at this offset.
     Ready(i64),
 }
 
-/// Which request in flight may move the partition (I1).
+/// Which request in flight may advance the partition's position (I1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Custody {
-    /// None.
+    /// No request has custody.
     Free,
-    /// This one.
+    /// This request of lane 2 has custody.
     Request(TicketId),
-    /// The one of this node's lane 1, if that has one: each of them names the partition, until something happens to it.
+    /// Whichever request is in flight on this node's lane 1 has custody. Each request of the session includes the
+    /// partition until its state changes.
     Session(NodeId),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Partition<D> {
     pub(super) name: TopicPartition,
-    /// Requests of an older epoch are void.
+    /// The fetch epoch. Requests of an older epoch are stale.
     pub(super) epoch: FetchEpoch,
-    /// Records of an older epoch are void. A leader move changes only `epoch`: what was read from the old leader stays.
+    /// Records of an older epoch are stale. A leader change raises only `epoch`, so records from the old leader stay
+    /// valid.
     pub(super) data_epoch: FetchEpoch,
     pub(super) position: Position,
     /// Leader epoch of the last record before the fetch position, if that is known.
@@ -88,59 +90,61 @@ pub(super) struct Partition<D> {
     pub(super) is_from_commit: Derived<bool>,
     pub(super) paused: bool,
     pub(super) fetch_limit: FetchLimit,
-    /// In the current epoch.
+    /// The request that has custody in the current epoch.
     pub(super) custody: Custody,
-    /// Became fetchable, or gave data on lane 2, and was not asked for since: lane 2 asks at once, and wants no wait.
+    /// The partition became fetchable or returned records on lane 2, and has not been requested since. Lane 2 then
+    /// fetches it at once, without a long poll.
     pub(super) eager: bool,
-    /// Its last request on lane 2 failed: a second connection that does not work must not be tried on and on. Lane 1 takes it,
-    /// unless something new happens to it.
+    /// The partition's last request on lane 2 failed. Lane 1 takes it over unless it becomes `eager` again, so that a
+    /// broken second connection is not retried endlessly.
     pub(super) quick_failed: bool,
-    /// Was asked for since the watchdog last looked.
+    /// The partition was in a request since the watchdog's last check.
     pub(super) asked: bool,
-    /// Was answered with an error: until an answer without one it is asked for on lane 2 alone, where an error at once ends
-    /// nobody's long poll.
-    pub(super) on_trial: bool,
+    /// The partition got an error and has had no successful response since. Only lane 2 fetches it, because an error
+    /// returns at once and would end the long poll of the other partitions.
+    pub(super) is_recovering: bool,
     /// The queue may hold an error that recovery makes stale.
     pub(super) has_transient_error: bool,
-    /// Not before then.
+    /// The partition is not fetched before this time.
     pub(super) backoff_until: Option<Instant>,
-    /// Errors in a row.
+    /// The number of consecutive errors.
     pub(super) failures: u32,
-    /// What is buffered ends in a batch that cannot be read; nothing behind it is fetched until the application seeks.
+    /// The partition has an unreadable batch. Nothing after it is fetched until the application seeks.
     pub(super) blocked: bool,
     pub(super) queue: VecDeque<Item<D>>,
-    /// Bytes in `queue`: what read-ahead is measured by.
+    /// The bytes in `queue`, which are compared with the partition's credit.
     pub(super) queued_bytes: u64,
     /// The first completed fetch in `queue` was leased before, so the reader or the application may still hold its memory.
     pub(super) requeued: bool,
-    /// Bytes of it that the reader has and did not finish.
+    /// The bytes that are leased to the reader and not finished yet.
     pub(super) leased_bytes: u64,
-    /// The reader has unread data of it.
+    /// The reader holds unread records of the partition.
     pub(super) held_by_reader: bool,
-    /// Scratch of one take: the reader said that it still has some.
+    /// A scratch flag for one take: the take lists the partition as still held.
     pub(super) still_held: bool,
-    /// In the order of partitions that have something to give.
+    /// The partition is in the machine's `ready` queue.
     pub(super) listed: bool,
-    /// The node that is asked for it: its newest candidates have the partition. `None` if nobody's have, and between a move and the next
-    /// node's first offer.
+    /// The node that the partition is fetched from: the one whose latest candidates include it. `None` if there is no
+    /// such node, and between a leader or replica change and the next node's first offer.
     pub(super) home: Option<NodeId>,
-    /// That of its newest candidates, -1 if unknown.
+    /// The leader epoch from the latest candidates, or -1 if unknown.
     pub(super) leader_epoch: i32,
-    /// The follower that is read from, if one is.
+    /// The follower that the partition is fetched from, if any.
     pub(super) replica: Option<Replica>,
-    /// A lagging follower reports lower watermarks, which are not the end of the partition.
+    /// The leader's watermarks are kept because a lagging follower reports lower ones, which are not the end of the
+    /// partition.
     pub(super) leader_end: Option<LeaderEnd>,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
-    /// When it last gave data, as a count of replies.
+    /// The machine's response count when the partition last returned records.
     pub(super) served: u64,
-    /// It is in the list of those that were touched, or its home has it in its own.
-    pub(super) touched: Derived<bool>,
+    /// The partition is already listed as changed, in `Partitions` or in its home node's session view.
+    pub(super) changed: Derived<bool>,
 }
 
 impl<D> Partition<D> {
-    /// Drops the report of a failure that may have healed. One that lasts is reported again.
+    /// Drops the queued error of a failure that may have ended. A failure that lasts is reported again.
     pub(super) fn withdraw_transient_error(&mut self) {
         if std::mem::take(&mut self.has_transient_error) {
             self.queue.retain(|item| !matches!(item, Item::Error(_)));
@@ -162,7 +166,7 @@ impl<D> Partition<D> {
             eager: true,
             quick_failed: false,
             asked: false,
-            on_trial: false,
+            is_recovering: false,
             has_transient_error: false,
             backoff_until: None,
             failures: 0,
@@ -182,16 +186,17 @@ impl<D> Partition<D> {
             last_stable_offset: -1,
             log_start_offset: -1,
             served: 0,
-            touched: Derived(false),
+            changed: Derived(false),
         }
     }
 
-    /// Whether its credit is too small for one more fetch: two full ones are read ahead, and no part of a third.
+    /// Whether the partition's credit has no room for another fetch. The credit is two full fetches.
     pub(super) fn is_at_credit(&self, full_fetch: u64) -> bool {
         self.queued_bytes > self.fetch_limit.cap(full_fetch)
     }
 
-    /// Whether a request may name it, given the most bytes that it may bring and who has custody.
+    /// Whether a request may include the partition, given its maximum fetch size and the request that has custody of
+    /// it.
     pub(super) fn readiness(&self, full_fetch: u64, holder: Option<TicketId>) -> Readiness {
         if self.paused || self.blocked || self.backoff_until.is_some() {
             return Readiness::Excluded;
@@ -211,17 +216,17 @@ impl<D> Partition<D> {
         }
     }
 
-    /// Has records that the application was not given, in the buffer or in the reader's lease.
+    /// Whether the partition has undelivered records, in its queue or in the reader's lease.
     pub(super) fn is_buffered(&self) -> bool {
         self.queued_bytes > 0 || self.leased_bytes > 0
     }
 
-    /// The same, or the reader has something of it in hand that takes no memory.
+    /// Like `is_buffered`, but also true while the reader holds an item whose bytes are not counted.
     pub(super) fn has_unread(&self) -> bool {
         self.is_buffered() || self.held_by_reader
     }
 
-    /// The reply that brought the newest of what is queued.
+    /// The response that the newest queued fetch came from.
     pub(super) fn newest_origin(&self) -> Option<Origin> {
         self.queue.iter().rev().find_map(|item| match item {
             Item::Data(completed) => Some(completed.origin),
@@ -242,26 +247,26 @@ impl<D> Partition<D> {
         }
     }
 
-    /// Nobody has custody any more.
+    /// Ends the custody of any request.
     pub(super) fn release(&mut self) {
-        // that it was is not seen by the next look else
+        // Otherwise the watchdog's next check would miss that the partition was in a request.
         self.asked |= self.custody != Custody::Free;
         self.custody = Custody::Free;
     }
 
-    /// Requests in flight are void from here on; custody is free for the new epoch.
-    pub(super) fn void_requests(&mut self, epoch: FetchEpoch) {
+    /// Makes requests in flight stale, and frees the partition to be fetched under the new epoch.
+    pub(super) fn invalidate_requests(&mut self, epoch: FetchEpoch) {
         self.epoch = epoch;
         self.release();
         self.eager = true;
         self.backoff_until = None;
         self.failures = 0;
-        self.on_trial = false;
+        self.is_recovering = false;
     }
 
-    /// The position jumps: requests in flight and everything buffered or leased are void.
+    /// Moves the position. Requests in flight and all buffered or leased records become stale.
     pub(super) fn jump(&mut self, epoch: FetchEpoch, position: Position) {
-        self.void_requests(epoch);
+        self.invalidate_requests(epoch);
         self.data_epoch = epoch;
         self.position = position;
         self.is_from_commit.0 = false;

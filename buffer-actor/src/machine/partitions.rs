@@ -14,14 +14,14 @@ struct Slot<D> {
     partition: Option<Partition<D>>,
 }
 
-/// A slab with generations, so that an id of a partition that went finds nothing.
+/// A slab with generations, so that the id of an unassigned partition finds nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Partitions<D> {
     slots: Vec<Slot<D>>,
     free: Vec<u32>,
     by_name: BTreeMap<TopicPartition, PartitionId>,
-    /// Something happened to them since they were popped last.
-    touched: Derived<Vec<PartitionId>>,
+    /// The partitions that have changed since they were last popped.
+    changed: Derived<Vec<PartitionId>>,
 }
 
 impl<D> Partitions<D> {
@@ -30,7 +30,7 @@ impl<D> Partitions<D> {
             slots: Vec::new(),
             free: Vec::new(),
             by_name: BTreeMap::new(),
-            touched: Derived(Vec::new()),
+            changed: Derived(Vec::new()),
         }
     }
 
@@ -40,7 +40,7 @@ impl<D> Partitions<D> {
                 generation: 0,
                 partition: None,
             });
-            // an assignment of 2^32 partitions would need terabytes
+            // The cast is safe, because an assignment of 2^32 partitions would need terabytes.
             (self.slots.len() - 1) as u32
         });
         let entry = &mut self.slots[slot as usize];
@@ -66,30 +66,30 @@ impl<D> Partitions<D> {
             .flatten()
     }
 
-    /// To change a partition: it counts as touched.
+    /// Returns a partition for modification, and lists it as changed.
     pub(super) fn get_mut(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
-        let partition = of_slots(&mut self.slots, id)?;
-        if !std::mem::replace(&mut *partition.touched, true) {
-            self.touched.push(id);
+        let partition = find_in_slots(&mut self.slots, id)?;
+        if !std::mem::replace(&mut *partition.changed, true) {
+            self.changed.push(id);
         }
         Some(partition)
     }
 
-    /// To change what no request depends on.
-    pub(super) fn get_mut_quietly(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
-        of_slots(&mut self.slots, id)
+    /// Like `get_mut`, but does not list the partition as changed. Use it only for state that no request depends on.
+    pub(super) fn get_mut_untracked(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
+        find_in_slots(&mut self.slots, id)
     }
 
-    /// One that was touched since the last time that there was none.
-    pub(super) fn pop_touched(&mut self) -> Option<PartitionId> {
-        self.touched.pop()
+    /// Removes and returns one of the partitions that are listed as changed.
+    pub(super) fn pop_changed(&mut self) -> Option<PartitionId> {
+        self.changed.pop()
     }
 
     pub(super) fn find(&self, name: &TopicPartition) -> Option<PartitionId> {
         self.by_name.get(name).copied()
     }
 
-    /// From here on none was asked for.
+    /// Starts a new watchdog interval, in which no partition has been requested yet.
     pub(super) fn clear_asked(&mut self) {
         for partition in self.slots.iter_mut().flat_map(|slot| &mut slot.partition) {
             partition.asked = false;
@@ -104,7 +104,7 @@ impl<D> Partitions<D> {
     }
 }
 
-fn of_slots<D>(slots: &mut [Slot<D>], id: PartitionId) -> Option<&mut Partition<D>> {
+fn find_in_slots<D>(slots: &mut [Slot<D>], id: PartitionId) -> Option<&mut Partition<D>> {
     let slot = slots.get_mut(id.slot())?;
     (slot.generation == id.generation())
         .then_some(slot.partition.as_mut())

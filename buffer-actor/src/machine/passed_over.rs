@@ -88,7 +88,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// A request of lane 2 got a response or failed. Another attempt could keep the other partitions from being fetched.
+    /// Forgets the passed-over partition once its request on lane 2 got a response or failed. Another attempt could
+    /// keep the other partitions from being fetched.
     pub(super) fn end_passed_over(&mut self, request: &Ticket) {
         self.passed_over.retain(|found| {
             request.node != found.node

@@ -1,20 +1,20 @@
-//! Reading from followers (KIP-392): a leader names a replica that is nearer to the consumer, which is read from for as long as
-//! `metadata.max.age.ms`, or until it is of no use. Positions are looked up at leaders only.
+//! Fetching from followers (KIP-392). A leader names a replica nearer to the consumer, which is used for
+//! `metadata.max.age.ms` or until it fails. Positions are looked up only at leaders.
 
 use std::time::{Duration, Instant};
 
 use kafka_types::NodeId;
 
 use super::partition::Replica;
-use super::{BufferMachine, Effects, Pause, Ticket};
+use super::{BackoffKind, BufferMachine, Effects, Ticket};
 use crate::ids::PartitionId;
 use crate::model::Effect;
 
-/// The Java client compares whole milliseconds, and the last one belongs to the lease.
+/// The Java client compares whole milliseconds, so a preferred replica is still valid during the last one.
 const LAST_MILLISECOND: Duration = Duration::from_millis(1);
 
 impl<D> BufferMachine<D> {
-    /// An answer of `from` named another replica to read from.
+    /// Handles a response of node `from` that names `to` as the preferred read replica.
     pub(super) fn redirected(
         &mut self,
         now: Instant,
@@ -31,12 +31,13 @@ impl<D> BufferMachine<D> {
             return;
         };
         if partition.replica.is_some_and(|replica| replica.node == to) {
-            // the planner does not know where that node is, and asks this one
+            // The planner does not know the replica's address and still fetches from this node, so the metadata is
+            // refreshed.
             effects.push(Effect::RefreshMetadata(partition.name.clone()));
-            self.back_off(now, id, Pause::Growing);
+            self.back_off(now, id, BackoffKind::Exponential);
             return;
         }
-        // a leader may name a replica that cannot be reached, again and again
+        // A leader may repeatedly name an unreachable replica, so repeated redirects back off.
         let failed = partition.failures > 0;
         partition.failures = partition.failures.max(1);
         let former = partition.replica.replace(Replica { node: to, until });
@@ -47,11 +48,11 @@ impl<D> BufferMachine<D> {
         self.replicas.insert((until, id));
         effects.push(Effect::ReadFrom(id, Some(to)));
         if failed {
-            self.back_off(now, id, Pause::Growing);
+            self.back_off(now, id, BackoffKind::Exponential);
         }
     }
 
-    /// If a follower is read from, the leader is asked again from now on.
+    /// Returns the partition to its leader, if it is being fetched from a follower.
     pub(super) fn read_from_leader(&mut self, id: PartitionId, effects: &mut Effects<D>) {
         if self.forget_replica(id) {
             effects.push(Effect::ReadFrom(id, None));
@@ -69,13 +70,13 @@ impl<D> BufferMachine<D> {
         self.replicas.remove(&(replica.until, id))
     }
 
-    /// Nobody is asked until a node is offered; the one that was may go on without the partition.
+    /// Stops fetching the partition until the planner offers a node for it. Its former node may continue without it.
     fn leave_home(&mut self, id: PartitionId) {
         self.check_partition(id);
         self.set_home(id, None);
     }
 
-    /// Whether `node` is asked for the partition as a follower.
+    /// Whether `node` is the follower that the partition is fetched from.
     pub(super) fn follows(&self, id: PartitionId, node: NodeId) -> bool {
         let replica = self
             .partitions
@@ -84,18 +85,18 @@ impl<D> BufferMachine<D> {
         replica.is_some_and(|replica| replica.node == node)
     }
 
-    /// A request came to nothing: of followers no more is asked.
+    /// Returns the partitions of a failed request to their leaders, if the request went to their follower.
     pub(super) fn leave_followers(&mut self, failed: &Ticket, effects: &mut Effects<D>) {
         for ask in failed.asked() {
             let found = self.partitions.get(ask.partition);
-            let counts = found.is_some_and(|found| found.epoch == ask.epoch);
-            if counts && self.follows(ask.partition, failed.node) {
+            let is_current = found.is_some_and(|found| found.epoch == ask.epoch);
+            if is_current && self.follows(ask.partition, failed.node) {
                 self.read_from_leader(ask.partition, effects);
             }
         }
     }
 
-    /// Leases of followers that are over end.
+    /// Returns the partitions whose preferred replica has expired to their leaders.
     pub(super) fn end_replicas(&mut self, now: Instant, effects: &mut Effects<D>) {
         while let Some(&(until, id)) = self.replicas.first()
             && until <= now

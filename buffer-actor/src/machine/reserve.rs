@@ -1,7 +1,8 @@
-//! Reservations: what a node may be asked for, answered together with custody.
+//! Reservations. The planner offers an idle lane, and the buffer chooses a request's partitions and takes custody of
+//! them in one step.
 //!
-//! A reservation that cannot be granted *stands*: whatever could turn the refusal into a grant looks at it again in the same
-//! step (I8), so the planner is not told of refusals and no wake-up can be lost between two actors.
+//! A reservation that cannot be granted *stands*: every event that could make it grantable re-examines it in the same
+//! step (I8). The planner therefore gets no rejections, and no wake-up can be lost between the two actors.
 
 use std::sync::Arc;
 
@@ -15,51 +16,52 @@ use super::{BufferMachine, Effects, Readiness, Ticket};
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Candidates, Effect, Grant, MaxWait, Origin};
 
-/// What the machine knows of one node.
+/// The machine's state for one node.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Node {
     candidates: Candidates,
-    lanes: [LaneBook; 2],
-    /// The largest batch that came from it, bytes.
+    lanes: [LaneState; 2],
+    /// The size in bytes of the largest batch that the node has returned.
     pub(super) largest_batch: u64,
-    /// Lane 1 asked since the watchdog last looked.
+    /// Lane 1 was granted a request since the watchdog's last check.
     pub(super) asked: bool,
     pub(super) view: Derived<SessionView>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
-struct LaneBook {
+struct LaneState {
     standing: Option<Standing>,
     ticket: Option<TicketId>,
-    /// Something changed since the standing reservation was last looked at.
+    /// The standing reservation must be re-examined, because something has changed.
     check: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Standing {
-    /// Order of arrival: waiting nodes are served in it.
+    /// The order of arrival, in which waiting nodes are served.
     order: u64,
-    /// The planner's name for the candidates, for the grant.
+    /// The planner's number for the list of candidates, which the grant returns.
     plan: u64,
-    /// The node has refused a session.
+    /// The node has rejected the creation of a fetch session.
     refused: bool,
     wait: Wait,
 }
 
-/// What a standing reservation waits for.
+/// Why a standing reservation cannot be granted yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Wait {
-    /// No partition can be asked for.
+    /// No partition is fetchable.
     Partitions,
-    /// A session partition is at its read-ahead credit, and must neither be left out nor be asked for.
+    /// A partition in the session has reached its credit (its prefetch limit), so it may neither be fetched nor be
+    /// omitted.
     Credit,
     /// The other lane holds a session partition whose high watermark is unknown, so it cannot be parked.
     Custody,
-    /// Memory.
+    /// The budget has too little free memory.
     Budget,
 }
 
-/// What [`BufferMachine::consider`] found.
+/// The result of [`BufferMachine::consider`]: the lane either waits or can send this request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Wait(Wait),
@@ -74,7 +76,7 @@ pub(super) enum Verdict {
 pub(super) struct Size {
     /// The limit to send.
     pub(super) max_bytes: u32,
-    /// The bytes to set aside for its response.
+    /// The bytes to reserve for its response.
     pub(super) reserved: u64,
 }
 
@@ -82,14 +84,14 @@ impl Node {
     fn new(candidates: Candidates) -> Self {
         Self {
             candidates,
-            lanes: [LaneBook::default(), LaneBook::default()],
+            lanes: [LaneState::default(), LaneState::default()],
             largest_batch: 0,
             asked: false,
             view: Derived::default(),
         }
     }
 
-    fn lane(&mut self, lane: Lane) -> &mut LaneBook {
+    fn lane(&mut self, lane: Lane) -> &mut LaneState {
         &mut self.lanes[lane as usize]
     }
 
@@ -98,8 +100,8 @@ impl Node {
     }
 
     pub(super) fn wait(&self, lane: Lane) -> Option<Wait> {
-        let book = &self.lanes[lane as usize];
-        book.standing.as_ref().map(|standing| standing.wait)
+        let state = &self.lanes[lane as usize];
+        state.standing.as_ref().map(|standing| standing.wait)
     }
 
     /// The lane is idle, and the planner has offered it.
@@ -107,7 +109,7 @@ impl Node {
         self.wait(lane).is_some() && self.ticket(lane).is_none()
     }
 
-    /// What it leads, by the planner's newest list.
+    /// The partitions to fetch from this node, according to the planner's latest list.
     pub(super) fn candidates(&self) -> impl ExactSizeIterator<Item = PartitionId> {
         self.candidates.iter().map(|candidate| candidate.partition)
     }
@@ -126,9 +128,10 @@ impl Node {
 }
 
 impl<D> BufferMachine<D> {
-    /// The planner offers an idle lane of a node and says which partitions the node leads; `plan` is its name for this list and
-    /// comes back with the grant. `refused`: the node has refused lane 1 a session. Replaces a reservation that stands
-    /// for this lane. Answered by [`Effect::Granted`], now or when something can be granted.
+    /// Offers an idle lane of a node, with the partitions to fetch from that node. `plan` is the planner's number for
+    /// this list and is returned in the grant. `refused` means that the node has rejected a fetch session for lane 1.
+    /// The offer replaces any standing one for this lane. [`Effect::Granted`] follows, now or as soon as a request can
+    /// be granted.
     pub fn reserve(
         &mut self,
         node: NodeId,
@@ -144,22 +147,22 @@ impl<D> BufferMachine<D> {
         let Some(entry) = self.nodes.get_mut(&node) else {
             return;
         };
-        let book = entry.lane(lane);
-        let order = book
+        let state = entry.lane(lane);
+        let order = state
             .standing
             .as_ref()
             .map_or(order, |standing| standing.order);
-        book.standing = Some(Standing {
+        state.standing = Some(Standing {
             order,
             plan,
             refused,
             wait: Wait::Partitions,
         });
-        book.check = true;
+        state.check = true;
         self.settle(effects);
     }
 
-    /// The planner takes its offer back: the lane is not idle any more.
+    /// Withdraws the planner's offer of a lane that is no longer idle.
     pub fn withdraw(&mut self, node: NodeId, lane: Lane, effects: &mut Effects<D>) {
         if let Some(entry) = self.nodes.get_mut(&node) {
             entry.lane(lane).standing = None;
@@ -177,7 +180,7 @@ impl<D> BufferMachine<D> {
             return;
         }
         let former = std::mem::replace(&mut entry.candidates, Candidates::clone(&candidates));
-        entry.view.make_void();
+        entry.view.invalidate();
         entry.check();
         for candidate in former.iter() {
             let known = self.partitions.get(candidate.partition);
@@ -196,7 +199,7 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// A node waits for memory.
+    /// Whether any lane's reservation waits for memory.
     pub(super) fn has_budget_waiters(&self) -> bool {
         self.nodes.values().any(|node| {
             Lane::ALL
@@ -205,7 +208,7 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Something about a partition changed that may turn a refusal into a grant.
+    /// Marks the reservations of the partition's node for re-examination, after a change that may make them grantable.
     pub(super) fn check_partition(&mut self, id: PartitionId) {
         if let Some(home) = self.partitions.get(id).and_then(|partition| partition.home) {
             self.check_node(home);
@@ -218,17 +221,17 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Looks again at whatever could be granted now. The last step of every event.
+    /// Serves the waiting reader, responses and reservations as far as possible. It is the last step of every event.
     pub(super) fn settle(&mut self, effects: &mut Effects<D>) {
-        self.answer_reader(effects);
+        self.respond_to_reader(effects);
         self.serve_waiting_replies(effects);
-        // A reply that waits for memory comes before any new request, and the first lane that waits for memory before the
-        // others: else small requests would starve large ones.
+        // A response that waits for memory precedes any new request, and the first lane that waits for memory precedes
+        // the others. Otherwise small requests would starve large ones.
         let mut scarce = !self.memory_queue.is_empty()
             || self.serve_rooms(effects)
             || self.serve_passed_over(effects);
         for lane in Lane::ALL {
-            self.touch_nodes();
+            self.propagate_changes();
             self.settle_lane(lane, &mut scarce, effects);
         }
         #[cfg(debug_assertions)]
@@ -237,11 +240,11 @@ impl<D> BufferMachine<D> {
 
     fn settle_lane(&mut self, lane: Lane, scarce: &mut bool, effects: &mut Effects<D>) {
         for (&id, node) in &mut self.nodes {
-            let book = node.lane(lane);
-            let Some(standing) = &book.standing else {
+            let state = node.lane(lane);
+            let Some(standing) = &state.standing else {
                 continue;
             };
-            if book.ticket.is_none() && (book.check || standing.wait == Wait::Budget) {
+            if state.ticket.is_none() && (state.check || standing.wait == Wait::Budget) {
                 self.due.push((standing.order, id));
             }
         }
@@ -274,18 +277,18 @@ impl<D> BufferMachine<D> {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        let book = node.lane(lane);
-        book.check = false;
-        if let Some(standing) = &mut book.standing {
+        let state = node.lane(lane);
+        state.check = false;
+        if let Some(standing) = &mut state.standing {
             standing.wait = wait;
         }
-        // whether lane 2 stands in for lane 1 depends on what lane 1 waits for
+        // Whether lane 2 substitutes for lane 1 depends on what lane 1 waits for.
         if lane == Lane::Session {
             node.lane(Lane::Quick).check = true;
         }
     }
 
-    /// What the lane may ask for, memory aside.
+    /// Decides what the lane could request now, without regard to memory.
     pub(super) fn consider(&mut self, id: NodeId, lane: Lane) -> Verdict {
         match lane {
             Lane::Session => self.consider_session(id),
@@ -293,9 +296,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// What lane 1 asks for, memory aside.
+    /// Decides what lane 1 could request now, without regard to memory.
     fn consider_session(&mut self, id: NodeId) -> Verdict {
-        self.look_again(id);
+        self.refresh_view(id);
         let Some(node) = self.nodes.get(&id) else {
             return Verdict::Wait(Wait::Partitions);
         };
@@ -308,46 +311,48 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// A parked partition has no part in lane 1's poll. Once lane 2 has polled for it in vain, lane 1 waits for a moment only, to
-    /// take it into the long poll that follows.
+    /// Chooses lane 1's maximum wait. Its poll does not fetch a parked partition. So while lane 2 is polling for that
+    /// partition, lane 1 waits only briefly, in order to include it in its next long poll.
     fn session_wait(&self, node: &Node, has_parked: bool) -> MaxWait {
         let quick = self.wait_of(node, Lane::Quick);
         let polls = matches!(quick, Some(MaxWait::Short | MaxWait::Full));
         match has_parked {
             true if polls => MaxWait::Short,
-            // what lane 2 holds comes back to lane 1 with its next request: that must not be long in coming
+            // Lane 2's partitions return to lane 1 with its next request, so this request's wait is not extended.
             true => MaxWait::Full,
-            false if self.may_be_patient(node) => MaxWait::Patient,
+            false if self.may_extend_wait(node) => MaxWait::Patient,
             false => MaxWait::Full,
         }
     }
 
-    /// A broker that refused a session may wait longer than `fetch.max.wait.ms`, so that not every partition is named each time:
-    /// a single byte ends the wait, and for what becomes fetchable meanwhile there is lane 2.
-    fn may_be_patient(&self, node: &Node) -> bool {
+    /// Whether lane 1 may wait longer than `fetch.max.wait.ms`. This saves traffic when the broker has rejected a
+    /// session, because each request then lists every partition. It delays no record: a single byte ends the wait, and
+    /// lane 2 serves partitions that become fetchable meanwhile.
+    fn may_extend_wait(&self, node: &Node) -> bool {
         let standing = &node.lanes[Lane::Session as usize].standing;
         standing.as_ref().is_some_and(|standing| standing.refused)
             && self.config.fetch_min_bytes <= 1
             && self.config.policy.uses_quick_lane()
     }
 
-    /// For how long the lane's request in flight lets the broker wait.
+    /// The maximum wait of the lane's request in flight.
     fn wait_of(&self, node: &Node, lane: Lane) -> Option<MaxWait> {
         let ticket = self.tickets.get(&node.ticket(lane)?)?;
         Some(ticket.max_wait)
     }
 
-    /// Whether lane 2 asks, with the ordinary long poll, for whatever lane 1 does not: while that rests since a hot partition is at
-    /// its credit, or is out for longer than usual.
-    fn stands_in(&self, node: &Node) -> bool {
+    /// Whether lane 2 substitutes for lane 1, by sending ordinary long polls for the partitions that lane 1 is not
+    /// fetching. It does so while lane 1 waits for a partition at its credit, or is in an extended long poll.
+    fn substitutes_for_session(&self, node: &Node) -> bool {
         node.wait(Lane::Session) == Some(Wait::Credit)
             || (self.wait_of(node, Lane::Session) == Some(MaxWait::Patient)
                 && !mutated!(self, NobodyStandsIn))
     }
 
-    /// Lane 2 asks at once for what became fetchable while lane 1 is busy, and for partitions on trial after an error. What it
-    /// finds nothing of has no part in lane 1's long poll until that ends: lane 2 polls for it meanwhile, a moment at a time, so
-    /// that the next event does not wait behind it; or with the ordinary long poll, where it stands in for lane 1.
+    /// Decides what lane 2 could request now. It immediately fetches partitions that became fetchable while lane 1 is
+    /// busy, and partitions that are recovering from an error. A partition without records cannot join lane 1's current
+    /// long poll, so lane 2 keeps polling for it. These polls are short, so that the next urgent partition does not
+    /// wait behind them, unless lane 2 substitutes for lane 1.
     fn consider_quick(&self, id: NodeId) -> Verdict {
         let Some(node) = self.nodes.get(&id) else {
             return Verdict::Wait(Wait::Partitions);
@@ -356,8 +361,12 @@ impl<D> BufferMachine<D> {
             let max_wait = MaxWait::Zero;
             return Verdict::Ask { asks, max_wait };
         }
-        // while lane 1 does its part, what it does not ask for is what something happened to since, and what is on trial
-        let stale = node.view.stale().filter(|_| !self.stands_in(node));
+        // Unless lane 2 substitutes for lane 1, only changed and recovering partitions can need it, so the others are
+        // not scanned.
+        let stale = node
+            .view
+            .stale()
+            .filter(|_| !self.substitutes_for_session(node));
         let verdict = match stale {
             Some(stale) => self.quick_verdict(id, node, stale.into_iter()),
             None => self.quick_verdict(id, node, node.candidates()),
@@ -377,7 +386,7 @@ impl<D> BufferMachine<D> {
         let mut asks = Vec::new();
         let mut at_once = false;
         for candidate in candidates {
-            // some have moved on since the planner listed them
+            // The partition may have moved to another node since the planner listed it.
             let found = self.partitions.get(candidate);
             let Some(partition) = found.filter(|found| found.home == Some(id)) else {
                 continue;
@@ -386,10 +395,11 @@ impl<D> BufferMachine<D> {
                 continue;
             }
             if let Readiness::Ready(offset) = self.readiness(partition) {
-                // A partition in error answers at once and would end the long poll of the others. One whose high watermark is
-                // unknown cannot be parked: lane 1 would have to wait for the end of this poll.
+                // A recovering partition may fail at once, which would end the long poll of the others. A partition
+                // whose high watermark is unknown cannot be parked, so lane 1 would have to wait for the end of this
+                // poll.
                 let is_event = lane_1_busy || partition.high_watermark < 0;
-                at_once |= partition.on_trial || (partition.eager && is_event);
+                at_once |= partition.is_recovering || (partition.eager && is_event);
                 asks.push(self.ask(candidate, partition, offset));
             }
         }
@@ -398,7 +408,7 @@ impl<D> BufferMachine<D> {
         }
         let max_wait = if at_once {
             MaxWait::Zero
-        } else if self.stands_in(node) {
+        } else if self.substitutes_for_session(node) {
             MaxWait::Full
         } else {
             MaxWait::Short
@@ -407,12 +417,12 @@ impl<D> BufferMachine<D> {
         Verdict::Ask { asks, max_wait }
     }
 
-    /// Whether lane 2 asks for a partition that is ready.
+    /// Whether lane 2 should fetch a partition that is ready.
     pub(super) fn is_for_quick(&self, node: &Node, partition: &Partition<D>) -> bool {
-        if partition.on_trial {
+        if partition.is_recovering {
             return partition.eager;
         }
-        self.stands_in(node)
+        self.substitutes_for_session(node)
             || match self.wait_of(node, Lane::Session) {
                 Some(_) if partition.eager => true,
                 Some(MaxWait::Full) => !partition.quick_failed && !mutated!(self, LeavesToLongPoll),
@@ -420,18 +430,20 @@ impl<D> BufferMachine<D> {
             }
     }
 
-    /// Lane 1 rests for the sake of a partition at its credit, and there is none: nobody looked again (I8).
-    pub(super) fn overlooks(&self, id: NodeId) -> bool {
+    /// Whether lane 1 still waits for a partition at its credit although there is none, which means a missed wake-up
+    /// (I8).
+    pub(super) fn missed_wake_up(&self, id: NodeId) -> bool {
         let rests = |node: &Node| node.wait(Lane::Session) == Some(Wait::Credit);
-        self.nodes.get(&id).is_some_and(rests) && self.view_in_full(id).wait().is_none()
+        self.nodes.get(&id).is_some_and(rests) && self.build_view(id).wait().is_none()
     }
 
-    /// How many bytes the request may ask for, if there is memory, or some can be made free.
+    /// Returns the request's byte limit, or `None` if it must wait for memory. It may evict records of paused
+    /// partitions.
     pub(super) fn size_request(&mut self, id: NodeId, lane: Lane, asks: &[Ask]) -> Option<u64> {
         let partitions = asks.len();
         let node = self.nodes.get(&id)?;
         let in_use = self.nodes.values().filter(|node| node.is_in_use()).count();
-        let wish = self.budget.wish(
+        let sizes = self.budget.size_range(
             in_use,
             partitions,
             self.config.fetch_max_bytes,
@@ -441,26 +453,27 @@ impl<D> BufferMachine<D> {
         );
         let free = self.budget.free_for(partitions);
         let was_held_back = node.wait(lane) == Some(Wait::Budget);
-        // asked again at the first free byte, it would get a sliver
+        // A lane that has waited needs a quarter of its preferred size. Otherwise the first free bytes would cause a
+        // tiny request.
         let enough = if was_held_back {
-            wish.least.max(wish.most / 4)
+            sizes.least.max(sizes.most / 4)
         } else {
-            wish.least
+            sizes.least
         };
         if free >= enough {
-            return Some(free.min(wish.most));
+            return Some(free.min(sizes.most));
         }
         let idle = Lane::ALL.iter().all(|&lane| node.ticket(lane).is_none());
         let asked = asks.iter().filter(|ask| !ask.parked);
         let asked = asked.map(|ask| ask.partition).collect();
         let free = free + self.make_room(asked, enough - free);
         if free >= enough {
-            return Some(free.min(wish.most));
+            return Some(free.min(sizes.most));
         }
-        // What the application keeps after its lease never stops the last request of a node, which takes what is free: it may be long
-        // until there is more.
+        // Records that the application holds after their lease may not be released for a long time. So they never stop
+        // a node's only request, which takes whatever memory is free.
         let drained = self.queued_bytes == 0 && self.leased_bytes == 0;
-        (drained && idle).then(|| free.min(wish.most).max(wish.floor))
+        (drained && idle).then(|| free.min(sizes.most).max(sizes.floor))
     }
 
     pub(super) fn grant(
@@ -485,11 +498,12 @@ impl<D> BufferMachine<D> {
             Lane::Session => Custody::Session(id),
             Lane::Quick => Custody::Request(ticket),
         };
-        // of the others lane 1 has custody by its ticket
+        // Only changed partitions need an update. The others are already in the session's custody, which passes to the
+        // new ticket.
         let named = changes.as_ref().map_or(&*asks, |changes| &changes.asks);
         for ask in named.iter().filter(|ask| !ask.parked) {
             let found = match lane {
-                Lane::Session => self.partitions.get_mut_quietly(ask.partition),
+                Lane::Session => self.partitions.get_mut_untracked(ask.partition),
                 Lane::Quick => self.partitions.get_mut(ask.partition),
             };
             if let Some(partition) = found {
@@ -524,10 +538,10 @@ impl<D> BufferMachine<D> {
         );
         let mut plan = 0;
         if let Some(node) = self.nodes.get_mut(&id) {
-            let book = node.lane(lane);
-            plan = book.standing.take().map_or(0, |standing| standing.plan);
-            book.check = false;
-            book.ticket = Some(ticket);
+            let state = node.lane(lane);
+            plan = state.standing.take().map_or(0, |standing| standing.plan);
+            state.check = false;
+            state.ticket = Some(ticket);
             if lane == Lane::Session {
                 node.lane(Lane::Quick).check = true;
             }
@@ -546,12 +560,12 @@ impl<D> BufferMachine<D> {
         ticket
     }
 
-    /// The lane's request came back in whatever way.
+    /// Marks a lane as free after its request has ended, with any outcome.
     pub(super) fn free_lane(&mut self, ticket: TicketId, node: NodeId, lane: Lane) {
         if let Some(entry) = self.nodes.get_mut(&node) {
-            let book = entry.lane(lane);
-            if book.ticket == Some(ticket) {
-                book.ticket = None;
+            let state = entry.lane(lane);
+            if state.ticket == Some(ticket) {
+                state.ticket = None;
             }
             entry.check();
         }

@@ -1,7 +1,8 @@
 //! Holds room for a response that was discarded for lack of memory.
 //!
-//! Its length is known, so the request is repeated only when that much can be reserved, and no other request is granted first.
-//! A room holds up others only while its node has an idle lane for it: a broker that is down or throttling holds up nobody.
+//! Its length is known, so the request is repeated only when that much can be reserved, and no other request is granted
+//! first. A room delays other requests only while its node has an idle lane for it, so a broker that is down or
+//! throttling delays none.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,7 +28,7 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// For a response that was `more` bytes longer than the reservation of `request`.
+    /// Creates the room for a response that was `more` bytes longer than the reservation of `request`.
     pub(super) fn new(request: &Ticket, more: u64) -> Self {
         Self {
             node: request.node,
@@ -42,12 +43,13 @@ impl Room {
         self.asks.iter().filter(|ask| !ask.parked)
     }
 
-    /// Takes in the outcome of the retry. Returns whether the large response is still to come.
+    /// Applies the outcome of the retry. Returns whether the large response is still to come.
     fn retried<D>(&mut self, outcome: &Outcome<D>, received: u64) -> bool {
         self.retry = None;
         match outcome {
             Outcome::Abandoned => true,
-            // A response that was rejected, not lost: a quota or an evicted session.
+            // Received bytes show that the request was rejected, not lost, for example by a quota or an evicted
+            // session.
             Outcome::Failed => received > 0,
             // Other partitions came first, so the broker left out or cut off the large batch.
             Outcome::Reply(replies) if received + framing(self.asks.len()) < self.length => {
@@ -121,7 +123,7 @@ impl<D> BufferMachine<D> {
             if !node.is_some_and(|node| node.is_offered(lane)) {
                 continue;
             }
-            self.touch_nodes();
+            self.propagate_changes();
             match self.consider(room.node, lane) {
                 Verdict::Ask { asks, max_wait } if room.is_retried_by(&asks) => {
                     // Unlike the discarded response, this one may list every partition.

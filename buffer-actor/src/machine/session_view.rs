@@ -1,7 +1,8 @@
-//! What the next request of a node's lane 1 would name, kept from one request to the next.
+//! The contents of the next request on a node's lane 1, maintained incrementally.
 //!
-//! A session's request names every partition, and of thousands of them few change between two requests. So what each contributes is
-//! kept, and looked at again only where something happened to the partition; a request costs what changed, not what the node leads.
+//! A session's request covers all of the node's partitions, but even among thousands only a few change between two
+//! requests. So each partition's entry is kept, and recomputed only after the partition has changed. The cost of a
+//! request then depends on the number of changes, not on the number of partitions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,33 +16,33 @@ use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Changes};
 use crate::policy::{Policy, Treatment};
 
-/// What one partition contributes to a request of lane 1.
+/// One partition's entry in a request of lane 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
-    /// The session does without it.
+    /// The partition is left out of the session.
     Nothing,
-    /// It must neither be left out nor be asked for.
+    /// The partition has reached its credit, so it may neither be fetched nor be omitted.
     AtCredit,
-    /// The other lane holds it, and it cannot be parked.
+    /// Lane 2 has custody of the partition, and it cannot be parked because its high watermark is unknown.
     Unparkable,
     Ask(Ask),
 }
 
-/// See the [module's documentation](self).
+/// The next request of one node's lane 1. See the [module's documentation](self).
 #[derive(Debug, Clone)]
 pub(super) struct SessionView {
-    /// In the order of partitions. That of one for whose sake the lane waits is out of date.
+    /// The request's entries, sorted by partition id. The entry of a partition that makes the lane wait is out of date.
     asks: Arc<Vec<Ask>>,
-    /// How many of them are parked.
+    /// The number of parked entries in `asks`.
     parked: usize,
     at_credit: BTreeSet<PartitionId>,
     unparkable: BTreeSet<PartitionId>,
-    /// Something happened to these since they were looked at, or will: those on trial after an error stay here. Also such as the
-    /// node does not lead any more, and some twice.
+    /// The partitions whose entries must be recomputed. Those recovering from an error stay listed, because they will
+    /// change. The list may contain duplicates, and partitions that have left the node.
     stale: Vec<PartitionId>,
-    /// Everything has to be looked at: the node leads others than before.
-    is_void: bool,
-    /// Looked at since the last grant; `None`: all.
+    /// All entries must be recomputed, because the node's candidates have changed.
+    is_invalid: bool,
+    /// The partitions recomputed since the last grant; `None` stands for all of them.
     visited: Option<Vec<PartitionId>>,
     last_grant: Option<TicketId>,
 }
@@ -54,35 +55,35 @@ impl Default for SessionView {
             at_credit: BTreeSet::new(),
             unparkable: BTreeSet::new(),
             stale: Vec::new(),
-            is_void: true,
+            is_invalid: true,
             visited: None,
             last_grant: None,
         }
     }
 }
 
-/// Partitions that are to be asked for and were not, and the reverse; each in order.
+/// The entries to add to a view and to remove from it, each sorted by partition id.
 #[derive(Debug, Default)]
-struct Renewal {
-    comes: Vec<Ask>,
-    goes: Vec<PartitionId>,
+struct EntryChanges {
+    added: Vec<Ask>,
+    removed: Vec<PartitionId>,
 }
 
 impl SessionView {
-    /// Something happened to the partition, or the node leads it no more.
-    pub(super) fn touch(&mut self, id: PartitionId) {
+    /// Marks the entry of a partition that has changed or left the node.
+    pub(super) fn mark_stale(&mut self, id: PartitionId) {
         self.stale.push(id);
     }
 
-    /// The node leads others than before.
-    pub(super) const fn make_void(&mut self) {
-        self.is_void = true;
+    /// Marks all entries as stale, because the node's candidates have changed.
+    pub(super) const fn invalidate(&mut self) {
+        self.is_invalid = true;
     }
 
-    /// Those to which something happened since the lane's request was granted, and those on trial, in their order; `None` if it may
-    /// be all.
+    /// The sorted partitions that have changed since the lane's last grant or are recovering from an error. `None` if
+    /// any partition may have changed.
     pub(super) fn stale(&self) -> Option<Vec<PartitionId>> {
-        (!self.is_void).then(|| in_order(self.stale.clone()))
+        (!self.is_invalid).then(|| in_order(self.stale.clone()))
     }
 
     pub(super) const fn asks(&self) -> &Arc<Vec<Ask>> {
@@ -93,7 +94,7 @@ impl SessionView {
         self.parked > 0
     }
 
-    /// Whether there is anything to ask for, and nothing that forbids it.
+    /// Why the lane must wait; `None` if it has something to fetch and no partition prevents the request.
     pub(super) fn wait(&self) -> Option<Wait> {
         if !self.at_credit.is_empty() {
             Some(Wait::Credit)
@@ -110,15 +111,15 @@ impl SessionView {
         self.asks.binary_search_by_key(&id, |ask| ask.partition)
     }
 
-    /// What is to be asked for as well, or no more, is left to [`renew`](Self::renew).
-    fn set(&mut self, id: PartitionId, part: Part, renewal: &mut Renewal) {
+    /// Updates one partition's entry. Additions and removals are collected for [`apply`](Self::apply).
+    fn set(&mut self, id: PartitionId, part: Part, pending: &mut EntryChanges) {
         if let Some(visited) = &mut self.visited {
             visited.push(id);
         }
         self.at_credit.remove(&id);
         self.unparkable.remove(&id);
         match (part, self.place(id)) {
-            // until it is asked for, so is nobody
+            // The old entry can stay, because no request is granted while this partition waits.
             (Part::AtCredit, _) => {
                 self.at_credit.insert(id);
             }
@@ -133,35 +134,36 @@ impl SessionView {
             }
             (Part::Ask(ask), Err(_)) => {
                 self.parked += usize::from(ask.parked);
-                renewal.comes.push(ask);
+                pending.added.push(ask);
             }
             (Part::Nothing, Ok(place)) => {
                 self.parked -= usize::from(self.asks[place].parked);
-                renewal.goes.push(id);
+                pending.removed.push(id);
             }
             (Part::Nothing, Err(_)) => {}
         }
     }
 
-    /// A lane may wait for long, and others be looked at again and again meanwhile. From some number on it is as well to look at all.
+    /// Limits the growth of `visited`. While a lane waits, the same partitions may be recomputed many times, and beyond
+    /// some length the list saves nothing over treating all partitions as changed.
     fn bound_visited(&mut self) {
         let most = self.asks.len().max(64);
         self.visited.take_if(|visited| visited.len() > most);
     }
 
-    /// All at once: thousands may come together.
-    fn renew(&mut self, Renewal { comes, goes }: Renewal) {
-        if comes.is_empty() && goes.is_empty() {
+    /// Adds and removes entries in one pass, because thousands may change together.
+    fn apply(&mut self, EntryChanges { added, removed }: EntryChanges) {
+        if added.is_empty() && removed.is_empty() {
             return;
         }
         let asks = Arc::make_mut(&mut self.asks);
-        asks.retain(|ask| goes.binary_search(&ask.partition).is_err());
-        asks.extend(comes);
-        // two lists in order, one behind the other, which this one merges
+        asks.retain(|ask| removed.binary_search(&ask.partition).is_err());
+        asks.extend(added);
+        // The vector now consists of two sorted runs, which the stable sort merges in linear time.
         asks.sort_by_key(|ask| ask.partition);
     }
 
-    /// What is new in the request that is granted now.
+    /// Records a grant and returns its changes from the previous one, if they are known.
     pub(super) fn grant(&mut self, ticket: TicketId) -> Option<Changes> {
         let since = self.last_grant.replace(ticket);
         let visited = self.visited.replace(Vec::new());
@@ -182,74 +184,74 @@ impl SessionView {
 }
 
 impl<D> BufferMachine<D> {
-    /// Tells the nodes which of their partitions something happened to.
-    pub(super) fn touch_nodes(&mut self) {
-        while let Some(id) = self.partitions.pop_touched() {
-            let Some(partition) = self.partitions.get_mut_quietly(id) else {
+    /// Marks each changed partition as stale in the session view of its node.
+    pub(super) fn propagate_changes(&mut self) {
+        while let Some(id) = self.partitions.pop_changed() {
+            let Some(partition) = self.partitions.get_mut_untracked(id) else {
                 continue;
             };
             let home = partition.home.and_then(|home| self.nodes.get_mut(&home));
             match home {
-                Some(home) => home.view.touch(id),
-                None => *partition.touched = false,
+                Some(home) => home.view.mark_stale(id),
+                None => *partition.changed = false,
             }
         }
     }
 
-    /// Who is asked for a partition from now on.
+    /// Sets the node that a partition is fetched from.
     pub(super) fn set_home(&mut self, id: PartitionId, home: Option<NodeId>) {
-        let Some(partition) = self.partitions.get_mut_quietly(id) else {
+        let Some(partition) = self.partitions.get_mut_untracked(id) else {
             return;
         };
         let former = std::mem::replace(&mut partition.home, home);
         if former != home {
-            // the new one has not heard of it
-            *partition.touched = false;
+            // The partition is listed as changed again, because the new node's view has not marked it yet.
+            *partition.changed = false;
             self.partitions.get_mut(id);
             self.leave(former, id);
         }
     }
 
-    /// The node does not lead the partition any more, if there is one.
+    /// Marks the partition as stale in the view of its former node, if it had one.
     pub(super) fn leave(&mut self, node: Option<NodeId>, id: PartitionId) {
         if let Some(node) = node.and_then(|node| self.nodes.get_mut(&node)) {
-            node.view.touch(id);
+            node.view.mark_stale(id);
         }
     }
 
-    /// Brings what a node's idle lane 1 would ask for up to date.
-    pub(super) fn look_again(&mut self, id: NodeId) {
+    /// Brings the session view of a node whose lane 1 is idle up to date.
+    pub(super) fn refresh_view(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
         let mut view = std::mem::take(&mut node.view.0);
         let stale = std::mem::take(&mut view.stale);
         for &partition in &stale {
-            self.set_touched(id, partition, false);
+            self.set_changed(id, partition, false);
         }
-        // what the other policies make of a partition depends on all others
-        if view.is_void || self.config.policy != Policy::ReadAhead {
+        // Under the other policies, a partition's entry can depend on all other partitions.
+        if view.is_invalid || self.config.policy != Policy::ReadAhead {
             for ask in &*view.asks {
                 self.take_custody_back(ask.partition, id);
             }
             let last_grant = view.last_grant;
-            view = self.view_in_full(id);
+            view = self.build_view(id);
             view.last_grant = last_grant;
         } else {
-            let mut renewal = Renewal::default();
+            let mut pending = EntryChanges::default();
             for partition in in_order(stale) {
                 self.take_custody_back(partition, id);
                 let part = self.part_of(id, partition);
-                view.set(partition, part, &mut renewal);
-                if self.is_on_trial(id, partition) {
-                    view.touch(partition);
+                view.set(partition, part, &mut pending);
+                if self.is_recovering(id, partition) {
+                    view.mark_stale(partition);
                 }
             }
-            view.renew(renewal);
+            view.apply(pending);
             view.bound_visited();
         }
         for &partition in &view.stale {
-            self.set_touched(id, partition, true);
+            self.set_changed(id, partition, true);
         }
         #[cfg(debug_assertions)]
         self.assert_up_to_date(id, &view);
@@ -258,48 +260,49 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Its home `node` has it in its list, or not.
-    fn set_touched(&mut self, node: NodeId, id: PartitionId, touched: bool) {
-        if let Some(partition) = self.partitions.get_mut_quietly(id)
+    /// Records whether the partition is in the stale list of `node`, if that is still its home.
+    fn set_changed(&mut self, node: NodeId, id: PartitionId, changed: bool) {
+        if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.home == Some(node)
         {
-            *partition.touched = touched;
+            *partition.changed = changed;
         }
     }
 
-    /// What lane 1 would ask for, looked at anew.
-    pub(super) fn view_in_full(&self, id: NodeId) -> SessionView {
+    /// Computes a node's session view from scratch.
+    pub(super) fn build_view(&self, id: NodeId) -> SessionView {
         let mut view = SessionView {
-            is_void: false,
+            is_invalid: false,
             ..SessionView::default()
         };
         let Some(node) = self.nodes.get(&id) else {
             return view;
         };
-        let mut renewal = Renewal::default();
+        let mut pending = EntryChanges::default();
         for partition in node.candidates() {
-            view.set(partition, self.part_of(id, partition), &mut renewal);
-            if self.is_on_trial(id, partition) {
-                view.touch(partition);
+            view.set(partition, self.part_of(id, partition), &mut pending);
+            if self.is_recovering(id, partition) {
+                view.mark_stale(partition);
             }
         }
-        view.renew(renewal);
+        view.apply(pending);
         view
     }
 
-    /// The request of a node's lane 1 is back: partitions that it asked for and does not lead any more are free for who does.
-    pub(super) fn free_strays(&mut self, id: NodeId) {
+    /// After a request of lane 1 has ended, releases its partitions that have moved, so that their new nodes can fetch
+    /// them.
+    pub(super) fn release_moved(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(&id) else {
             return;
         };
-        let is_stray = |partition: &&PartitionId| {
+        let has_moved = |partition: &&PartitionId| {
             let found = self.partitions.get(**partition);
             found.is_some_and(|found| {
                 found.home != Some(id) && found.custody == Custody::Session(id)
             })
         };
-        let strays: Vec<PartitionId> = node.view.stale.iter().filter(is_stray).copied().collect();
-        for partition in strays {
+        let moved: Vec<PartitionId> = node.view.stale.iter().filter(has_moved).copied().collect();
+        for partition in moved {
             if let Some(found) = self.partitions.get_mut(partition) {
                 found.release();
             }
@@ -307,9 +310,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// A partition that is at rest with the session, since its lane is idle, is anybody's.
+    /// Releases a partition from the custody of a session whose lane is idle, so that any lane may fetch it.
     fn take_custody_back(&mut self, id: PartitionId, node: NodeId) {
-        if let Some(partition) = self.partitions.get_mut_quietly(id)
+        if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.custody == Custody::Session(node)
         {
             partition.release();
@@ -321,18 +324,20 @@ impl<D> BufferMachine<D> {
         (found.home == Some(id)).then_some(found)
     }
 
-    fn is_on_trial(&self, id: NodeId, partition: PartitionId) -> bool {
-        self.led(id, partition).is_some_and(|found| found.on_trial)
+    fn is_recovering(&self, id: NodeId, partition: PartitionId) -> bool {
+        self.led(id, partition)
+            .is_some_and(|found| found.is_recovering)
     }
 
-    /// Lane 1 names *every* partition that its session should hold, since one that is left out is fetched again at the offset
-    /// last sent for it (measured on 4.4). So it asks for each at a valid offset, or parks it, or does not ask at all (I5).
+    /// Computes a partition's entry. Lane 1 must account for *every* partition in its session, because the broker
+    /// fetches an omitted one again at the offset last sent for it (measured on Kafka 4.4). So the lane requests each
+    /// at a valid offset, or parks it, or sends no request at all (I5).
     fn part_of(&self, id: NodeId, partition_id: PartitionId) -> Part {
         let policy = self.config.policy;
         let Some((node, partition)) = self.nodes.get(&id).zip(self.led(id, partition_id)) else {
             return Part::Nothing;
         };
-        if partition.on_trial && policy.uses_quick_lane() {
+        if partition.is_recovering && policy.uses_quick_lane() {
             return Part::Nothing;
         }
         match self.readiness(partition) {
@@ -349,7 +354,8 @@ impl<D> BufferMachine<D> {
                     ..self.ask(partition_id, partition, partition.high_watermark)
                 })
             }
-            // in flight at a node that led it before; to be asked for here when that request is back
+            // The partition's former node still has a request in flight. This node fetches it after that request has
+            // ended.
             Readiness::Held(_) => Part::Nothing,
             Readiness::Ready(offset) => {
                 let any_buffered = self.queued_bytes > 0 || self.leased_bytes > 0;
@@ -380,14 +386,14 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Nothing happened to a partition that it was not told of.
+    /// Asserts that the incrementally updated view equals one computed from scratch.
     #[cfg(debug_assertions)]
     fn assert_up_to_date(&self, id: NodeId, view: &SessionView) {
-        let anew = self.view_in_full(id);
-        debug_assert_eq!(view.wait(), anew.wait(), "{id}");
+        let rebuilt = self.build_view(id);
+        debug_assert_eq!(view.wait(), rebuilt.wait(), "{id}");
         if view.wait().is_none() {
-            debug_assert_eq!(view.asks, anew.asks, "{id}");
-            debug_assert_eq!(view.parked, anew.parked, "{id}");
+            debug_assert_eq!(view.asks, rebuilt.asks, "{id}");
+            debug_assert_eq!(view.parked, rebuilt.parked, "{id}");
         }
     }
 }

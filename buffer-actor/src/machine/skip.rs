@@ -16,7 +16,7 @@ impl<D> Partition<D> {
             return None;
         };
         let has_error = self.queue.iter().any(|item| matches!(item, Item::Error(_)));
-        if has_error || self.blocked || self.on_trial || self.validity != Validity::Valid {
+        if has_error || self.blocked || self.is_recovering || self.validity != Validity::Valid {
             return None;
         }
         Some(match self.queue.front() {
@@ -84,7 +84,7 @@ impl<D> BufferMachine<D> {
             offset: Some(offset),
             leader_epoch: None,
         });
-        // An incremental response would not repeat them.
+        // The watermarks are published again, because an incremental response would not repeat them.
         effects.push(partition.watermarks(id));
         self.reader.forget(id);
         self.list(id);

@@ -1,4 +1,5 @@
-//! The reader's side: parked takes, leases, and the word that tells the reader to look again.
+//! The reader's side of the buffer: waiting takes, leases, and the notifications that make the reader check for
+//! changes.
 
 use std::time::{Duration, Instant};
 
@@ -6,28 +7,29 @@ use super::{BufferMachine, Effects};
 use crate::ids::{PartitionId, TakeId};
 use crate::model::{Completed, Effect, Item, Lease, TakeRequest};
 
-/// News for the reader of partitions that it does not hold interrupt it no more often than this.
-const NEWS_INTERVAL: Duration = Duration::from_millis(1);
+/// The reader is notified of new records for partitions that it does not hold at most once per this interval.
+const DATA_NOTICE_INTERVAL: Duration = Duration::from_millis(1);
 
-/// What the machine knows of the one who reads.
+/// The machine's state for the reader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Reader {
     parked: Option<Parked>,
-    /// Partitions of which the reader has unread data, and the answer that gave it.
+    /// Partitions of which the reader has unread records, each with the number of the response that leased them.
     holding: Vec<(PartitionId, u64)>,
-    /// Answers given so far.
+    /// The number of responses sent to the reader.
     answers: u64,
-    /// Something came, or may be given now, and the reader that waits was not answered yet.
+    /// Records may have become deliverable, so a waiting take must be re-examined at the end of the event.
     due: bool,
-    /// The reader was told to look again and sent no take since. That take brings it whatever news there are, so it need not
-    /// hear of more.
-    told: bool,
-    /// Woken while none of its takes waited: one that is under way may have been sent before it could know.
+    /// The reader was notified and has not sent a take since. That take will return all new records, so they need no
+    /// further notification.
+    is_notified: bool,
+    /// The reader was woken while no take was waiting. Its next take must not wait, because it may have been sent
+    /// before the wake-up.
     woken: bool,
-    /// When it was last told of news.
-    last_news: Option<Instant>,
-    /// When to tell it of news that came too soon after the last.
-    news_due: Option<Instant>,
+    /// When the reader was last notified of new records.
+    last_data_notice: Option<Instant>,
+    /// When to send a notification that was postponed because it came too soon after the previous one.
+    data_notice_due: Option<Instant>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -39,7 +41,7 @@ struct Parked {
 impl Reader {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let parked = self.parked.as_ref().map(|parked| parked.until);
-        parked.into_iter().chain(self.news_due).min()
+        parked.into_iter().chain(self.data_notice_due).min()
     }
 
     pub(super) const fn is_waiting(&self) -> bool {
@@ -52,17 +54,17 @@ impl Reader {
 }
 
 impl<D> BufferMachine<D> {
-    /// The application wants records. Answered at once with what is there, or when something comes, or empty at its deadline.
-    /// A second request of the reader replaces the first, whose answer is empty.
+    /// Handles the reader's request for records. The response comes at once if records are ready, otherwise when some
+    /// arrive, or empty at the deadline. A new take replaces a waiting one, which gets an empty response.
     pub fn take(&mut self, now: Instant, request: TakeRequest<D>, effects: &mut Effects<D>) {
         self.end_parked(effects);
-        self.reader.told = false;
-        self.reader.news_due = None;
+        self.reader.is_notified = false;
+        self.reader.data_notice_due = None;
         self.end_leases(&request.holding, request.received);
         for completed in request.returned {
-            self.give_back(completed);
+            self.requeue(completed);
         }
-        self.go_on_after_divergence(now, effects);
+        self.resume_after_divergence(now, effects);
         let items = self.lease();
         let woken = request.until.is_some() && std::mem::take(&mut self.reader.woken);
         match request.until {
@@ -77,14 +79,14 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Whether a take of a reader that has nothing in hand would change nothing now but that it waits: there is nothing to give, and
-    /// nobody waits for the end of its leases.
+    /// Whether a take from a reader that holds no records would only wait, with no other effect. That requires that
+    /// nothing is ready to deliver and nothing waits for the end of the reader's leases.
     pub fn take_would_wait(&self) -> bool {
         let has_nothing = self.ready.is_empty() || mutated!(self, TakesWaitThoughReady);
         let is_short = self.waits_for_memory() && !mutated!(self, TakesWaitThoughMemoryIsShort);
         has_nothing
             && !is_short
-            && !self.config.policy.looks_at_leases()
+            && !self.config.policy.depends_on_leases()
             && self.diverged.is_empty()
             && !self.reader.is_waiting()
             && !self.reader.woken
@@ -95,7 +97,7 @@ impl<D> BufferMachine<D> {
         effects.push(Effect::Answer(id, Lease { items }));
     }
 
-    /// Answers a take that waits with nothing. Returns whether there was one.
+    /// Ends a waiting take with an empty response. Returns whether there was one.
     fn end_parked(&mut self, effects: &mut Effects<D>) -> bool {
         let parked = self.reader.parked.take();
         let waited = parked.is_some();
@@ -105,7 +107,7 @@ impl<D> BufferMachine<D> {
         waited
     }
 
-    /// There is something to see elsewhere: the reader that waits is answered with nothing.
+    /// Ends the reader's wait with an empty response, so that it notices an event outside the buffer.
     pub fn wake_reader(&mut self, effects: &mut Effects<D>) {
         if !self.end_parked(effects) {
             self.reader.woken = true;
@@ -113,7 +115,7 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// The reader went away: what it was leased is free, nobody waits.
+    /// Ends the leases and the waiting take of a reader that was dropped.
     pub fn reader_gone(&mut self, effects: &mut Effects<D>) {
         self.reader.parked = None;
         self.reader.answers = 0;
@@ -121,8 +123,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Partitions went.
-    pub(super) fn forget_gone(&mut self) {
+    /// Removes unassigned partitions from the ready queue and from the reader's leases.
+    pub(super) fn forget_unassigned(&mut self) {
         let partitions = &self.partitions;
         self.ready.retain(|&id| partitions.get(id).is_some());
         self.reader
@@ -152,7 +154,8 @@ impl<D> BufferMachine<D> {
             false
         });
         self.reader.holding = held;
-        // what was void before the reader knew it is not held by it
+        // The reader may list partitions whose leases had already become stale. The loop above did not clear their
+        // flags.
         for &id in still_held {
             if let Some(partition) = self.partitions.get_mut(id) {
                 partition.still_held = false;
@@ -160,8 +163,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Unread data of a paused partition goes back to the front, if it still counts.
-    fn give_back(&mut self, completed: Completed<D>) {
+    /// Puts unread records of a paused partition back at the front of its queue, unless they are stale.
+    fn requeue(&mut self, completed: Completed<D>) {
         let id = completed.partition;
         let Some(partition) = self.partitions.get_mut(id) else {
             return;
@@ -181,7 +184,8 @@ impl<D> BufferMachine<D> {
         self.check_partition(id);
     }
 
-    /// Takes the first item of each partition that may give one, the partition served longest ago first.
+    /// Leases the first item of each partition that is neither paused nor held by the reader, the least recently served
+    /// first.
     fn lease(&mut self) -> Vec<Item<D>> {
         let mut items = Vec::new();
         let full_fetch = self.full_fetch();
@@ -225,7 +229,8 @@ impl<D> BufferMachine<D> {
         items
     }
 
-    /// Something came for `id`: the reader that waits is answered with it, one that reads something else is told to look again.
+    /// Announces a new item of partition `id`. A waiting take will receive it, and a reader that is busy with other
+    /// partitions is notified.
     pub(super) fn notice_data(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let Some(partition) = self.partitions.get(id) else {
             return;
@@ -235,36 +240,37 @@ impl<D> BufferMachine<D> {
         }
         if self.reader.is_waiting() {
             self.reader.due = true;
-        } else if !partition.held_by_reader && !self.reader.told {
-            match self.reader.last_news {
-                Some(last) if now < last + NEWS_INTERVAL => {
-                    self.reader.news_due = Some(last + NEWS_INTERVAL);
+        } else if !partition.held_by_reader && !self.reader.is_notified {
+            match self.reader.last_data_notice {
+                Some(last) if now < last + DATA_NOTICE_INTERVAL => {
+                    self.reader.data_notice_due = Some(last + DATA_NOTICE_INTERVAL);
                 }
                 _ => {
-                    self.reader.last_news = Some(now);
-                    self.tell_reader(effects);
+                    self.reader.last_data_notice = Some(now);
+                    self.notify_reader(effects);
                 }
             }
         }
     }
 
-    /// What the reader holds may have become void: it must look before it gives out another record. Said every time, since it
-    /// may have looked after the last time and not have got to its take.
+    /// Notifies the reader that its records may be stale, so that it checks them before it delivers another. Every
+    /// change is notified, because the reader may have checked after the previous one without having sent its take yet.
     pub(super) fn notice_change(&mut self, effects: &mut Effects<D>) {
-        if !(self.reader.told && mutated!(self, TellsOfOneChange)) {
-            self.tell_reader(effects);
+        if !(self.reader.is_notified && mutated!(self, TellsOfOneChange)) {
+            self.notify_reader(effects);
         }
         self.reader.due = true;
     }
 
-    fn tell_reader(&mut self, effects: &mut Effects<D>) {
-        self.reader.told = true;
-        self.reader.news_due = None;
+    fn notify_reader(&mut self, effects: &mut Effects<D>) {
+        self.reader.is_notified = true;
+        self.reader.data_notice_due = None;
         effects.push(Effect::Changed);
     }
 
-    /// Answers the reader that waits, if something came for it. At the end of an event: it is given all that the event brought.
-    pub(super) fn answer_reader(&mut self, effects: &mut Effects<D>) {
+    /// Responds to the waiting take if items are ready. It runs at the end of an event, so that the reader gets all of
+    /// the event's records at once.
+    pub(super) fn respond_to_reader(&mut self, effects: &mut Effects<D>) {
         if !std::mem::take(&mut self.reader.due) || !self.reader.is_waiting() {
             return;
         }
@@ -281,9 +287,14 @@ impl<D> BufferMachine<D> {
         if parked.is_some_and(|parked| parked.until <= now) {
             self.end_parked(effects);
         }
-        if self.reader.news_due.take_if(|due| *due <= now).is_some() {
-            self.reader.last_news = Some(now);
-            self.tell_reader(effects);
+        if self
+            .reader
+            .data_notice_due
+            .take_if(|due| *due <= now)
+            .is_some()
+        {
+            self.reader.last_data_notice = Some(now);
+            self.notify_reader(effects);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Tables and scripts for the machine. A [`World`] holds it together with what its neighbours would know.
+//! Tests of the buffer's state machine. [`World`] drives it in place of the neighbouring actors.
 
 mod budget;
 mod committed;
@@ -42,7 +42,7 @@ pub(super) fn config() -> BufferConfig {
     }
 }
 
-/// The machine, a clock, and one node that leads every partition unless told otherwise.
+/// The machine with a simulated clock. By default, one node leads every partition.
 #[derive(Clone)]
 pub(super) struct World {
     pub(super) machine: BufferMachine<u32>,
@@ -59,14 +59,14 @@ impl World {
         self.run(|machine, now, out| machine.seek(now, &tp(partition), offset, out).unwrap())
     }
 
-    /// The default configuration, with the first request in flight.
+    /// Creates a world with the default configuration and the first request in flight.
     fn fetching(partitions: i32) -> (Self, Grant) {
         let mut world = Self::new(config(), partitions);
         let first = world.reserve(Lane::Session).unwrap();
         (world, first)
     }
 
-    /// `partitions` partitions at offset 0; the reader knows of them.
+    /// Assigns `partitions` partitions at offset 0, and sends the take that follows the reader's notification.
     pub(super) fn new(config: BufferConfig, partitions: i32) -> Self {
         let mut world = Self::empty(config);
         world.assign(partitions);
@@ -76,7 +76,7 @@ impl World {
 
     #[expect(
         clippy::disallowed_methods,
-        reason = "a test needs some moment to begin with"
+        reason = "the simulated clock needs a start time"
     )]
     pub(super) fn empty(config: BufferConfig) -> Self {
         Self {
@@ -108,7 +108,7 @@ impl World {
         }
     }
 
-    /// Runs one event and returns what it caused.
+    /// Runs one event and returns its effects.
     pub(super) fn run(
         &mut self,
         event: impl FnOnce(&mut BufferMachine<u32>, Instant, &mut Effects<u32>),
@@ -129,12 +129,12 @@ impl World {
             .collect()
     }
 
-    /// Offers a lane of the node; what is granted at once.
+    /// Offers a lane of the node and returns the immediate grant, if any.
     pub(super) fn reserve(&mut self, lane: Lane) -> Option<Grant> {
         self.reserve_of(lane, false)
     }
 
-    /// The same, by a planner that says whether the node has refused a session.
+    /// Like `reserve`; `refused` says whether the node has rejected a fetch session.
     pub(super) fn reserve_of(&mut self, lane: Lane, refused: bool) -> Option<Grant> {
         let candidates = self.candidates();
         grant(self.run(|machine, _, effects| {
@@ -142,7 +142,7 @@ impl World {
         }))
     }
 
-    /// The same of another node, which is asked for all partitions in this epoch of their leader.
+    /// Offers lane 1 of `node` for all partitions, with this leader epoch.
     pub(super) fn reserve_at(&mut self, node: NodeId, leader_epoch: i32) -> Effects<u32> {
         let candidates = self.ids.iter().map(|&partition| Candidate {
             partition,
@@ -154,7 +154,7 @@ impl World {
         })
     }
 
-    /// All partitions have moved: nobody is asked until a node is offered.
+    /// Reports a leader change for all partitions. None is fetched until a node is offered again.
     pub(super) fn move_leaders(&mut self) -> Effects<u32> {
         let moved = self.ids.clone();
         self.run(|machine, _, effects| machine.leaders_changed(moved, effects))
@@ -181,10 +181,10 @@ impl World {
         self.run(|machine, now, effects| machine.done(now, ticket, Outcome::Failed, 0, effects))
     }
 
-    /// Takes what is there, holding nothing.
+    /// Sends a take that ends all leases and does not wait, and returns its items.
     pub(super) fn take(&mut self) -> Vec<Item<u32>> {
         let effects = self.request(Vec::new(), Vec::new(), None);
-        answer(effects).expect("a take without a deadline is answered at once")
+        answer(effects).expect("a take without a deadline gets its response at once")
     }
 
     pub(super) fn request(
@@ -212,7 +212,7 @@ impl World {
         self.run(|machine, _, effects| machine.release(bytes, effects))
     }
 
-    /// Lets time pass up to the machine's next deadline, if that is within `limit`.
+    /// Advances the clock to the machine's next deadline, which must be within `limit`.
     pub(super) fn wait_for_deadline(&mut self, limit: Duration) -> Effects<u32> {
         let at = self.machine.poll_timeout().expect("a deadline");
         assert!(at <= self.now + limit, "{:?}", at - self.now);
@@ -246,7 +246,7 @@ pub(super) fn answer(effects: Effects<u32>) -> Option<Vec<Item<u32>>> {
     })
 }
 
-/// A reply to `ask` with `records` records in `bytes` bytes.
+/// A response to `ask` with `records` records in `bytes` bytes.
 pub(super) fn data(ask: &Ask, records: i64, bytes: u32) -> PartitionReply<u32> {
     PartitionReply {
         partition: ask.partition,
@@ -290,7 +290,7 @@ pub(super) fn spans(world: &World, items: &[Item<u32>]) -> Vec<(i32, i64, i64)> 
         .collect()
 }
 
-/// (offset, parked) of each ask.
+/// (offset, parked) of each partition in the grant.
 pub(super) fn offsets(grant: &Grant) -> Vec<(i64, bool)> {
     grant
         .asks

@@ -1,4 +1,5 @@
-//! Partitions that could be asked for and are not. I8 allows that for moments only; the watchdog looks whether it stays so.
+//! Finds partitions that are fetchable but in no request. I8 allows that only briefly, and the watchdog checks whether
+//! it lasts.
 
 use std::collections::BTreeMap;
 
@@ -10,35 +11,36 @@ use super::{BufferMachine, Reason};
 use crate::ids::PartitionId;
 use crate::policy::Treatment;
 
-/// A partition that is fetchable, and that no request asks for.
+/// A partition that is fetchable but in no request.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[doc(alias = "StalledPartition")]
 pub struct Unasked {
-    /// Which partition.
+    /// The partition.
     pub partition: PartitionId,
     /// Its name.
     pub name: TopicPartition,
-    /// Who leads it.
+    /// The node that it should be fetched from.
     pub node: NodeId,
-    /// At which offset it would be asked for.
+    /// The offset that it would be fetched at.
     pub offset: i64,
-    /// What it seems to wait for.
+    /// The apparent reason why it has no request.
     pub reason: Reason,
 }
 
-/// A node, as the partitions that it leads look at it.
+/// A node's state, computed once for all of its partitions.
 struct Home<'a> {
     id: NodeId,
     node: &'a Node,
-    /// It could go on, and nobody looked again.
-    is_overlooked: bool,
+    /// The node's lane 1 could send a request, but its reservation was not re-examined.
+    missed_wake_up: bool,
 }
 
 impl<D> BufferMachine<D> {
-    /// The partitions that could be asked for, are in no request, and were in none since the last look.
+    /// Returns the partitions that are fetchable and have been in no request since the previous call.
     ///
-    /// Reasons that last as long as their cause does are left out: paused, no position, an error pause, read-ahead, memory, no
-    /// leader. What is left is to wait for the next request of a node, a node whose lanes are not offered, and a node that could
-    /// go on, its partitions being below their read-ahead credit, and does not.
+    /// Partitions with a reason that may legitimately last are omitted: paused, no position, backoff, credit, memory or
+    /// no leader. Three cases remain: the partition waits for its node's next request, the node's lanes are not
+    /// offered, or the node waits for credit although all of its partitions have some.
     pub fn look_for_unasked(&mut self) -> Vec<Unasked> {
         let found = self.find_unasked();
         self.partitions.clear_asked();
@@ -48,7 +50,7 @@ impl<D> BufferMachine<D> {
         found
     }
 
-    /// Whether it was asked for since the last look.
+    /// Whether the partition was in a request since the last check.
     fn was_asked(&self, partition: &Partition<D>) -> bool {
         let by_session = match partition.custody {
             Custody::Session(node) => self.nodes.get(&node).is_some_and(|node| node.asked),
@@ -66,7 +68,7 @@ impl<D> BufferMachine<D> {
             .peekable();
         let mut found = Vec::new();
         if suspects.peek().is_some() {
-            // looked at once: it may be that all partitions of a node are suspect
+            // Each node is examined only once, because all of its partitions may be suspects.
             let nodes = self.nodes.iter();
             let homes: BTreeMap<NodeId, Home> =
                 nodes.map(|(&id, node)| (id, self.home(id, node))).collect();
@@ -82,11 +84,11 @@ impl<D> BufferMachine<D> {
         Home {
             id,
             node,
-            is_overlooked: self.overlooks(id),
+            missed_wake_up: self.missed_wake_up(id),
         }
     }
 
-    /// `partition` could be asked for, and was not since the last look.
+    /// Decides whether to report `partition`, which is fetchable and was in no request since the last check.
     fn unasked(
         &self,
         id: PartitionId,
@@ -105,7 +107,7 @@ impl<D> BufferMachine<D> {
         let is_a_fault = treatment != Treatment::LeaveOut
             && match reason {
                 Reason::NextRequest | Reason::NoNode => true,
-                Reason::Credit => home.is_overlooked,
+                Reason::Credit => home.missed_wake_up,
                 _ => false,
             };
         is_a_fault.then(|| Unasked {

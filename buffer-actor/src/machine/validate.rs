@@ -1,19 +1,19 @@
-//! Positions are held against the log of each new leader before they are fetched on (KIP-320; consumer-behaviour: truncation
-//! detection).
+//! Validates positions against the log of each new leader before fetching continues (KIP-320).
 //!
-//! A leader that was elected without having all of the log (`unclean.leader.election.enable`) has lost records that were read
-//! already, and may have others at their offsets. Where the records of the epoch end that a position is behind, it is told.
+//! A leader elected without the whole log (`unclean.leader.election.enable`) has lost records that may already have
+//! been read, and may have other records at their offsets. To detect that, the buffer requests the end offset of the
+//! leader epoch of the last fetched record.
 
 use std::time::Instant;
 
 use super::partition::{Position, Validity};
-use super::{BufferMachine, Effects, Pause};
+use super::{BackoffKind, BufferMachine, Effects};
 use crate::error::PartitionError;
 use crate::ids::{FetchEpoch, PartitionId};
 use crate::model::{Effect, EpochAnswer, EpochEnd, Lookup, ResetPolicy, Sought};
 
 impl<D> BufferMachine<D> {
-    /// The leader of a partition is of another epoch than was known.
+    /// Handles a change of the partition's leader epoch.
     pub(super) fn leader_epoch_learned(
         &mut self,
         id: PartitionId,
@@ -28,7 +28,7 @@ impl<D> BufferMachine<D> {
         if self.validate(id, effects) {
             return;
         }
-        // an error pause was for the leader of before
+        // A backoff was caused by the previous leader, so it ends now.
         if let Some(partition) = self.partitions.get_mut(id)
             && partition.backoff_until.is_some()
             && matches!(partition.position, Position::At(_))
@@ -39,8 +39,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Asks the leader whether the position is one of its log, if the epochs that this takes are known. Until it has answered, the
-    /// partition is not fetched; what is in flight is void. Returns whether it is asked.
+    /// Starts validating the position against the leader's log, if the necessary epochs are known. The request in
+    /// flight becomes stale, and the partition is not fetched until the leader responds. Returns whether a validation
+    /// was started.
     pub(super) fn validate(&mut self, id: PartitionId, effects: &mut Effects<D>) -> bool {
         let Some(partition) = self.partitions.get_mut(id) else {
             return false;
@@ -56,7 +57,7 @@ impl<D> BufferMachine<D> {
         let epoch = self.next_epoch();
         if let Some(partition) = self.partitions.get_mut(id) {
             partition.validity = Validity::Asked(epoch);
-            partition.void_requests(epoch);
+            partition.invalidate_requests(epoch);
             effects.push(Effect::Lookup(Lookup {
                 partition: id,
                 name: partition.name.clone(),
@@ -68,8 +69,8 @@ impl<D> BufferMachine<D> {
         true
     }
 
-    /// Leaders answered where epochs end. An answer counts only for the question that the partition still waits for: a seek always
-    /// wins.
+    /// Applies OffsetForLeaderEpoch responses. A response is ignored unless its partition still waits for it, so a
+    /// later seek takes precedence.
     pub fn validated(
         &mut self,
         now: Instant,
@@ -105,7 +106,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// The leader's log does not have what was read before the position. `end`: up to where it has.
+    /// Handles a leader whose log lacks records that were fetched before the position. `end` is the divergence offset,
+    /// if known.
     pub(super) fn diverged(
         &mut self,
         now: Instant,
@@ -130,17 +132,17 @@ impl<D> BufferMachine<D> {
             };
             self.report(id, error);
             self.notice_data(now, id, effects);
-            self.back_off(now, id, Pause::Longest);
+            self.back_off(now, id, BackoffKind::Maximum);
         } else {
             effects.push(Effect::Truncated { name, offset, end });
             self.diverged.insert(id);
-            self.go_on_after_divergence(now, effects);
+            self.resume_after_divergence(now, effects);
         }
     }
 
-    /// Where the application was given all that was buffered of a partition whose log was truncated, it goes on at the end that the
-    /// logs have in common, or, if the leader knows of none, where the reset policy says.
-    pub(super) fn go_on_after_divergence(&mut self, now: Instant, effects: &mut Effects<D>) {
+    /// Resumes each truncated partition whose buffered records have all been delivered. It continues at the divergence
+    /// offset or, if that is unknown, by the reset policy.
+    pub(super) fn resume_after_divergence(&mut self, now: Instant, effects: &mut Effects<D>) {
         for id in std::mem::take(&mut self.diverged) {
             let Some(partition) = self.partitions.get(id) else {
                 continue;
@@ -148,7 +150,7 @@ impl<D> BufferMachine<D> {
             let Validity::Diverged(end) = partition.validity else {
                 continue;
             };
-            // what was buffered gave way to something else, and the position went back with it
+            // An eviction has rewound the position to the part of the log that did not diverge.
             if let (Position::At(offset), Some(end)) = (partition.position, end)
                 && offset <= end.offset
             {

@@ -1,4 +1,4 @@
-//! Buffers that lie idle until the next reply or batch needs one of about their size.
+//! Idle buffers, kept until a response or batch needs one of about their size.
 
 use std::collections::VecDeque;
 
@@ -24,17 +24,18 @@ pub(super) fn deallocate(mut buffer: Vec<u8>) {
     }
 }
 
-/// Counted in takes, not in time, so that a consumer which waits keeps what it needs, and no clock is read.
+/// The idle buffers. Their age is counted in takes, not in time, so that a waiting consumer keeps its buffers and no
+/// clock is read.
 #[derive(Debug, Default)]
 pub(super) struct IdleBuffers {
-    /// What came back, the latest last, and at which take.
+    /// Each buffer with the take count at which it was returned, oldest first.
     buffers: VecDeque<(u64, Vec<u8>)>,
     takes: u64,
 }
 
 impl IdleBuffers {
-    /// The buffer of `capacity` to `most` bytes that came back last: few serve many sizes then, the others grow stale, and its bytes are the likeliest to be
-    /// in the processor's cache.
+    /// Takes the most recently returned buffer of `capacity` to `most` bytes. That way a few buffers serve many sizes
+    /// and the others expire. The most recent one is also the likeliest to be in the CPU cache.
     pub(super) fn take(&mut self, capacity: usize, most: usize) -> Option<Vec<u8>> {
         self.takes += 1;
         let fits = |(_, buffer): &(u64, Vec<u8>)| (capacity..=most).contains(&buffer.capacity());
@@ -46,13 +47,13 @@ impl IdleBuffers {
         self.buffers.push_back((self.takes, buffer));
     }
 
-    /// Whichever lies here longest.
+    /// Removes the buffer that has been idle longest.
     pub(super) fn pop(&mut self) -> Option<Vec<u8>> {
         self.buffers.pop_front().map(|(_, buffer)| buffer)
     }
 
-    /// Whichever of at most `capacity` bytes lies here longest. What is larger is not given up for a smaller one: a large reply now and then would be made anew
-    /// each time.
+    /// Removes the longest-idle buffer of at most `capacity` bytes. Larger ones are kept, because an occasional large
+    /// response would otherwise need a new allocation each time.
     pub(super) fn pop_smaller(&mut self, capacity: usize) -> Option<Vec<u8>> {
         let is_smaller = |(_, buffer): &(u64, Vec<u8>)| buffer.capacity() <= capacity;
         let index = self.buffers.iter().position(is_smaller)?;
@@ -70,7 +71,7 @@ impl IdleBuffers {
         self.buffers.remove(index).map(|(_, buffer)| buffer)
     }
 
-    /// Of all together.
+    /// The total capacity of the idle buffers.
     #[cfg(test)]
     pub(super) fn capacity(&self) -> usize {
         let buffers = self.buffers.iter();

@@ -1,4 +1,5 @@
-//! What the application keeps: bytes that are alive although the consumer itself is done with them.
+//! Measures the memory that the application holds: bytes that are still allocated although the consumer is done with
+//! them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,8 +9,8 @@ use bytes::Bytes;
 use super::{Memory, Shared};
 use crate::shared::PartitionState;
 
-/// Says that the consumer itself has need of bytes that are alive: they are buffered, or its reader has not given out all of
-/// them. What is alive and claimed by nobody is what the application keeps. Clones share one claim.
+/// Marks bytes that the consumer itself still needs, because they are buffered or not fully delivered. Bytes in use
+/// without a claim are held by the application. Clones share one claim.
 #[derive(Debug, Clone)]
 pub struct Claim(Arc<Claimed>);
 
@@ -20,7 +21,7 @@ struct Claimed {
 }
 
 impl Claim {
-    /// Of how many bytes.
+    /// The number of claimed bytes.
     pub fn bytes(&self) -> u64 {
         self.0.bytes
     }
@@ -33,7 +34,7 @@ impl Drop for Claimed {
 }
 
 impl Memory {
-    /// Claims bytes that are alive.
+    /// Marks `bytes` of the memory in use as needed by the consumer, until the claim is dropped.
     pub fn claim(&self, bytes: u64) -> Claim {
         self.0.claimed.fetch_add(bytes, Ordering::Relaxed);
         Claim(Arc::new(Claimed {
@@ -42,7 +43,8 @@ impl Memory {
         }))
     }
 
-    /// Bytes that the application keeps: of whole replies where it keeps a record of one, since they are one piece of memory.
+    /// The bytes that the application holds. A single record keeps its whole response or batch, because they are one
+    /// allocation.
     pub fn kept(&self) -> u64 {
         let alive = self.0.alive.load(Ordering::Relaxed);
         alive.saturating_sub(self.0.claimed.load(Ordering::Relaxed))
@@ -53,15 +55,15 @@ impl Memory {
         self.0.limit as u64
     }
 
-    /// Whether the application keeps so much that what it is given next should not make it keep more than it needs. A reply may
-    /// take half of `buffer.memory`, so that must be said early.
+    /// Whether the application holds so much memory that further records should not retain more than they need. The
+    /// threshold is only a quarter of `buffer.memory`, because a single response may take half of it.
     pub fn is_much_kept(&self) -> bool {
         self.kept() > self.limit() / 4
     }
 }
 
-/// Bytes of a partition on their way to the application: as long as a slice of them lives they are in the partition's
-/// [`lent`](PartitionState::lent).
+/// Wraps a partition's bytes for delivery, so that they count in its [`lent`](PartitionState::lent) while any slice of
+/// them exists.
 pub fn lend(bytes: Bytes, state: &Arc<PartitionState>) -> Bytes {
     state.lend(bytes.len() as u64);
     Bytes::from_owner(Lent {
@@ -95,7 +97,7 @@ mod tests {
     use crate::shared::SharedState;
 
     #[test]
-    fn f014_what_is_alive_and_not_claimed_is_kept_by_the_application() {
+    fn f014_unclaimed_bytes_count_as_held_by_the_application() {
         let memory = Memory::new(1000);
         let reply = memory.seal_reply(vec![0; 600]);
         let claim = memory.claim(600);
@@ -104,16 +106,20 @@ mod tests {
         let record = reply.slice(10..20);
         drop(reply);
         drop(claim);
-        assert_eq!(memory.kept(), 0, "another partition of the reply is unread");
+        assert_eq!(
+            memory.kept(),
+            0,
+            "another partition of the response is unread"
+        );
         drop(second);
-        assert_eq!(memory.kept(), 600, "one record keeps all of it");
+        assert_eq!(memory.kept(), 600, "one record keeps the whole response");
         assert!(memory.is_much_kept());
         drop(record);
         assert_eq!(memory.kept(), 0);
     }
 
     #[test]
-    fn a_claim_that_outlives_its_bytes_is_not_less_than_nothing() {
+    fn claim_that_outlives_its_bytes_does_not_underflow_the_held_count() {
         let memory = Memory::new(1000);
         let claim = memory.claim(600);
         assert_eq!(memory.kept(), 0);
@@ -122,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_knows_what_of_it_lives() {
+    fn partition_counts_lent_bytes_until_the_last_slice_is_dropped() {
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let bytes = lend(Bytes::from_static(b"twelve bytes"), &state);
         let slice = bytes.slice(0..6);

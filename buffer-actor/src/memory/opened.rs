@@ -1,4 +1,4 @@
-//! Buffers for batches that the reader opens: charged when they are made (KIP-81).
+//! Buffers for the batches that the reader decompresses or copies. They are charged to the budget once filled (KIP-81).
 
 use std::sync::Arc;
 
@@ -8,18 +8,18 @@ use record_batch::Buffers;
 use super::{Claim, GRAIN, Memory};
 use crate::shared::PartitionState;
 
-/// Makes buffers for batches of one partition.
+/// Provides the buffers for one partition's batches.
 #[derive(Debug)]
 pub struct BatchBuffers<'a> {
     memory: &'a Memory,
     state: &'a Arc<PartitionState>,
     sealed: u64,
-    /// Capacity of the buffer that is being filled: a decoder makes it larger as it needs.
+    /// The initial capacity of the buffer that is being filled. The decoder may grow that buffer.
     taken: usize,
 }
 
 impl<'a> BatchBuffers<'a> {
-    /// For batches of this partition.
+    /// Creates the provider for the partition of `state`.
     pub const fn new(memory: &'a Memory, state: &'a Arc<PartitionState>) -> Self {
         Self {
             memory,
@@ -29,13 +29,14 @@ impl<'a> BatchBuffers<'a> {
         }
     }
 
-    /// A copy in a buffer of its own size: for bytes that live longer than what they are a part of.
+    /// Copies `bytes` into a buffer of exactly their size, so that they do not retain the larger buffer that they came
+    /// from.
     pub fn copy(&mut self, bytes: &[u8]) -> Bytes {
         self.taken = 0;
         self.seal(bytes.to_vec())
     }
 
-    /// Claims what was sealed so far, if that is anything: the reader has not given out all of it.
+    /// Claims the bytes sealed so far, if any, for as long as the reader has not delivered all of their records.
     pub fn claim(&self) -> Option<Claim> {
         (self.sealed > 0).then(|| self.memory.claim(self.sealed))
     }
@@ -50,10 +51,10 @@ impl Buffers for BatchBuffers<'_> {
 
     fn seal(&mut self, mut filled: Vec<u8>) -> Bytes {
         if filled.capacity() > 2 * filled.len() + GRAIN {
-            // its end is given back to the system, and nothing is copied
+            // Shrinking returns the buffer's tail to the system without copying.
             filled.shrink_to_fit();
         }
-        // what it occupies, not what it contains
+        // The capacity is charged, not the length, because that is the memory that the buffer occupies.
         let counted = filled.capacity() as u64;
         self.memory.0.resized(self.taken, filled.capacity());
         self.sealed += counted;
@@ -77,7 +78,7 @@ mod tests {
     use crate::shared::SharedState;
 
     #[test]
-    fn what_is_opened_is_charged_lent_and_released() {
+    fn batch_buffer_is_charged_to_budget_and_partition_until_dropped() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let mut buffers = BatchBuffers::new(&memory, &state);
@@ -97,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dropped_batch_wakes_the_buffer_only_if_that_has_seen_it() {
+    fn dropped_batch_wakes_the_actor_only_if_its_charge_was_already_counted() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let batch = || BatchBuffers::new(&memory, &state).copy(&[7; 100]);
@@ -111,9 +112,9 @@ mod tests {
         assert!(!is_waiting());
     }
 
-    /// What a batch will give is guessed, and a batch that is kept must not keep what was guessed too much.
+    /// The decompressed size is an estimate, and a batch that the application holds must not retain the excess.
     #[test]
-    fn f014_a_buffer_much_larger_than_its_batch_is_cut() {
+    fn f014_buffer_much_larger_than_its_batch_is_shrunk() {
         let memory = Memory::new(64 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let mut buffers = BatchBuffers::new(&memory, &state);
@@ -124,7 +125,7 @@ mod tests {
         assert!(memory.kept() <= 40_000, "{}", memory.kept());
         assert_eq!(memory.0.allocated() as u64, memory.kept());
         drop(bytes);
-        // one that is not much larger stays what it is: to cut it would cost, and it is used again
+        // A slightly larger buffer is not shrunk, because shrinking takes time and the buffer will be reused.
         let mut buffer = buffers.take(20_000);
         buffer.clear();
         buffer.extend_from_slice(&[1; 18_000]);
@@ -133,9 +134,9 @@ mod tests {
         assert_eq!((bytes.as_ptr(), memory.kept()), (address, capacity as u64));
     }
 
-    /// A decoder lets a buffer grow, and whatever is counted of it must be what it is then.
+    /// A decoder may grow a buffer, and the pool must count its final capacity.
     #[test]
-    fn f013_a_buffer_that_grew_is_counted_as_it_is() {
+    fn f013_grown_buffer_is_counted_at_its_final_capacity() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let seal = |buffers: &mut BatchBuffers<'_>, grown| drop(buffers.seal(grown));
@@ -153,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn f014_a_copy_counts_no_more_than_it_has() {
+    fn f014_copied_batch_is_charged_at_its_exact_size() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let copy = BatchBuffers::new(&memory, &state).copy(&[7; 100]);

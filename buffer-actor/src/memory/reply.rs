@@ -1,4 +1,4 @@
-//! The buffer that an answer is read into, which may never come whole.
+//! The buffer that a response is read into. The read may never complete.
 
 use std::mem;
 use std::ops::{Deref, DerefMut};
@@ -7,12 +7,12 @@ use bytes::Bytes;
 
 use super::Memory;
 
-/// Goes back to its memory when it is dropped, as by a read that is cancelled half-way.
+/// A buffer for one response. It returns to the pool when dropped, for example by a cancelled read.
 #[derive(Debug)]
 pub struct ReplyBuffer {
     memory: Memory,
     buffer: Vec<u8>,
-    /// What is counted of its capacity: it grows under an answer that is longer than it was taken for.
+    /// The capacity that the pool has counted. The buffer grows beyond it if the response is longer than expected.
     counted: usize,
 }
 
@@ -30,7 +30,8 @@ impl Memory {
 }
 
 impl ReplyBuffer {
-    /// Turns what was read into bytes that count until the last slice is dropped. The reservation of the reply covers them.
+    /// Converts the buffer into bytes that count against the budget until their last slice is dropped. The response's
+    /// reservation covers them.
     pub fn seal(mut self) -> Bytes {
         let filled = self.take();
         self.memory.seal_reply(filled)
@@ -72,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn f013_an_answer_that_never_comes_whole_leaves_nothing_behind() {
+    fn f013_incomplete_response_returns_its_buffer_to_the_pool() {
         let memory = Memory::new(1 << 20);
         for length in [10, 100_000, 500_000] {
             let mut buffer = memory.reply(100_000);

@@ -93,7 +93,7 @@ pub struct EndWatch {
 }
 
 impl EndWatch {
-    /// A watch with an empty queue.
+    /// Creates a watch with an empty queue.
     pub fn new(limit: ReadLimit) -> Self {
         Self {
             limit,

@@ -1,4 +1,4 @@
-//! How far the application has come in a partition, and which offset a commit may therefore carry.
+//! The application's progress in a partition, which determines the offset that a commit may carry.
 
 use std::ops::Range;
 
@@ -7,7 +7,8 @@ use super::{JumpCause, Offsets, PartitionState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
 
-/// Kept under one lock, so that a record is either delivered and accounted for, or not delivered.
+/// A partition's progress. It is kept under one lock, so that a record is either delivered and accounted for, or not
+/// delivered.
 #[derive(Debug)]
 pub(super) struct Progress {
     pub(super) offsets: Offsets,
@@ -34,7 +35,7 @@ pub(super) struct Progress {
 #[derive(Debug, Clone, Copy)]
 enum Store {
     Automatic,
-    /// With the stored offset, until it is committed.
+    /// The application stores offsets itself. The stored offset is kept until it is committed.
     Manual(Option<CommittedOffset>),
 }
 
@@ -69,7 +70,7 @@ impl Progress {
         !std::mem::replace(&mut self.is_revoked, true)
     }
 
-    /// A seek or a reset, which makes records of earlier epochs stale.
+    /// Applies a seek or a reset, which makes records of earlier epochs stale.
     pub(super) fn jump(
         &mut self,
         epoch: FetchEpoch,
@@ -115,8 +116,9 @@ impl Progress {
 }
 
 impl PartitionState {
-    /// The reader delivers what was fetched under `epoch` up to `next`. The records end at `records_end`, which is `None` if there
-    /// were only transaction markers or gaps. Returns false, and has no effect, after a seek or a revocation.
+    /// Records the delivery of the offsets up to `next`, fetched under `epoch`. The records end at `records_end`, which
+    /// is `None` if there were only transaction markers or gaps. Returns false, and has no effect, after a seek or a
+    /// revocation.
     pub fn deliver(
         &self,
         epoch: FetchEpoch,
@@ -144,12 +146,12 @@ impl PartitionState {
         self.deliver(epoch, next, leader_epoch, Some(next))
     }
 
-    /// What was delivered from `position` on, fetched under `epoch`, proved corrupt: it counts neither as delivered nor as
-    /// processed. Has no effect after a seek.
+    /// Rewinds to `position`, because the batches delivered from there under `epoch` proved corrupt. They count neither
+    /// as delivered nor as processed. Has no effect after a seek.
     pub fn take_back_from(&self, epoch: FetchEpoch, position: i64) {
         let mut progress = self.lock();
         if epoch >= progress.epoch {
-            // another thread may have taken back more
+            // Another thread may have rewound further already.
             let back = |offset: i64| offset.min(position);
             let offsets = &mut progress.offsets;
             offsets.given = offsets.given.map(back);
@@ -176,7 +178,7 @@ impl PartitionState {
         }
     }
 
-    /// A poll begins: what was delivered counts as processed. Returns the offsets after that.
+    /// Marks all delivered records as processed, at the start of a poll. Returns the updated offsets.
     pub fn process(&self) -> Offsets {
         let offsets = &mut self.lock().offsets;
         offsets.processed = offsets.given;
@@ -227,7 +229,7 @@ impl PartitionState {
             .fold(processed?, i64::min);
         Some(CommittedOffset {
             offset,
-            // the epoch is that of the last record that was delivered
+            // The leader epoch belongs to the last delivered record, so it is valid only for the consumed position.
             leader_epoch: leader_epoch.filter(|_| given == Some(offset)),
         })
     }

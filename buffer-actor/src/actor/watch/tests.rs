@@ -1,4 +1,4 @@
-//! The buffer beside a planner that asks once and never again, on a paused clock.
+//! Tests of the watchdog's warnings, with a planner that stops offering lanes. The clock is paused.
 
 use std::io;
 use std::sync::{Arc, Mutex};
@@ -25,7 +25,7 @@ struct World {
 }
 
 impl World {
-    /// So many partitions at offset 7.
+    /// Starts a buffer with this many partitions assigned at offset 7.
     async fn new(partitions: i32) -> Self {
         let planner = Probe::default();
         let neighbours = Neighbours {
@@ -68,8 +68,8 @@ impl World {
         }
     }
 
-    /// The planner offers lane 1; the request that is granted.
-    async fn ask(&self) -> Ticket {
+    /// Offers lane 1 as the planner would, and returns the ticket of the granted request.
+    async fn offer(&self) -> Ticket {
         let offer = Reserve {
             node: NodeId(3),
             lane: Lane::Session,
@@ -115,7 +115,7 @@ impl io::Write for Log {
     }
 }
 
-/// Runs it, and returns the lines of its log.
+/// Runs `test` and returns the lines that it logged.
 fn logged(test: impl Future<Output = ()>) -> Vec<String> {
     let log = Log::default();
     let writer = log.clone();
@@ -130,11 +130,11 @@ fn logged(test: impl Future<Output = ()>) -> Vec<String> {
 }
 
 #[test]
-fn i8_a_partition_that_nobody_asks_for_is_counted_and_named_once() {
+fn i8_unrequested_partition_is_counted_and_logged_once() {
     let lines = logged(async {
         let world = World::new(1).await;
-        let ticket = world.ask().await;
-        // in flight, for as long as it takes
+        let ticket = world.offer().await;
+        // A request in flight causes no warning, however long it takes.
         tokio::time::sleep(10 * LIMIT).await;
         world.done(ticket).await;
         tokio::time::sleep(LIMIT).await;
@@ -143,7 +143,7 @@ fn i8_a_partition_that_nobody_asks_for_is_counted_and_named_once() {
         assert_eq!(world.status().await.unasked, 1);
         tokio::time::sleep(10 * LIMIT).await;
         assert_eq!(world.status().await.unasked, 1);
-        let _ticket = world.ask().await;
+        let _ticket = world.offer().await;
         tokio::time::sleep(LIMIT).await;
         assert_eq!(world.status().await.unasked, 0);
     });
@@ -164,10 +164,10 @@ fn i8_a_partition_that_nobody_asks_for_is_counted_and_named_once() {
 }
 
 #[test]
-fn of_many_at_once_some_are_named_and_the_others_counted() {
+fn watchdog_logs_ten_partitions_and_counts_the_rest() {
     let lines = logged(async {
         let world = World::new(100).await;
-        let ticket = world.ask().await;
+        let ticket = world.offer().await;
         world.done(ticket).await;
         tokio::time::sleep(2 * LIMIT).await;
         assert_eq!(world.status().await.unasked, 100);
@@ -176,13 +176,13 @@ fn of_many_at_once_some_are_named_and_the_others_counted() {
     assert!(lines[10].contains("more=90"), "{}", lines[10]);
 }
 
-/// Each pause is shorter than the limit; together they are much longer.
+/// Each gap between requests is shorter than the limit, although their sum is much longer.
 #[test]
-fn a_node_that_is_asked_now_and_then_is_nothing_to_warn_of() {
+fn short_gaps_between_requests_cause_no_warning() {
     let lines = logged(async {
         let world = World::new(2).await;
         for _ in 0..20 {
-            let ticket = world.ask().await;
+            let ticket = world.offer().await;
             tokio::time::sleep(LIMIT / 3).await;
             world.done(ticket).await;
             tokio::time::sleep(LIMIT / 3 * 2).await;

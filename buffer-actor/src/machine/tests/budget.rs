@@ -1,4 +1,4 @@
-//! Memory: reservations, replies larger than theirs, paused data that gives way (design section 5).
+//! Tests of the memory budget: reservations, oversized responses and the eviction of paused partitions' records.
 
 use super::*;
 
@@ -10,8 +10,8 @@ fn small(memory: u64) -> BufferConfig {
 }
 
 #[test]
-fn b036_a_full_buffer_holds_the_node_back_until_a_quarter_of_its_share_is_free() {
-    // share = 4 MiB; two partitions, so that a request wants 2 MiB
+fn b036_full_buffer_delays_requests_until_a_quarter_of_the_node_share_is_free() {
+    // The node's share is 4 MiB. With two partitions, a request prefers 2 MiB.
     let mut world = World::new(small(8 << 20), 2);
     let mut held = 0;
     let kept = u64::from(6 * MIB);
@@ -36,14 +36,14 @@ fn b036_a_full_buffer_holds_the_node_back_until_a_quarter_of_its_share_is_free()
     assert_eq!(
         grants(world.release(1000)),
         [],
-        "a sliver is not worth a request"
+        "too little memory is free for a request"
     );
     assert_eq!(grants(world.release(received)).len(), 1);
     assert!(world.machine.memory_used() <= 8 << 20);
 }
 
 #[test]
-fn a_reply_larger_than_reserved_waits_for_the_difference() {
+fn response_larger_than_its_reservation_waits_for_memory() {
     let mut world = World::new(small(8 << 20), 1);
     let first = world.reserve(Lane::Session).unwrap();
     let ticket = first.ticket;
@@ -64,18 +64,18 @@ fn a_reply_larger_than_reserved_waits_for_the_difference() {
     let effects = world.request(Vec::new(), Vec::new(), None);
     assert!(
         !effects.contains(&Effect::ReadReply(ticket)),
-        "they are leased"
+        "records are leased"
     );
     let effects = world.request(Vec::new(), Vec::new(), None);
     assert!(
         effects.contains(&Effect::ReadReply(ticket)),
-        "drained: the head may overdraw"
+        "the buffer is drained, so the first waiting response may overdraw"
     );
     assert_eq!(world.machine.counters().overdrawn_replies, 1);
 }
 
 #[test]
-fn two_nodes_whose_replies_are_both_too_large_go_one_after_the_other() {
+fn oversized_responses_of_two_nodes_are_read_one_at_a_time() {
     let mut world = World::new(small(1 << 20), 2);
     let (a, b) = (world.ids[0], world.ids[1]);
     let mut tickets = Vec::new();
@@ -106,7 +106,7 @@ fn two_nodes_whose_replies_are_both_too_large_go_one_after_the_other() {
 }
 
 #[test]
-fn a_reply_that_waited_half_the_request_timeout_is_thrown_away() {
+fn response_is_discarded_after_waiting_half_the_request_timeout_for_memory() {
     let mut world = World::new(small(1 << 20), 1);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1000)]);
@@ -138,7 +138,7 @@ fn a_reply_that_waited_half_the_request_timeout_is_thrown_away() {
 }
 
 #[test]
-fn no_new_request_leaves_while_a_reply_waits_for_memory() {
+fn no_request_is_granted_while_a_response_waits_for_memory() {
     let mut world = World::new(small(4 << 20), 2);
     let (a, b) = (world.ids[0], world.ids[1]);
     let list = |partition| -> crate::Candidates {
@@ -164,12 +164,12 @@ fn no_new_request_leaves_while_a_reply_waits_for_memory() {
     assert_eq!(
         grants(effects),
         [],
-        "it would keep the head from ever being drained for"
+        "new requests could keep the buffer from draining for the waiting response"
     );
 }
 
 #[test]
-fn while_one_node_waits_for_memory_the_second_lane_of_another_takes_none() {
+fn lane_2_does_not_overtake_another_node_that_waits_for_memory() {
     let config = BufferConfig {
         max_partition_fetch_bytes: MIB / 4,
         ..small(8 << 20)
@@ -191,18 +191,22 @@ fn while_one_node_waits_for_memory_the_second_lane_of_another_takes_none() {
     offer(&mut world, 2, Lane::Session, &ids[8..]).remove(0);
     offer(&mut world, 2, Lane::Quick, &ids[8..]);
     world.machine.charge(7 << 20);
-    // half a mebibyte is free: too little for eight partitions, enough for one
+    // Half a mebibyte is free, which is too little for eight partitions but enough for one.
     assert_eq!(offer(&mut world, 1, Lane::Session, &ids[..8]), []);
     assert_eq!(world.machine.reason(ids[1]), Some(Reason::Budget));
     let effects = world.seek_to(8, 5);
-    assert_eq!(grants(effects), [], "what is freed is for the first");
+    assert_eq!(
+        grants(effects),
+        [],
+        "freed memory goes to the node that waited first"
+    );
     let granted = grants(world.release(7 << 20));
     let nodes: Vec<_> = granted.iter().map(|grant| grant.node.0).collect();
     assert_eq!(nodes, [1, 2]);
 }
 
 #[test]
-fn what_is_freed_goes_to_the_node_that_waited_longest() {
+fn freed_memory_goes_to_the_node_that_waited_longest() {
     let mut world = World::new(small(6 << 20), 4);
     let ids = world.ids.clone();
     let offer = |world: &mut World, node: i32, partition| {
@@ -214,7 +218,7 @@ fn what_is_freed_goes_to_the_node_that_waited_longest() {
             machine.reserve(NodeId(node), Lane::Session, 1, list.into(), false, effects);
         }))
     };
-    // something is leased, so no node has a last request
+    // Some records stay leased, so no node may fetch beyond the budget.
     let first = offer(&mut world, 9, ids[3]).remove(0);
     world.done(&first, vec![data(&first.asks[0], 1, 1000)]);
     world.take();
@@ -222,7 +226,7 @@ fn what_is_freed_goes_to_the_node_that_waited_longest() {
     for (node, id) in [(2, ids[0]), (3, ids[1]), (1, ids[2])] {
         assert_eq!(offer(&mut world, node, id), []);
     }
-    // a share at a time, with its framing and what is leased
+    // Each release frees one node's share, plus enough for the framing and the leased records.
     let share = (6 << 20) / 6 + 2000;
     let mut order = Vec::new();
     for _ in 0..3 {
@@ -233,8 +237,8 @@ fn what_is_freed_goes_to_the_node_that_waited_longest() {
 }
 
 #[test]
-fn half_of_the_budget_in_use_is_no_reason_to_wait() {
-    // the share is half of the budget, and the framing of the answer comes on top
+fn request_is_granted_with_half_of_the_budget_in_use() {
+    // The node's share is half of the budget, and the response's framing comes on top.
     let mut world = World::new(small(64 << 20), 64);
     let first = world.reserve(Lane::Session).unwrap();
     world.fail(&first);
@@ -246,7 +250,7 @@ fn half_of_the_budget_in_use_is_no_reason_to_wait() {
 }
 
 #[test]
-fn what_the_application_keeps_never_stops_the_last_request_of_a_node() {
+fn records_held_by_the_application_never_stop_fetching() {
     let mut world = World::new(small(1 << 20), 1);
     world.machine.charge(10 << 20);
     let first = world.reserve(Lane::Session).unwrap();
@@ -254,14 +258,14 @@ fn what_the_application_keeps_never_stops_the_last_request_of_a_node() {
     assert_eq!(
         world.reserve(Lane::Session),
         None,
-        "now something is buffered"
+        "buffered records make the request wait"
     );
     world.take();
     assert_eq!(grants(world.request(Vec::new(), Vec::new(), None)).len(), 1);
 }
 
 #[test]
-fn f014_beside_what_the_application_keeps_a_request_takes_what_is_free() {
+fn f014_request_uses_the_memory_that_the_application_does_not_hold() {
     let mut world = World::new(small(1 << 20), 1);
     let kept = u64::from(MIB / 2) + 1000;
     world.machine.charge(kept);
@@ -271,7 +275,7 @@ fn f014_beside_what_the_application_keeps_a_request_takes_what_is_free() {
 }
 
 #[test]
-fn paused_data_gives_way_when_another_partition_starves() {
+fn paused_records_are_evicted_when_another_partition_starves() {
     let mut world = World::new(small(8 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, MIB)]);
@@ -282,13 +286,13 @@ fn paused_data_gives_way_when_another_partition_starves() {
         machine.pause([&tp(0)], true, effects).unwrap();
     });
     assert_eq!(grants(effects), []);
-    // what is dropped makes room at once: its memory is free as soon as it is dropped
+    // The evicted records were never leased, so their memory is available to this request at once.
     let granted = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&granted), [(0, false)]);
     assert_eq!(world.machine.counters().dropped_paused, 1);
     world.release(u64::from(MIB));
     world.fail(&granted);
-    // it goes on where what was dropped began
+    // After the resume, the partition is fetched again from the start of the evicted records.
     world.run(|machine, _, effects| machine.pause([&tp(0)], false, effects).unwrap());
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 10)]);
@@ -298,7 +302,7 @@ fn paused_data_gives_way_when_another_partition_starves() {
 }
 
 #[test]
-fn paused_data_gives_way_to_a_reply_that_waits_for_a_partition_with_nothing_buffered() {
+fn paused_records_are_evicted_for_a_waiting_response_only_if_a_partition_starves() {
     let mut world = World::new(small(3 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, MIB)]);
@@ -312,7 +316,7 @@ fn paused_data_gives_way_to_a_reply_that_waits_for_a_partition_with_nothing_buff
     assert_eq!(world.machine.counters().dropped_paused, 1);
     assert_eq!(world.machine.counters().overdrawn_replies, 0);
 
-    // with something of its own to read, it waits for that
+    // Nothing is evicted if the unpaused partition has buffered records. The response waits for their delivery instead.
     let mut world = World::new(small(3 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     let replies = vec![data(&first.asks[0], 10, MIB), data(&first.asks[1], 1, 100)];
@@ -326,15 +330,15 @@ fn paused_data_gives_way_to_a_reply_that_waits_for_a_partition_with_nothing_buff
     assert_eq!(world.machine.counters().dropped_paused, 0);
 }
 
-/// No node is granted anything before a reply that waits is in.
+/// No request is granted while a response waits for memory, so that response holds up every partition.
 #[test]
-fn paused_data_gives_way_to_a_reply_that_holds_up_somebody_else() {
+fn paused_records_are_evicted_when_a_waiting_response_blocks_another_partition() {
     let mut world = World::new(small(3 << 20), 3);
     let first = world.reserve(Lane::Session).unwrap();
     let replies = vec![data(&first.asks[0], 10, MIB), error(&first.asks[2], 6)];
     world.done(&first, replies);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
-    // partition 2 pauses after its error, and its reply is for nobody else
+    // Partition 2 is backing off after its error, so the next request contains only partition 1.
     let second = world.reserve(Lane::Session).unwrap();
     assert_eq!(second.asks.len(), 1);
     world.run(|machine, _, effects| machine.pause([&tp(1)], true, effects).unwrap());
@@ -346,7 +350,7 @@ fn paused_data_gives_way_to_a_reply_that_holds_up_somebody_else() {
 }
 
 #[test]
-fn f013_data_that_gives_way_is_not_free_while_others_share_its_memory() {
+fn f013_eviction_frees_nothing_while_another_partition_shares_the_response() {
     let mut world = World::new(small(8 << 20), 3);
     let alone = world.reserve(Lane::Session).unwrap();
     world.done(&alone, vec![data(&alone.asks[0], 10, 1000)]);
@@ -355,7 +359,7 @@ fn f013_data_that_gives_way_is_not_free_while_others_share_its_memory() {
     world.done(&shared, replies);
     let paused = [tp(0), tp(1)];
     world.run(|machine, _, effects| machine.pause(&paused, true, effects).unwrap());
-    // the reader is done with the third's part of it, and the application keeps that
+    // The reader finishes partition 2's part of the shared response, but the application keeps those records.
     let items = world.take();
     assert_eq!(spans(&world, &items), [(2, 0, 10)]);
     world.take();
@@ -363,7 +367,7 @@ fn f013_data_that_gives_way_is_not_free_while_others_share_its_memory() {
     assert_eq!(world.reserve(Lane::Session), None);
     assert_eq!(world.machine.counters().dropped_paused, 2);
     assert_eq!(world.machine.reason(world.ids[2]), Some(Reason::Budget));
-    // all of it is free when the last of it is dropped
+    // The whole response is freed when its last record is dropped.
     let granted = grants(world.release(u64::from(3 * MIB)));
     assert_eq!(offsets(&granted[0]), [(10, false)]);
     assert!(world.machine.memory_used() <= 8 << 20);
@@ -371,7 +375,7 @@ fn f013_data_that_gives_way_is_not_free_while_others_share_its_memory() {
 }
 
 #[test]
-fn f013_all_that_is_paused_of_a_reply_gives_way_at_once() {
+fn f013_all_paused_partitions_of_a_response_are_evicted_together() {
     let mut world = World::new(small(8 << 20), 3);
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     let first = world.reserve(Lane::Session).unwrap();
@@ -387,7 +391,7 @@ fn f013_all_that_is_paused_of_a_reply_gives_way_at_once() {
 }
 
 #[test]
-fn f015_a_batch_that_cannot_be_read_is_no_lease_that_others_wait_for() {
+fn f015_unreadable_batch_does_not_block_a_response_that_waits_for_memory() {
     let mut world = World::new(small(1 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1000)]);
@@ -400,29 +404,29 @@ fn f015_a_batch_that_cannot_be_read_is_no_lease_that_others_wait_for() {
         machine.need_more(now, ticket, 8 << 20, effects);
     });
     assert_eq!(effects, [Effect::ReadReply(ticket)]);
-    // the reader holds on to the error
+    // The reader still holds the partition's error.
     world.request(vec![bad], Vec::new(), None);
 }
 
 #[test]
-fn data_that_gives_way_leaves_an_error_pause_as_it_is() {
+fn eviction_keeps_the_error_backoff() {
     let mut world = World::new(small(8 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, MIB)]);
     let second = world.reserve(Lane::Session).unwrap();
     world.done(&second, vec![error(&second.asks[0], 75)]);
-    let pause_ends = world.machine.poll_timeout().unwrap();
+    let backoff_ends = world.machine.poll_timeout().unwrap();
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
     world.machine.charge(7 << 20);
     assert!(world.reserve(Lane::Session).is_some());
     assert_eq!(world.machine.counters().dropped_paused, 1);
     world.run(|machine, _, effects| machine.pause([&tp(0)], false, effects).unwrap());
     assert_eq!(world.machine.reason(world.ids[0]), Some(Reason::Backoff));
-    assert_eq!(world.machine.poll_timeout(), Some(pause_ends));
+    assert_eq!(world.machine.poll_timeout(), Some(backoff_ends));
 }
 
 #[test]
-fn bytes_come_back_whole_after_every_way_in_which_a_request_ends() {
+fn budget_is_fully_restored_after_failed_and_successful_requests() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(world.machine.memory_used(), first.reserved);
     world.fail(&first);

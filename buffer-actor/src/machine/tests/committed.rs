@@ -1,4 +1,4 @@
-//! Partitions that start where their group committed.
+//! Tests of partitions that start at their group's committed offset.
 
 use super::*;
 
@@ -40,7 +40,7 @@ const fn at(offset: i64) -> Option<CommittedOffset> {
     })
 }
 
-/// What became known of a position: the offset, and the leader epoch of the record before it.
+/// The published positions: each offset, and the leader epoch of the record before it.
 fn positions(effects: &[Effect<u32>]) -> Vec<(Option<i64>, Option<i32>)> {
     effects
         .iter()
@@ -56,7 +56,7 @@ fn positions(effects: &[Effect<u32>]) -> Vec<(Option<i64>, Option<i32>)> {
 }
 
 #[test]
-fn b106_a_new_partition_starts_where_the_group_committed_or_where_the_policy_says() {
+fn b106_new_partition_starts_at_the_committed_offset_or_by_the_reset_policy() {
     use ResetPolicy::{Earliest, Latest, None as Nowhere};
     let with_epoch = |offset, epoch| {
         Some(CommittedOffset {
@@ -64,7 +64,8 @@ fn b106_a_new_partition_starts_where_the_group_committed_or_where_the_policy_say
             leader_epoch: Some(epoch),
         })
     };
-    // policy, what was committed, then: the position, its leader epoch, the lookup, whether there is an error
+    // Columns: reset policy and committed offset; then the expected position, leader epoch, lookup, and whether an
+    // error is reported.
     let table = [
         (Earliest, at(100), Some(100), None, None, false),
         (Latest, at(0), Some(0), None, None, false),
@@ -95,7 +96,7 @@ fn b106_a_new_partition_starts_where_the_group_committed_or_where_the_policy_say
             false,
         ),
         (Nowhere, None, None, None, None, true),
-        // OffsetFetch says -1 of what was not committed
+        // OffsetFetch returns -1 if nothing was committed.
         (
             Latest,
             at(-1),
@@ -106,7 +107,7 @@ fn b106_a_new_partition_starts_where_the_group_committed_or_where_the_policy_say
         ),
         (Nowhere, with_epoch(-1, -1), None, None, None, true),
     ];
-    for (policy, committed, position, leader_epoch, lookup, told) in table {
+    for (policy, committed, position, leader_epoch, lookup, reported) in table {
         let case = format!("{policy:?} {committed:?}");
         let (mut world, lookups) = world(policy, 1);
         assert_eq!(lookups.len(), 1, "{case}");
@@ -127,25 +128,29 @@ fn b106_a_new_partition_starts_where_the_group_committed_or_where_the_policy_say
         let asked = grant(effects).map(|grant| offsets(&grant));
         assert_eq!(
             asked,
-            // one with an epoch is validated first (KIP-320)
+            // A position with a leader epoch is validated before it is fetched (KIP-320).
             position
                 .filter(|_| lookup.is_none())
                 .map(|offset| vec![(offset, false)]),
             "{case}"
         );
         let expected = PartitionError::NoOffsetForPartition { partition: tp(0) };
-        let expected = if told { vec![&expected] } else { Vec::new() };
+        let expected = if reported {
+            vec![&expected]
+        } else {
+            Vec::new()
+        };
         let items = world.take();
         assert_eq!(errors(&items), expected, "{case}");
     }
 }
 
 #[test]
-fn b107_the_positions_of_all_new_partitions_are_asked_for_at_once_and_once() {
+fn b107_committed_offsets_are_looked_up_together_and_only_once() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 3);
     let names: Vec<_> = lookups.iter().map(|lookup| lookup.name.clone()).collect();
     assert_eq!(names, [tp(0), tp(1), tp(2)]);
-    // neither a poll nor a leader move nor the same assignment again asks again
+    // A poll, a leader change or an unchanged assignment does not repeat the lookup.
     world.take();
     let ids = world.ids.clone();
     let effects = world.run(|machine, _, effects| machine.leaders_changed(ids, effects));
@@ -153,7 +158,7 @@ fn b107_the_positions_of_all_new_partitions_are_asked_for_at_once_and_once() {
     let wanted = (0..3).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(effects, []);
-    // what comes is asked for alone, and the answer of before the leader move counts
+    // Only the added partition is looked up, and the results of lookups from before the leader change still apply.
     let wanted = (0..4).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(asked(&effects).len(), 1);
@@ -163,13 +168,13 @@ fn b107_the_positions_of_all_new_partitions_are_asked_for_at_once_and_once() {
 }
 
 #[test]
-fn b107_a_seek_wins_over_a_committed_position_in_flight() {
+fn b107_seek_overrides_a_pending_committed_offset_lookup() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
     world.seek_to(0, 237);
     assert_eq!(positions(&find(&mut world, &lookups, at(5))), []);
     let grant = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&grant), [(237, false)]);
-    // also over the news that there is none, and one to an end of the log
+    // A seek to the log end also overrides the lookup, whether or not that finds a committed offset.
     let (mut world, lookups) = self::world(ResetPolicy::None, 1);
     world.run(|machine, now, effects| {
         machine
@@ -184,7 +189,7 @@ fn b107_a_seek_wins_over_a_committed_position_in_flight() {
 }
 
 #[test]
-fn b107_an_answer_for_a_former_assignment_of_the_partition_is_dropped() {
+fn b107_committed_offset_for_an_earlier_assignment_is_ignored() {
     let (mut world, former) = world(ResetPolicy::Earliest, 1);
     world.run(|machine, now, effects| machine.assign(now, [], effects));
     assert_eq!(find(&mut world, &former, at(5)), []);
@@ -197,7 +202,7 @@ fn b107_an_answer_for_a_former_assignment_of_the_partition_is_dropped() {
 }
 
 #[test]
-fn b107_an_answer_that_comes_twice_counts_once() {
+fn b107_duplicate_committed_offset_response_is_ignored() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
     find(&mut world, &lookups, at(5));
     let first = world.reserve(Lane::Session).unwrap();
@@ -209,22 +214,22 @@ fn b107_an_answer_that_comes_twice_counts_once() {
 }
 
 #[test]
-fn b108_nothing_committed_and_no_policy_wakes_the_reader_that_waits() {
+fn b108_missing_commit_without_reset_policy_fails_a_waiting_poll() {
     let (mut world, lookups) = world(ResetPolicy::None, 1);
     assert_eq!(
         answer(world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(9)))),
         None
     );
-    let told = answer(find(&mut world, &lookups, None)).unwrap();
+    let reported = answer(find(&mut world, &lookups, None)).unwrap();
     let expected = PartitionError::NoOffsetForPartition { partition: tp(0) };
-    assert_eq!(errors(&told), [&expected]);
-    // a seek ends it
+    assert_eq!(errors(&reported), [&expected]);
+    // A seek stops the error from repeating.
     world.seek_to(0, 1);
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
 #[test]
-fn b108_what_the_coordinator_reports_is_told_and_the_answer_still_counts() {
+fn b108_coordinator_error_is_reported_and_a_later_offset_still_applies() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
     let refused = PartitionError::TopicAuthorizationFailed { partition: tp(0) };
     let error = refused.clone();

@@ -1,17 +1,17 @@
-//! I1, I3, I4, I6: who has custody, and what a late reply may do.
+//! Tests of custody, which allows one request per partition and epoch, and of stale responses (I1, I3, I4, I6).
 
 use super::*;
 
 #[test]
-fn a_grant_takes_custody_and_the_next_request_asks_after_what_is_buffered() {
+fn grant_takes_custody_and_the_next_request_starts_after_the_buffered_records() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(offsets(&first), [(0, false), (0, false)]);
     assert_eq!(first.asks[0].leader_epoch, 5);
-    // in flight: neither lane gets anything
+    // Both partitions are in flight, so neither lane gets a grant.
     assert_eq!(world.reserve(Lane::Session), None);
     assert_eq!(world.reserve(Lane::Quick), None);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 0, 0)];
-    // B003: the request for what follows leaves before the application took anything
+    // B003: the next request is granted before the application has taken any records.
     let second = grant(world.done(&first, replies)).unwrap();
     assert_eq!(offsets(&second), [(10, false), (0, false)]);
     let items = world.take();
@@ -19,7 +19,7 @@ fn a_grant_takes_custody_and_the_next_request_asks_after_what_is_buffered() {
 }
 
 #[test]
-fn b007_b008_data_of_a_partition_that_is_unassigned_is_dropped_and_the_other_is_kept() {
+fn b007_b008_unassignment_drops_only_that_partitions_records() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 3, 30), data(&first.asks[1], 3, 30)];
     world.done(&first, replies);
@@ -31,11 +31,11 @@ fn b007_b008_data_of_a_partition_that_is_unassigned_is_dropped_and_the_other_is_
 }
 
 #[test]
-fn f012_b120_a_topic_made_anew_is_read_from_where_the_reset_policy_says() {
+fn f012_b120_recreated_topic_restarts_by_the_reset_policy() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 10, 100)];
     world.done(&first, replies);
-    // the first reply is buffered, the second request is in flight
+    // The first response is buffered and the second request is in flight.
     let second = world.reserve(Lane::Session).unwrap();
     let recreated = world.ids[0];
     world.run(|machine, now, effects| machine.topics_recreated(now, [recreated], effects));
@@ -48,7 +48,7 @@ fn f012_b120_a_topic_made_anew_is_read_from_where_the_reset_policy_says() {
         (lookup.partition, lookup.sought),
         (recreated, Sought::End(ResetTo::Earliest))
     );
-    // the other one goes on meanwhile
+    // The other partition is still fetched meanwhile.
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
         [(15, false)]
@@ -60,7 +60,7 @@ fn f012_b120_a_topic_made_anew_is_read_from_where_the_reset_policy_says() {
 }
 
 #[test]
-fn b009_a_reply_for_a_partition_that_went_gives_nothing() {
+fn b009_response_for_an_unassigned_partition_is_dropped() {
     let (mut world, first) = World::fetching(1);
     world.assign(0);
     assert_eq!(world.done(&first, vec![data(&first.asks[0], 3, 30)]), []);
@@ -68,7 +68,7 @@ fn b009_a_reply_for_a_partition_that_went_gives_nothing() {
 }
 
 #[test]
-fn b010_reassigned_eagerly_its_reply_is_void_reassigned_cooperatively_it_counts() {
+fn b010_fetch_in_flight_survives_a_cooperative_but_not_an_eager_rebalance() {
     let mut eager = World::new(config(), 1);
     let first = eager.reserve(Lane::Session).unwrap();
     eager.assign(0);
@@ -85,13 +85,17 @@ fn b010_reassigned_eagerly_its_reply_is_void_reassigned_cooperatively_it_counts(
 }
 
 #[test]
-fn after_a_leader_move_what_stands_for_the_old_node_asks_for_the_partition_no_more() {
+fn old_leader_is_not_fetched_from_after_a_leader_change() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(world.reserve(Lane::Quick), None);
-    // lane 2's offer names the partition still: the planner's next word about it is under way
+    // Lane 2's offer still lists the partition, because the planner's new list has not arrived yet.
     let moved = world.ids[0];
     let effects = world.run(|machine, _, effects| machine.leaders_changed([moved], effects));
-    assert_eq!(grants(effects), [], "the old leader is not asked again");
+    assert_eq!(
+        grants(effects),
+        [],
+        "the old leader gets no further request"
+    );
     let candidates = [Candidate {
         partition: moved,
         leader_epoch: 6,
@@ -107,15 +111,15 @@ fn after_a_leader_move_what_stands_for_the_old_node_asks_for_the_partition_no_mo
         );
     });
     assert_eq!(offsets(&grant(effects).unwrap()), [(0, false)]);
-    // and when the old node's request is back, its next one does without it
+    // After the old node's request has ended, its next request omits the partition.
     world.done(&first, Vec::new());
     let next = world.reserve(Lane::Session).unwrap();
     assert_eq!(next.asks.len(), 1);
 }
 
 #[test]
-fn i8_custody_that_is_freed_is_offered_to_the_node_that_leads_the_partition_now() {
-    // a planner that grants for an old list is caught by its plan, and gives the ticket back
+fn i8_new_leader_is_fetched_from_when_the_old_request_ends() {
+    // This happens when the planner abandons a grant for an outdated list, after it has offered the new leader.
     let (mut world, first) = World::fetching(1);
     let candidates = world.candidates();
     let effects = world.run(|machine, _, effects| {
@@ -126,11 +130,11 @@ fn i8_custody_that_is_freed_is_offered_to_the_node_that_leads_the_partition_now(
 }
 
 #[test]
-fn f026_b182_a_seek_voids_what_is_in_flight_even_back_to_the_same_offset() {
+fn f026_b182_seek_to_the_same_offset_invalidates_the_request_in_flight() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Quick);
     let first = world.reserve(Lane::Session).unwrap();
-    // lane 2 asks for the sought offset at once
+    // Lane 2 fetches the offset of the seek at once.
     let effects = world.seek_to(0, 0);
     let second = grant(effects).unwrap();
     assert_eq!((second.lane, second.max_wait), (Lane::Quick, MaxWait::Zero));
@@ -156,13 +160,13 @@ fn f027_a_seek_leaves_the_other_partitions_alone() {
 }
 
 #[test]
-fn a_leader_move_voids_requests_and_keeps_what_was_read() {
+fn leader_change_invalidates_requests_and_keeps_buffered_records() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let second = world.reserve(Lane::Session).unwrap();
     let moved = world.ids.clone();
     world.run(|machine, _, effects| machine.leaders_changed(moved, effects));
-    // the new leader is asked without waiting for the old one
+    // The new leader is fetched from without waiting for the old leader's response.
     let candidates = world.candidates();
     let effects = world.run(|machine, _, effects| {
         machine.reserve(NodeId(2), Lane::Session, 1, candidates, false, effects);
@@ -177,18 +181,18 @@ fn a_leader_move_voids_requests_and_keeps_what_was_read() {
 }
 
 #[test]
-fn a_request_that_failed_frees_custody_and_moves_nothing() {
+fn failed_request_frees_custody_and_keeps_the_position() {
     let (mut world, first) = World::fetching(1);
     world.reserve(Lane::Session);
     let again = grant(world.fail(&first)).unwrap();
     assert_eq!(offsets(&again), [(0, false)]);
     assert_eq!(again.asks[0].epoch, first.asks[0].epoch);
-    // a ticket that comes back twice changes nothing
+    // Ending the same ticket again has no effect.
     assert_eq!(world.done(&first, vec![data(&first.asks[0], 3, 30)]), []);
 }
 
 #[test]
-fn f003_an_answer_without_bytes_moves_no_position() {
+fn f003_empty_response_keeps_the_position() {
     let (mut world, first) = World::fetching(1);
     let mut empty = data(&first.asks[0], 0, 0);
     empty.high_watermark = 1000;
@@ -198,7 +202,7 @@ fn f003_an_answer_without_bytes_moves_no_position() {
 }
 
 #[test]
-fn b087_a_reply_that_names_a_partition_twice_or_one_not_asked_for_counts_once() {
+fn b087_duplicate_and_unrequested_partitions_in_a_response_are_ignored() {
     let (mut world, first) = World::fetching(2);
     let mut unknown = data(&first.asks[0], 3, 30);
     unknown.partition = PartitionId::new(77, 1);
@@ -214,7 +218,7 @@ fn b087_a_reply_that_names_a_partition_twice_or_one_not_asked_for_counts_once() 
 }
 
 #[test]
-fn a_slot_is_reused_under_a_new_generation() {
+fn partition_slot_is_reused_with_a_new_generation() {
     let mut world = World::new(config(), 1);
     let old = world.ids[0];
     world.assign(0);

@@ -1,22 +1,23 @@
-//! What an error of one partition does, to it and to the others.
+//! Tests of how a partition's error affects that partition and the others.
 
 use super::*;
 
 #[test]
-fn an_error_that_metadata_found_is_told_at_once() {
+fn metadata_error_is_reported_to_a_waiting_poll_at_once() {
     let mut world = World::new(config(), 2);
     let waits = Some(Duration::from_secs(60));
     assert_eq!(answer(world.request(Vec::new(), Vec::new(), waits)), None);
     let missing = PartitionError::UnknownPartition { partition: tp(1) };
-    let told = world.run(|machine, now, effects| {
+    let reported = world.run(|machine, now, effects| {
         machine.report_error(now, &tp(1), missing.clone(), effects);
     });
-    assert_eq!(answer(told), Some(vec![Item::Error(missing)]));
+    assert_eq!(answer(reported), Some(vec![Item::Error(missing)]));
 }
 
 #[test]
-fn b185_b186_b188_each_code_has_its_consequences() {
-    // code, metadata refreshed, told to the application, longest pause in ms
+fn b185_b186_b188_fetch_error_code_determines_refresh_report_and_backoff() {
+    // Columns: error code, whether metadata is refreshed, whether the application gets the error, longest backoff in
+    // ms.
     let table = [
         (6, true, false, 120),
         (9, true, false, 120),
@@ -32,7 +33,7 @@ fn b185_b186_b188_each_code_has_its_consequences() {
         (2, false, true, 1200),
         (4242, false, true, 1200),
     ];
-    for (code, refresh, told, pause) in table {
+    for (code, refresh, reported, backoff_ms) in table {
         let (mut world, first) = World::fetching(2);
         let replies = vec![error(&first.asks[0], code), data(&first.asks[1], 3, 30)];
         let effects = world.done(&first, replies);
@@ -41,24 +42,24 @@ fn b185_b186_b188_each_code_has_its_consequences() {
             .any(|effect| matches!(effect, Effect::RefreshMetadata(_)));
         assert_eq!(refreshed, refresh, "{code}");
         let items = world.take();
-        assert_eq!(errors(&items).len(), usize::from(told), "{code}");
+        assert_eq!(errors(&items).len(), usize::from(reported), "{code}");
         assert_eq!(
             items.len(),
-            1 + usize::from(told),
+            1 + usize::from(reported),
             "the other partition's records"
         );
-        // not asked for meanwhile, and its node's long poll is the others'
+        // During its backoff, the partition is left out of the node's long poll.
         let second = world.reserve(Lane::Session).unwrap();
         assert_eq!(second.asks.len(), 1, "{code}");
         world.reserve(Lane::Quick);
-        // then asked for again at the same offset, apart from the others
-        let retried = grant(world.wait_for_deadline(Duration::from_millis(pause))).unwrap();
+        // After the backoff, lane 2 retries the same offset, apart from the other partition.
+        let retried = grant(world.wait_for_deadline(Duration::from_millis(backoff_ms))).unwrap();
         assert_eq!(
             (retried.lane, retried.max_wait),
             (Lane::Quick, MaxWait::Zero)
         );
         assert_eq!(offsets(&retried), [(0, false)]);
-        // an answer without an error brings it back into the session
+        // A successful response returns the partition to the session.
         world.done(&retried, vec![data(&retried.asks[0], 0, 0)]);
         world.done(&second, Vec::new());
         assert_eq!(
@@ -70,7 +71,7 @@ fn b185_b186_b188_each_code_has_its_consequences() {
 }
 
 #[test]
-fn b109_out_of_range_with_a_policy_resets_without_it_is_an_error_that_repeats() {
+fn b109_out_of_range_resets_by_policy_or_repeats_its_error() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![error(&first.asks[0], 1)]);
     let lookup = world.lookups.pop().unwrap();
@@ -98,16 +99,16 @@ fn b109_out_of_range_with_a_policy_resets_without_it_is_an_error_that_repeats() 
         world.reserve(Lane::Session);
         world.reserve(Lane::Quick);
         let begin = world.now;
-        // lane 1 has nothing to do: a partition on trial goes out on lane 2 all the same
+        // A partition that is recovering from an error is retried on lane 2, even though lane 1 is idle.
         let effects = world.wait_for_deadline(Duration::from_millis(1200));
         assert!(world.now - begin >= Duration::from_millis(800));
-        asked = grant(effects).expect("asked again after the pause");
+        asked = grant(effects).expect("a retry after the backoff");
     }
 }
 
-/// The log begins further on by now, or ends before: what was read of it is in the application's order all the same.
+/// The position is out of range now, but the records fetched earlier are still delivered in order.
 #[test]
-fn b109_what_was_read_is_given_before_the_position_is_reset() {
+fn b109_buffered_records_are_delivered_before_the_position_is_reset() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let second = world.reserve(Lane::Session).unwrap();
@@ -117,7 +118,7 @@ fn b109_what_was_read_is_given_before_the_position_is_reset() {
     assert_eq!(world.lookups, []);
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 3)]);
-    // it is read when the reader comes back
+    // The reader's next take shows that the records were delivered.
     assert_eq!(world.take(), []);
     let again = grant(world.wait_for_deadline(Duration::from_millis(1200))).unwrap();
     assert_eq!(offsets(&again), [(3, false)]);
@@ -126,7 +127,7 @@ fn b109_what_was_read_is_given_before_the_position_is_reset() {
 }
 
 #[test]
-fn f041_a_reset_that_leads_out_of_range_again_is_not_repeated_at_full_speed() {
+fn f041_repeated_out_of_range_resets_back_off() {
     let mut world = World::new(config(), 1);
     let mut asked = world.reserve(Lane::Session).unwrap();
     for attempt in 0..5_u32 {
@@ -143,7 +144,7 @@ fn f041_a_reset_that_leads_out_of_range_again_is_not_repeated_at_full_speed() {
             }
             effects = world.wait_for_deadline(Duration::from_millis(1200));
         };
-        // the first at once, then 0.2, 0.4, 0.8, 1 s, give or take a fifth
+        // The first retry is immediate. The next ones wait 0.2, 0.4, 0.8 and 1 s, with 20 % jitter.
         let least = [0, 160, 320, 640, 800][attempt as usize];
         assert!(
             world.now - begin >= Duration::from_millis(least),
@@ -151,17 +152,17 @@ fn f041_a_reset_that_leads_out_of_range_again_is_not_repeated_at_full_speed() {
         );
         assert_eq!(offsets(&asked), [(40, false)]);
     }
-    // a reply without an error ends it
+    // A successful response resets the backoff.
     let asked = grant(world.done(&asked, vec![data(&asked.asks[0], 50, 100)])).unwrap();
     world.take();
-    // which it has read when it comes back
+    // The second take ends the lease, so the reset need not wait for those records.
     world.take();
     world.done(&asked, vec![error(&asked.asks[0], 1)]);
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
 #[test]
-fn b098_a_seek_wins_over_a_reset_in_flight() {
+fn b098_seek_overrides_a_pending_reset() {
     let mut world = World::empty(config());
     world.run(|machine, now, effects| machine.assign(now, [(tp(0), Start::Reset)], effects));
     let lookup = world.lookups.pop().unwrap();
@@ -175,7 +176,7 @@ fn b098_a_seek_wins_over_a_reset_in_flight() {
 }
 
 #[test]
-fn b108_without_position_and_policy_the_application_is_told_which_partition() {
+fn b108_missing_position_without_reset_policy_is_reported_with_its_partition() {
     let mut world = World::empty(BufferConfig {
         reset: ResetPolicy::None,
         ..config()
@@ -186,7 +187,7 @@ fn b108_without_position_and_policy_the_application_is_told_which_partition() {
     assert_eq!(world.take(), []);
     world.wait_for_deadline(Duration::from_millis(1200));
     assert_eq!(errors(&world.take()), [&expected]);
-    // a seek ends it
+    // A seek stops the error from repeating.
     world.seek_to(0, 1);
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
@@ -196,7 +197,7 @@ fn b108_without_position_and_policy_the_application_is_told_which_partition() {
 }
 
 #[test]
-fn b108_the_application_is_told_again_though_the_leader_moved() {
+fn b108_missing_position_error_repeats_after_a_leader_change() {
     let mut world = World::empty(BufferConfig {
         reset: ResetPolicy::None,
         ..config()
@@ -212,7 +213,7 @@ fn b108_the_application_is_told_again_though_the_leader_moved() {
 }
 
 #[test]
-fn b190_data_error_data_come_in_the_order_in_which_they_arrived() {
+fn b190_records_and_errors_are_delivered_in_arrival_order() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let second = world.reserve(Lane::Session).unwrap();
@@ -228,8 +229,9 @@ fn b190_data_error_data_come_in_the_order_in_which_they_arrived() {
     assert_eq!(spans(&world, &last), [(0, 3, 8)]);
 }
 
-/// What three answers in a row lead to that bring bytes of a batch whose length field claims `needed` bytes, 0 for none.
-fn error_after_three_cut_answers(needed: u64) -> PartitionError {
+/// Returns the error that follows three consecutive responses with a truncated batch. The batch's length field claims
+/// `needed` bytes; 0 means unknown.
+fn error_after_three_truncated_responses(needed: u64) -> PartitionError {
     let mut world = World::new(config(), 2);
     let cut = |ask: &Ask| {
         let mut reply = data(ask, 0, 100);
@@ -245,7 +247,7 @@ fn error_after_three_cut_answers(needed: u64) -> PartitionError {
         assert_eq!(world.take(), []);
         world.reserve(Lane::Quick);
         let retried = grant(world.wait_for_deadline(Duration::from_millis(500))).unwrap();
-        // alone, so that the first-batch rule can bring it whole
+        // The partition is requested alone, so that the broker can return its first batch whole (KIP-74).
         assert_eq!(retried.asks.len(), 1);
         effects = world.done(&retried, vec![cut(&retried.asks[0])]);
     }
@@ -261,20 +263,20 @@ fn f015_b073_bytes_without_a_whole_batch_are_an_error_after_three_tries() {
         needed: 5_000_000,
         allowed: 1 << 20,
     };
-    assert_eq!(error_after_three_cut_answers(5_000_000), expected);
+    assert_eq!(error_after_three_truncated_responses(5_000_000), expected);
 }
 
 #[test]
-fn b039_b073_bytes_that_do_not_say_how_much_is_missing_are_not_called_too_large() {
+fn b039_b073_truncated_batch_of_unknown_size_is_reported_as_no_progress() {
     let expected = PartitionError::NoProgress {
         partition: tp(0),
         offset: 0,
     };
-    assert_eq!(error_after_three_cut_answers(0), expected);
+    assert_eq!(error_after_three_truncated_responses(0), expected);
 }
 
 #[test]
-fn nothing_is_fetched_behind_a_corrupt_batch_until_the_application_seeks() {
+fn nothing_is_fetched_after_a_corrupt_batch_until_the_application_seeks() {
     let (mut world, first) = World::fetching(1);
     let mut reply = data(&first.asks[0], 3, 300);
     if let Some(fetched) = &mut reply.fetched {
@@ -283,7 +285,7 @@ fn nothing_is_fetched_behind_a_corrupt_batch_until_the_application_seeks() {
     world.done(&first, vec![reply]);
     assert_eq!(world.reserve(Lane::Session), None);
     assert_eq!(world.machine.reason(world.ids[0]), Some(Reason::Blocked));
-    // the good records before it are given
+    // The valid records before the corrupt batch are delivered.
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 3)]);
     let effects = world.seek_to(0, 4);
@@ -300,16 +302,20 @@ fn the_reader_blocks_a_partition_whose_batch_it_cannot_decode() {
     let id = world.ids[0];
     let epoch = first.asks[0].epoch;
     world.run(|machine, _, effects| machine.block(id, epoch, effects));
-    assert_eq!(world.take(), [], "what is behind it is dropped");
+    assert_eq!(
+        world.take(),
+        [],
+        "records after the unreadable batch are dropped"
+    );
     assert_eq!(world.reserve(Lane::Session), None);
-    // a block that comes after a seek is of the past
+    // A block for an epoch from before the seek is ignored.
     world.seek_to(0, 9);
     world.run(|machine, _, effects| machine.block(id, epoch, effects));
     assert_ne!(world.machine.reason(id), Some(Reason::Blocked));
 }
 
 #[test]
-fn what_is_in_flight_when_a_batch_turns_out_to_be_unreadable_is_void() {
+fn unreadable_batch_invalidates_the_request_in_flight() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let Item::Data(bad) = world.take().remove(0) else {
@@ -326,9 +332,9 @@ fn what_is_in_flight_when_a_batch_turns_out_to_be_unreadable_is_void() {
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
 }
 
-/// Both keys may be 0, and time must pass all the same.
+/// `retry.backoff.ms` and `retry.backoff.max.ms` may both be 0, but time must still pass between repeats of the error.
 #[test]
-fn b108_an_error_that_repeats_leaves_time_for_everything_else() {
+fn b108_repeated_error_does_not_spin_with_zero_backoff() {
     for max in [Duration::ZERO, Duration::from_secs(1)] {
         let mut world = World::empty(BufferConfig {
             reset: ResetPolicy::None,

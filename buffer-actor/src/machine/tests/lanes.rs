@@ -1,8 +1,9 @@
-//! Which lane asks for what, and when (design section 3, "Lanes").
+//! Tests of which lane fetches which partitions, and when.
 
 use super::*;
 
-/// Fills partition 0 to its credit (2 MiB) in two replies, with partition 1 quiet. Returns with lane 1's reservation standing.
+/// Fills partition 0 to its credit (2 MiB) with two responses, while partition 1 has no records. Lane 1's reservation
+/// is left standing.
 pub(super) fn hot_at_credit(world: &mut World) {
     let first = world.reserve(Lane::Session).unwrap();
     world.done(
@@ -16,7 +17,7 @@ pub(super) fn hot_at_credit(world: &mut World) {
 }
 
 #[test]
-fn while_a_hot_partition_is_at_its_credit_lane_2_polls_for_the_others() {
+fn lane_2_polls_the_other_partitions_while_one_is_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
     let quiet = world.reserve(Lane::Quick).unwrap();
@@ -25,22 +26,23 @@ fn while_a_hot_partition_is_at_its_credit_lane_2_polls_for_the_others() {
     assert_eq!(world.machine.reason(world.ids[0]), Some(Reason::Credit));
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::InFlight));
 
-    // the application takes some: lane 1 goes on with the hot one and parks the quiet one at its high watermark
+    // After a take, lane 1 resumes the busy partition and parks the quiet one at its high watermark.
     let effects = world.request(Vec::new(), Vec::new(), None);
     let resumed = grant(effects).unwrap();
     assert_eq!(resumed.lane, Lane::Session);
     assert_eq!(offsets(&resumed), [(20, false), (0, true)]);
     assert_eq!(resumed.asks[1].max_bytes, 0);
 
-    // what a reply says of a parked partition is nobody's
+    // Records that a response contains for a parked partition are ignored.
     let stray = data(&resumed.asks[1], 5, 50);
     world.done(&resumed, vec![stray]);
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::InFlight));
 }
 
-/// The application may never take anything: lane 2 polls on and on, and nothing of it is kept for lane 1.
+/// If the application never takes records, lane 2 polls indefinitely. The state kept for lane 1 must not grow
+/// meanwhile.
 #[test]
-fn a_wait_for_credit_keeps_nothing_of_what_lane_2_does() {
+fn state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() {
     let mut world = World::new(config(), 2);
     let candidates = world.candidates();
     let offer = |world: &mut World, lane| {
@@ -64,20 +66,21 @@ fn a_wait_for_credit_keeps_nothing_of_what_lane_2_does() {
         format!("{:?}", world.machine).len()
     };
     let (first, last) = (poll(&mut world, 1000), poll(&mut world, 8000));
-    // counters have a digit more
+    // The margin allows for counters that have gained a digit.
     assert!(last < first + 100, "{first} {last}");
 }
 
 #[test]
-fn lane_1_never_leaves_a_partition_at_its_credit_out() {
+fn lane_1_waits_rather_than_omit_a_partition_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
-    // without lane 2 nothing is asked: left out, the hot partition would be fetched again from its old offset (I5)
+    // Without lane 2, no request is sent. If lane 1 omitted the busy partition, the broker would fetch it again from
+    // its old offset (I5).
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::Credit));
 }
 
 #[test]
-fn a_pause_of_the_partition_at_its_credit_lets_its_node_go_on() {
+fn pausing_a_partition_at_its_prefetch_limit_unblocks_its_node() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
     let effects = world.run(|machine, _, effects| {
@@ -89,7 +92,7 @@ fn a_pause_of_the_partition_at_its_credit_lets_its_node_go_on() {
 }
 
 #[test]
-fn b178_paused_nothing_is_asked_resumed_once() {
+fn b178_paused_partition_is_not_fetched_and_resume_grants_one_request() {
     let mut world = World::new(config(), 1);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
     assert_eq!(world.reserve(Lane::Session), None);
@@ -100,7 +103,7 @@ fn b178_paused_nothing_is_asked_resumed_once() {
 }
 
 #[test]
-fn f028_b181_resuming_what_is_not_paused_does_nothing() {
+fn f028_b181_resuming_an_unpaused_partition_does_nothing() {
     let (mut world, first) = World::fetching(1);
     let effects = world.run(|machine, _, effects| {
         machine.pause([&tp(0)], false, effects).unwrap();
@@ -112,7 +115,7 @@ fn f028_b181_resuming_what_is_not_paused_does_nothing() {
 }
 
 #[test]
-fn what_becomes_fetchable_during_a_long_poll_goes_out_on_lane_2_until_lane_1_takes_it() {
+fn partition_resumed_during_a_long_poll_uses_lane_2_until_lane_1_takes_it_over() {
     let mut world = World::new(config(), 2);
     world.run(|machine, _, effects| machine.pause([&tp(1)], true, effects).unwrap());
     let first = world.reserve(Lane::Session).unwrap();
@@ -122,11 +125,11 @@ fn what_becomes_fetchable_during_a_long_poll_goes_out_on_lane_2_until_lane_1_tak
     });
     let quick = grant(effects).unwrap();
     assert_eq!((quick.lane, quick.max_wait), (Lane::Quick, MaxWait::Zero));
-    // an empty answer: it has no part in lane 1's long poll, so lane 2 polls for it, for a moment
+    // The response is empty. The partition is not in lane 1's long poll, so lane 2 sends a short poll for it.
     world.done(&quick, vec![data(&quick.asks[0], 0, 0)]);
     let polls = world.reserve(Lane::Quick).unwrap();
     assert_eq!(polls.max_wait, MaxWait::Short);
-    // lane 1's long poll ends: the next one does not begin without it
+    // Lane 1's long poll ends. Its next request is short, so that no long poll starts without the resumed partition.
     world.done(&first, Vec::new());
     let second = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&second), [(0, false), (0, true)]);
@@ -145,7 +148,7 @@ fn what_becomes_fetchable_during_a_long_poll_goes_out_on_lane_2_until_lane_1_tak
 }
 
 #[test]
-fn what_lane_2_polls_for_does_not_keep_a_newcomer_waiting_for_longer_than_a_moment() {
+fn resumed_partition_waits_for_at_most_one_short_poll_of_lane_2() {
     let mut world = World::new(config(), 3);
     world.run(|machine, _, effects| machine.pause([&tp(1), &tp(2)], true, effects).unwrap());
     world.reserve(Lane::Session).unwrap();
@@ -159,19 +162,19 @@ fn what_lane_2_polls_for_does_not_keep_a_newcomer_waiting_for_longer_than_a_mome
     assert_eq!(polls.max_wait, MaxWait::Short);
     world.run(|machine, _, effects| machine.pause([&tp(2)], false, effects).unwrap());
     world.done(&polls, vec![data(&polls.asks[0], 0, 0)]);
-    // with a newcomer among them, at once
+    // The request contains a newly resumed partition, so it does not wait.
     let both = world.reserve(Lane::Quick).unwrap();
     assert_eq!((both.asks.len(), both.max_wait), (2, MaxWait::Zero));
 }
 
 #[test]
-fn a_newcomer_beside_a_hot_partition_at_its_credit_is_asked_for_without_a_wait_before_it_is_polled_for()
- {
+fn partition_with_unknown_watermark_is_fetched_without_wait_before_lane_2_long_polls() {
     let mut world = World::new(config(), 3);
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     hot_at_credit(&mut world);
     world.run(|machine, _, effects| machine.pause([&tp(2)], false, effects).unwrap());
-    // its high watermark is not known, so lane 1 cannot park it: it must not have to wait for a long poll
+    // Lane 1 cannot park the resumed partition, whose high watermark is unknown. Lane 2 must not block lane 1 with a
+    // long poll.
     let first = world.reserve(Lane::Quick).unwrap();
     assert_eq!((first.asks.len(), first.max_wait), (2, MaxWait::Zero));
     let replies = first.asks.iter().map(|ask| data(ask, 0, 0)).collect();
@@ -180,7 +183,7 @@ fn a_newcomer_beside_a_hot_partition_at_its_credit_is_asked_for_without_a_wait_b
     assert_eq!((second.asks.len(), second.max_wait), (2, MaxWait::Full));
 }
 
-/// Lane 1 is in a long poll, and partition 0 was sought: lane 2's grant.
+/// Seeks partition 0 during a long poll of lane 1, and returns the resulting grant for lane 2.
 fn sought(world: &mut World) -> Grant {
     world.reserve(Lane::Session).unwrap();
     assert_eq!(world.reserve(Lane::Quick), None);
@@ -189,11 +192,11 @@ fn sought(world: &mut World) -> Grant {
 }
 
 #[test]
-fn an_event_is_not_used_up_by_a_grant_that_is_given_back_or_whose_reply_is_thrown_away() {
+fn lane_2_retries_after_an_abandoned_or_discarded_request_but_not_a_failed_one() {
     for (outcome, asked_again) in [
         (Outcome::Abandoned, true),
         (Outcome::Discarded, true),
-        // a second connection that does not work must not be tried on and on: lane 1 takes the partition
+        // Lane 1 takes the partition over, so that a broken second connection is not retried endlessly.
         (Outcome::Failed, false),
     ] {
         let mut world = World::new(config(), 1);
@@ -210,7 +213,7 @@ fn an_event_is_not_used_up_by_a_grant_that_is_given_back_or_whose_reply_is_throw
 }
 
 #[test]
-fn i8_a_partition_on_trial_is_asked_for_again_however_its_request_ends() {
+fn i8_partition_recovering_from_an_error_is_retried_however_its_request_ends() {
     for (outcome, lane) in [
         (Outcome::Abandoned, Lane::Quick),
         (Outcome::Discarded, Lane::Quick),
@@ -230,8 +233,8 @@ fn i8_a_partition_on_trial_is_asked_for_again_however_its_request_ends() {
 }
 
 #[test]
-fn the_reason_is_that_of_the_lane_that_the_partition_waits_for() {
-    // partition 0 was resumed while lane 1 is out: lane 2 would take it, if there were memory
+fn wait_reason_comes_from_the_lane_that_would_fetch_the_partition() {
+    // Partition 0 is resumed while lane 1 is busy. Lane 2 would fetch it if there were memory.
     let mut world = World::new(
         BufferConfig {
             buffer_memory: 3 << 20,
@@ -251,7 +254,7 @@ fn the_reason_is_that_of_the_lane_that_the_partition_waits_for() {
         Some(Reason::NextRequest)
     );
 
-    // partition 0 is on trial, so it waits for lane 2 alone
+    // Partition 0 is recovering from an error, so it waits only for lane 2.
     world.release(3 << 20);
     world.done(&first, Vec::new());
     let second = world.reserve(Lane::Session).unwrap();
@@ -265,7 +268,7 @@ fn the_reason_is_that_of_the_lane_that_the_partition_waits_for() {
 }
 
 #[test]
-fn what_gave_data_on_lane_2_is_asked_for_again_there() {
+fn partition_that_returned_records_on_lane_2_is_fetched_there_again() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Session).unwrap();
     world.reserve(Lane::Quick);
@@ -297,14 +300,14 @@ fn lane_2_is_not_used_while_lane_1_can_take_everything() {
 }
 
 #[test]
-fn i2_a_lane_gets_no_second_request_while_one_is_out() {
+fn i2_lane_gets_no_second_request_while_one_is_in_flight() {
     let (mut world, first) = World::fetching(1);
     assert_eq!(world.reserve(Lane::Session), None);
     assert!(grant(world.done(&first, Vec::new())).is_some());
 }
 
 #[test]
-fn a_withdrawn_offer_is_not_taken() {
+fn withdrawn_lane_offer_is_not_granted() {
     let mut world = World::empty(config());
     assert_eq!(world.reserve(Lane::Session), None);
     world.assign(1);
@@ -314,8 +317,8 @@ fn a_withdrawn_offer_is_not_taken() {
 }
 
 #[test]
-fn the_variants_treat_buffered_partitions_as_kafka_17182_weighed_them() {
-    // policy, then what lane 1 asks for when partition 0 is buffered: (offset, max bytes) or nothing
+fn policies_treat_buffered_partitions_as_kafka_17182_describes() {
+    // Columns: policy, and the (offset, max bytes) entries of lane 1's request while partition 0 is buffered.
     let table: [(Policy, &[(i64, i32)]); 5] = [
         (Policy::ReadAhead, &[(10, 1 << 20), (0, 1 << 20)]),
         (Policy::OmitBuffered, &[(0, 1 << 20)]),
@@ -338,7 +341,7 @@ fn the_variants_treat_buffered_partitions_as_kafka_17182_weighed_them() {
             .collect();
         assert_eq!(asked, expected, "{policy:?}");
         if granted.is_none() {
-            // taken, it still counts until the reader has finished it
+            // Leased records still count as buffered until the reader has finished them.
             let holding = vec![world.ids[0]];
             assert_eq!(grants(world.request(Vec::new(), Vec::new(), None)), []);
             assert_eq!(grants(world.request(holding, Vec::new(), None)), []);
@@ -347,16 +350,16 @@ fn the_variants_treat_buffered_partitions_as_kafka_17182_weighed_them() {
     }
 }
 
-/// What lane 1 is granted where the node has refused a session.
+/// Checks the maximum wait of lane 1's request when the node has rejected a fetch session.
 #[test]
-fn without_a_session_lane_1_may_be_out_for_long_where_nothing_waits_for_it() {
-    // fetch.min.bytes, policy, refused; how long the broker may wait
+fn sessionless_long_poll_is_extended_only_if_it_delays_no_record() {
+    // Columns: `fetch.min.bytes`, policy, whether the session was rejected, expected maximum wait.
     let table = [
         (1, Policy::ReadAhead, true, MaxWait::Patient),
         (1, Policy::ReadAhead, false, MaxWait::Full),
-        // a few bytes would be late
+        // A longer wait would delay records smaller than `fetch.min.bytes`.
         (2, Policy::ReadAhead, true, MaxWait::Full),
-        // there is no lane 2 for what becomes fetchable
+        // This policy has no lane 2 for partitions that become fetchable during the wait.
         (1, Policy::SkipNode, true, MaxWait::Full),
     ];
     for (fetch_min_bytes, policy, refused, wait) in table {
@@ -377,7 +380,7 @@ fn without_a_session_lane_1_may_be_out_for_long_where_nothing_waits_for_it() {
 }
 
 #[test]
-fn i8_lane_2_polls_for_what_became_fetchable_while_lane_1_is_out_for_long() {
+fn i8_lane_2_polls_newly_fetchable_partitions_during_an_extended_long_poll() {
     let mut world = World::new(config(), 2);
     let first = world.reserve_of(Lane::Session, true).unwrap();
     world.reserve(Lane::Quick);
@@ -391,7 +394,8 @@ fn i8_lane_2_polls_for_what_became_fetchable_while_lane_1_is_out_for_long() {
         world.done(&quick, vec![data(&quick.asks[0], 0, 0)]);
         quick = world.reserve(Lane::Quick).unwrap();
     }
-    // Lane 1 comes back and goes on with the other, for a moment: what lane 2 has is to come back to it.
+    // Lane 1's request ends. Its next one fetches the other partition with a short wait, so that it can soon take over
+    // lane 2's.
     world.done(&first, Vec::new());
     let second = world.reserve_of(Lane::Session, true).unwrap();
     assert_eq!(second.max_wait, MaxWait::Short);

@@ -1,4 +1,4 @@
-//! Takes and leases.
+//! Tests of the reader's takes and leases.
 
 use super::*;
 
@@ -20,12 +20,15 @@ fn a_take_waits_for_the_first_data_and_ends_empty_at_its_deadline() {
 }
 
 #[test]
-fn a_reader_that_waits_is_given_all_that_a_reply_brings() {
+fn waiting_reader_receives_all_partitions_of_a_response_at_once() {
     let (mut world, first) = World::fetching(3);
     world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(1)));
     let replies = first.asks.iter().map(|ask| data(ask, 3, 30)).collect();
     let effects = world.done(&first, replies);
-    assert!(!effects.contains(&Effect::Changed), "it has everything");
+    assert!(
+        !effects.contains(&Effect::Changed),
+        "the lease has all records, so no notification is needed"
+    );
     let items = answer(effects).unwrap();
     assert_eq!(spans(&world, &items), [(0, 0, 3), (1, 0, 3), (2, 0, 3)]);
 }
@@ -35,32 +38,32 @@ fn i8_a_reader_that_is_woken_before_its_take_arrives_does_not_wait() {
     let wait = Some(Duration::from_secs(1));
     let wake = |world: &mut World| world.run(|machine, _, effects| machine.wake_reader(effects));
     let mut world = World::new(config(), 1);
-    // it waits: the answer comes at once
+    // A take that is already waiting gets its response at once.
     world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(wake(&mut world)), Some(Vec::new()));
-    // it looked and found nothing, and its take is under way
+    // This wake-up arrives after the reader has checked for events, but before its take.
     assert_eq!(wake(&mut world), [Effect::Changed]);
     let effects = world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(effects), Some(Vec::new()));
-    // once
+    // A wake-up ends only one take.
     let effects = world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(effects), None);
 }
 
 #[test]
-fn i6_what_an_answer_leased_that_the_reader_has_not_received_is_still_held() {
+fn i6_lease_that_the_reader_has_not_received_yet_blocks_later_records() {
     let mut world = World::new(config(), 1);
     let wait = Some(Duration::from_secs(1));
     let fetch = |world: &mut World| {
         let asked = world.reserve(Lane::Session).unwrap();
         world.done(&asked, vec![data(&asked.asks[0], 5, 50)])
     };
-    // `World::new` took once
+    // `World::new` has already sent one take.
     world.request(Vec::new(), Vec::new(), wait);
     let first = answer(fetch(&mut world)).unwrap();
     assert_eq!(spans(&world, &first), [(0, 0, 5)]);
     fetch(&mut world);
-    // a poll was given up with that answer under way; the next one asks before it arrives
+    // A poll was cancelled before that response arrived, and the next poll sends its take without having received it.
     let take = |world: &mut World, received, holding: Vec<PartitionId>| {
         let effects = world.run(|machine, now, effects| {
             let request = TakeRequest {
@@ -77,14 +80,14 @@ fn i6_what_an_answer_leased_that_the_reader_has_not_received_is_still_held() {
     assert_eq!(
         take(&mut world, 1, Vec::new()),
         [],
-        "given now, it would come before what comes before it"
+        "these records would overtake the lease that the reader has not received"
     );
-    // both answers arrived, and the records of the first are not used up
+    // The reader has received both responses, and has not finished the records of the first.
     let id = world.ids[0];
     assert_eq!(take(&mut world, 3, vec![id]), []);
     let items = take(&mut world, 4, Vec::new());
     assert_eq!(spans(&world, &items), [(0, 5, 10)]);
-    // the next reader has received nothing, and holds nothing
+    // A new reader has received no response and holds no records.
     world.run(|machine, _, effects| machine.reader_gone(effects));
     fetch(&mut world);
     assert_eq!(take(&mut world, 0, Vec::new()).len(), 1);
@@ -103,7 +106,7 @@ fn a_second_take_replaces_the_first() {
 }
 
 #[test]
-fn a_lease_has_one_completed_fetch_a_partition_and_turns_through_them() {
+fn lease_has_one_completed_fetch_per_partition_in_rotation() {
     let mut world = World::new(config(), 3);
     for _ in 0..2 {
         let asked = world.reserve(Lane::Session).unwrap();
@@ -112,7 +115,7 @@ fn a_lease_has_one_completed_fetch_a_partition_and_turns_through_them() {
     }
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 5), (1, 0, 5), (2, 0, 5)]);
-    // the reader still has some of partition 0: it gets no second of it
+    // The reader still holds records of partition 0, so it gets no second fetch of that partition.
     let holding = vec![world.ids[0]];
     let items = answer(world.request(holding, Vec::new(), None)).unwrap();
     assert_eq!(spans(&world, &items), [(1, 5, 10), (2, 5, 10)]);
@@ -121,12 +124,12 @@ fn a_lease_has_one_completed_fetch_a_partition_and_turns_through_them() {
 }
 
 #[test]
-fn the_reader_is_told_once_of_data_for_partitions_it_does_not_hold() {
+fn reader_is_notified_once_of_records_for_partitions_it_does_not_hold() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
     let hot = world.reserve(Lane::Session).unwrap();
-    // of a partition that it holds it need not hear
+    // New records of a partition that the reader holds cause no notification.
     let effects = world.done(&hot, vec![data(&hot.asks[0], 5, 50)]);
     assert!(!effects.contains(&Effect::Changed));
     world.now += Duration::from_millis(5);
@@ -135,8 +138,12 @@ fn the_reader_is_told_once_of_data_for_partitions_it_does_not_hold() {
     assert!(effects.contains(&Effect::Changed));
     let again = world.reserve(Lane::Session).unwrap();
     let effects = world.done(&again, vec![data(&again.asks[1], 1, 10)]);
-    assert!(!effects.contains(&Effect::Changed), "it did not look yet");
-    // it looks, and more comes within a millisecond: told at the end of it
+    assert!(
+        !effects.contains(&Effect::Changed),
+        "the reader has not taken since the last notification"
+    );
+    // The reader takes, and more records arrive within a millisecond. The notification waits for the end of that
+    // millisecond.
     let holding = world.ids.clone();
     world.request(holding[..1].to_vec(), Vec::new(), None);
     world.request(holding[..1].to_vec(), Vec::new(), None);
@@ -149,14 +156,14 @@ fn the_reader_is_told_once_of_data_for_partitions_it_does_not_hold() {
 }
 
 #[test]
-fn data_of_a_paused_partition_is_kept_and_given_after_resume_without_a_fetch() {
+fn paused_records_are_kept_and_delivered_after_resume_without_a_fetch() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     let Item::Data(completed) = world.take().remove(0) else {
         panic!("records")
     };
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
-    // what the reader had not given goes back
+    // The reader returns the records that it has not delivered.
     let items = answer(world.request(Vec::new(), vec![completed.clone()], None)).unwrap();
     assert_eq!(items, []);
     world.run(|machine, _, effects| machine.pause([&tp(0)], false, effects).unwrap());
@@ -164,7 +171,7 @@ fn data_of_a_paused_partition_is_kept_and_given_after_resume_without_a_fetch() {
 }
 
 #[test]
-fn what_is_given_back_after_a_seek_is_dropped() {
+fn unread_records_returned_after_a_seek_are_dropped() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     let Item::Data(completed) = world.take().remove(0) else {
@@ -178,11 +185,11 @@ fn what_is_given_back_after_a_seek_is_dropped() {
 }
 
 #[test]
-fn i8_a_reader_that_holds_what_a_seek_made_void_gets_the_new_records_when_it_asks_again() {
+fn i8_lease_made_stale_by_a_seek_does_not_block_new_records() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
-    // its take is under way, and says what it held before the seek
+    // The reader sent its take before the seek, so the take lists the stale lease as held.
     let holding = vec![world.ids[0]];
     world.seek_to(0, 0);
     world.request(holding, Vec::new(), None);
@@ -196,12 +203,12 @@ fn i8_a_reader_that_holds_what_a_seek_made_void_gets_the_new_records_when_it_ask
     assert_eq!(
         spans(&world, &items),
         [(0, 5, 10)],
-        "it holds nothing any more"
+        "the reader no longer holds a lease"
     );
 }
 
 #[test]
-fn i8_a_seek_or_a_pause_tells_the_reader_to_look() {
+fn i8_seek_and_pause_notify_the_reader() {
     let mut world = World::new(config(), 2);
     let effects = world.seek_to(0, 2);
     assert!(effects.contains(&Effect::Changed));
@@ -213,8 +220,9 @@ fn i8_a_seek_or_a_pause_tells_the_reader_to_look() {
 }
 
 #[test]
-fn i6_a_change_is_told_even_if_the_reader_was_told_of_something_else_and_has_looked_since() {
-    // The reader looks at the table, then its take is under way: whatever changes now it has not seen.
+fn i6_reader_is_notified_of_every_change_even_after_an_earlier_notification() {
+    // The reader checks the shared state and then sends its take. It has not seen a change that happens between the
+    // two.
     let change: [fn(&mut World) -> Effects<u32>; 3] = [
         |world| world.seek_to(0, 2),
         |world| world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap()),
@@ -227,9 +235,12 @@ fn i6_a_change_is_told_even_if_the_reader_was_told_of_something_else_and_has_loo
     for change in change {
         let (mut world, first) = World::fetching(2);
         let effects = world.done(&first, vec![data(&first.asks[1], 1, 10)]);
-        assert!(effects.contains(&Effect::Changed), "told, and it looks");
+        assert!(
+            effects.contains(&Effect::Changed),
+            "new records notify the reader"
+        );
         assert!(change(&mut world).contains(&Effect::Changed));
-        // also while it waits: what it is answered with may have been on its way
+        // A waiting reader is notified too, because a response with stale records may already have been sent to it.
         world.request(Vec::new(), Vec::new(), None);
         world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(1)));
         let again = world.seek_to(1, 7);
@@ -251,9 +262,9 @@ fn calls_for_a_partition_that_is_not_assigned_are_errors() {
     assert_eq!(effects, [], "all or nothing");
 }
 
-/// Fetched ahead of what the reader has in hand.
+/// The corrupt batch is prefetched after the records that the reader holds.
 #[test]
-fn a_corrupt_batch_further_on_does_not_cost_what_a_pause_gives_back() {
+fn later_corrupt_batch_does_not_drop_records_returned_by_a_pause() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let Item::Data(held) = world.take().remove(0) else {

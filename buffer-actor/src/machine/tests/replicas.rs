@@ -1,4 +1,4 @@
-//! Reading from followers (KIP-392).
+//! Tests of fetching from followers (KIP-392).
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use super::*;
 const FOLLOWER: NodeId = NodeId(7);
 const OFFSET_OUT_OF_RANGE: i16 = 1;
 
-/// Where a partition is to be read from, as the planner is told.
-fn told(effects: &[Effect<u32>]) -> Vec<Option<NodeId>> {
+/// The replica changes that were sent to the planner. `None` stands for the leader.
+fn replica_changes(effects: &[Effect<u32>]) -> Vec<Option<NodeId>> {
     effects
         .iter()
         .filter_map(|effect| match effect {
@@ -25,14 +25,14 @@ fn redirect(ask: &Ask, to: NodeId) -> PartitionReply<u32> {
     }
 }
 
-/// The leader has named a follower, and the planner has offered it; the request to it.
+/// Redirects the partition to a follower, offers that follower, and returns the request to it.
 fn following() -> (World, Grant) {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
     let effects = world.done(&second, vec![redirect(&second.asks[0], FOLLOWER)]);
-    assert_eq!(told(&effects), [Some(FOLLOWER)]);
+    assert_eq!(replica_changes(&effects), [Some(FOLLOWER)]);
     let grant = grant(world.reserve_at(FOLLOWER, 5)).unwrap();
     (world, grant)
 }
@@ -43,11 +43,11 @@ fn b025_the_next_fetch_goes_to_the_preferred_replica_and_the_position_stays() {
     assert_eq!((grant.node, offsets(&grant)), (FOLLOWER, vec![(10, false)]));
 }
 
-/// Between the answer and the planner's next offer the leader is not asked again.
+/// Between the redirect and the planner's next list, the partition is not requested from the leader again.
 #[test]
-fn nobody_is_asked_until_the_follower_is_offered() {
+fn redirected_partition_is_not_fetched_until_the_follower_is_offered() {
     let (mut world, first) = World::fetching(1);
-    // the lane's next offer is of the same list
+    // Both offers use the same list of candidates.
     let candidates = world.candidates();
     world.run(|machine, _, effects| {
         machine.reserve(
@@ -75,7 +75,7 @@ fn nobody_is_asked_until_the_follower_is_offered() {
 }
 
 #[test]
-fn b026_the_lease_ends_after_metadata_max_age_and_the_same_id_does_not_extend_it() {
+fn b026_preferred_replica_expires_after_metadata_max_age_even_if_named_again() {
     let max_age = Duration::from_millis(10);
     let mut config = config();
     config.metadata_max_age = max_age;
@@ -93,8 +93,8 @@ fn b026_the_lease_ends_after_metadata_max_age_and_the_same_id_does_not_extend_it
     assert_eq!(world.now, begun + max_age);
     let effects = world.wait_for_deadline(Duration::from_millis(1));
     assert_eq!(world.now, begun + max_age + Duration::from_millis(1));
-    assert_eq!(told(&effects), [None]);
-    // what the follower answers still counts
+    assert_eq!(replica_changes(&effects), [None]);
+    // The follower's response to the request in flight is still accepted.
     world.done(&granted, vec![data(&granted.asks[0], 3, 30)]);
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 3)]);
@@ -104,45 +104,48 @@ fn b026_the_lease_ends_after_metadata_max_age_and_the_same_id_does_not_extend_it
     );
 }
 
-/// B027, F033: only the leader's word on what is out of range counts.
+/// B027, F033: only the leader decides whether an offset is out of range.
 #[test]
-fn b027_f033_out_of_range_at_a_follower_asks_the_leader_for_the_same_offset() {
+fn b027_f033_out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
     let (mut world, granted) = following();
     let out_of_range = vec![error(&granted.asks[0], OFFSET_OUT_OF_RANGE)];
     let effects = world.done(&granted, out_of_range);
-    assert_eq!(told(&effects), [None]);
+    assert_eq!(replica_changes(&effects), [None]);
     assert_eq!(world.lookups, []);
     assert!(errors(&world.take()).is_empty());
     let again = grant(world.reserve_at(NODE, 5)).unwrap();
     assert_eq!(offsets(&again), [(10, false)]);
-    // and of the leader it is one
+    // The same error from the leader does reset the position.
     world.done(&again, vec![error(&again.asks[0], OFFSET_OUT_OF_RANGE)]);
     assert_eq!(world.lookups.len(), 1);
 }
 
-/// Its lease ends while it is asked: what it answers is a follower's answer all the same.
+/// The preferred replica expires while its request is in flight. The response still counts as a follower's.
 #[test]
-fn b026_f033_out_of_range_at_a_follower_whose_lease_has_ended_resets_nothing() {
+fn b026_f033_out_of_range_at_an_expired_preferred_replica_does_not_reset() {
     let (mut world, granted) = following();
     world.now += config().metadata_max_age + Duration::from_millis(1);
     let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
-    assert_eq!(told(&effects), [None]);
+    assert_eq!(replica_changes(&effects), [None]);
     world.done(&granted, vec![error(&granted.asks[0], OFFSET_OUT_OF_RANGE)]);
     assert_eq!(world.lookups, []);
     let again = grant(world.reserve_at(NODE, 5)).or_else(|| world.reserve(Lane::Quick));
-    assert_eq!(offsets(&again.expect("the leader is asked")), [(10, false)]);
+    assert_eq!(
+        offsets(&again.expect("a request to the leader")),
+        [(10, false)]
+    );
 }
 
-/// The leader names it again and again, and it never has the offset: each time the leader is asked next, not nobody.
+/// The leader repeatedly names a follower that lacks the offset. Each time, the next request must go to the leader.
 #[test]
-fn f033_a_follower_that_is_out_of_range_again_and_again_is_left_for_the_leader() {
+fn f033_repeated_out_of_range_at_a_follower_always_returns_to_the_leader() {
     let (mut world, mut granted) = following();
     for round in 0..3 {
         let out_of_range = vec![error(&granted.asks[0], OFFSET_OUT_OF_RANGE)];
         let effects = world.done(&granted, out_of_range);
-        assert_eq!(told(&effects), [None]);
+        assert_eq!(replica_changes(&effects), [None]);
         let again = grant(world.reserve_at(NODE, 5)).or_else(|| world.reserve(Lane::Quick));
-        let again = again.unwrap_or_else(|| panic!("nobody is asked in round {round}"));
+        let again = again.unwrap_or_else(|| panic!("no request in round {round}"));
         assert_eq!((again.node, offsets(&again)), (NODE, vec![(10, false)]));
         world.done(&again, vec![redirect(&again.asks[0], FOLLOWER)]);
         world.wait_for_deadline(Duration::from_millis(1200));
@@ -167,35 +170,43 @@ fn b027_errors_and_failures_of_a_follower_lead_back_to_the_leader() {
     ] {
         let (mut world, granted) = following();
         let effects = world.done(&granted, vec![error(&granted.asks[0], code)]);
-        assert_eq!(told(&effects), [None], "{code}");
+        assert_eq!(replica_changes(&effects), [None], "{code}");
     }
     let (mut world, granted) = following();
-    assert_eq!(told(&world.fail(&granted)), [None]);
-    // a request that was not even sent says nothing of the node
+    assert_eq!(replica_changes(&world.fail(&granted)), [None]);
+    // A request that was never sent is no evidence that the follower has failed.
     let (mut world, granted) = following();
     let ticket = granted.ticket;
     let effects = world.run(|machine, now, effects| {
         machine.done(now, ticket, Outcome::Abandoned, 0, effects);
     });
-    assert_eq!(told(&effects), []);
+    assert_eq!(replica_changes(&effects), []);
 }
 
 #[test]
-fn a_leader_that_moves_or_is_elected_again_ends_the_lease() {
+fn leader_change_or_new_leader_epoch_clears_the_preferred_replica() {
     let (mut world, _) = following();
-    assert_eq!(told(&world.move_leaders()), [None]);
+    assert_eq!(replica_changes(&world.move_leaders()), [None]);
     let (mut world, _) = following();
-    assert_eq!(told(&world.reserve_at(FOLLOWER, 6)), [None]);
-    assert_eq!(world.machine.poll_timeout(), None, "no lease is left");
+    assert_eq!(replica_changes(&world.reserve_at(FOLLOWER, 6)), [None]);
+    assert_eq!(
+        world.machine.poll_timeout(),
+        None,
+        "no preferred replica is left"
+    );
     let (mut world, _) = following();
     world.assign(0);
-    assert_eq!(world.machine.poll_timeout(), None, "no lease is left");
+    assert_eq!(
+        world.machine.poll_timeout(),
+        None,
+        "no preferred replica is left"
+    );
 }
 
-/// A leader that sends the consumer away again and again, to a node that is of no use or that nobody knows, is asked with pauses.
+/// A leader that keeps redirecting to an unknown or failing node is retried with backoff.
 #[test]
-fn b025_redirections_that_lead_nowhere_are_followed_with_growing_pauses() {
-    // the planner does not know the node, and offers the leader again
+fn b025_redirects_to_an_unknown_or_failing_replica_back_off() {
+    // The planner does not know the follower, and offers the leader again.
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![redirect(&first.asks[0], FOLLOWER)]);
     for _ in 0..3 {
@@ -205,12 +216,12 @@ fn b025_redirections_that_lead_nowhere_are_followed_with_growing_pauses() {
         });
         let again = again.unwrap();
         let effects = world.done(&again, vec![redirect(&again.asks[0], FOLLOWER)]);
-        assert_eq!(told(&effects), []);
+        assert_eq!(replica_changes(&effects), []);
         assert!(effects.contains(&Effect::RefreshMetadata(tp(0))));
         assert_eq!(world.machine.reason(world.ids[0]), Some(Reason::Backoff));
     }
 
-    // the follower does not answer, and the leader does not notice
+    // The follower does not respond, but the leader keeps naming it.
     let (mut world, mut granted) = following();
     for _ in 0..3 {
         world.fail(&granted);
@@ -228,18 +239,18 @@ fn b025_redirections_that_lead_nowhere_are_followed_with_growing_pauses() {
     }
 }
 
-/// It has looked for no record: who waits for the end of a log must not take that for one.
+/// A leader that redirects has read no records, so its response must not signal the end of the partition.
 #[test]
-fn who_names_a_follower_does_not_tell_where_the_log_ends() {
-    let tells = |effects: &[Effect<u32>]| {
+fn redirect_response_publishes_no_watermarks() {
+    let has_watermarks = |effects: &[Effect<u32>]| {
         let mut effects = effects.iter();
         effects.any(|effect| matches!(effect, Effect::Watermarks { .. }))
     };
     let (mut world, first) = World::fetching(1);
     let effects = world.done(&first, vec![redirect(&first.asks[0], FOLLOWER)]);
-    assert!(!tells(&effects));
+    assert!(!has_watermarks(&effects));
     let second = grant(world.reserve_at(FOLLOWER, 5)).unwrap();
-    assert!(tells(
+    assert!(has_watermarks(
         &world.done(&second, vec![data(&second.asks[0], 0, 0)])
     ));
 }

@@ -1,9 +1,9 @@
-//! What the watchdog is told of, and what not.
+//! Tests of which partitions are reported to the watchdog as fetchable but not requested.
 
 use super::*;
 
-/// Names of the unasked partitions at the second of two looks in a row, and what they wait for.
-fn looked(world: &mut World) -> Vec<(i32, Reason)> {
+/// Runs two watchdog checks, and returns the partitions that the second one finds, each with its reason.
+fn second_check(world: &mut World) -> Vec<(i32, Reason)> {
     world.machine.look_for_unasked();
     let found = world.machine.look_for_unasked();
     let named = |unasked: Unasked| {
@@ -18,32 +18,32 @@ fn empty(grant: &Grant) -> Vec<PartitionReply<u32>> {
 }
 
 #[test]
-fn a_planner_that_never_asks_again_is_noticed() {
+fn watchdog_detects_a_planner_that_stops_offering_lanes() {
     let (mut world, first) = World::fetching(2);
-    assert_eq!(looked(&mut world), []);
+    assert_eq!(second_check(&mut world), []);
     world.done(&first, empty(&first));
     let expected = [(0, Reason::NoNode), (1, Reason::NoNode)];
-    assert_eq!(looked(&mut world), expected);
-    assert_eq!(looked(&mut world), expected);
+    assert_eq!(second_check(&mut world), expected);
+    assert_eq!(second_check(&mut world), expected);
     world.reserve(Lane::Session).unwrap();
-    assert_eq!(looked(&mut world), []);
+    assert_eq!(second_check(&mut world), []);
 }
 
 #[test]
-fn a_request_that_never_comes_and_would_name_the_partition_is_noticed() {
+fn watchdog_detects_a_partition_stuck_waiting_for_the_next_request() {
     let mut world = World::new(config(), 2);
     world.run(|machine, _, effects| machine.pause([&tp(1)], true, effects).unwrap());
     world.reserve(Lane::Session).unwrap();
     world.run(|machine, _, effects| machine.pause([&tp(1)], false, effects).unwrap());
-    // lane 2 is not offered
-    assert_eq!(looked(&mut world), [(1, Reason::NextRequest)]);
+    // Lane 2 is not offered, so the resumed partition waits for lane 1.
+    assert_eq!(second_check(&mut world), [(1, Reason::NextRequest)]);
     world.machine.look_for_unasked();
     let found = world.machine.look_for_unasked();
     assert_eq!((found[0].offset, found[0].partition), (0, world.ids[1]));
 }
 
 #[test]
-fn what_was_asked_for_since_the_last_look_is_not_unasked() {
+fn watchdog_ignores_a_partition_requested_since_the_last_check() {
     let mut world = World::new(config(), 1);
     for _ in 0..3 {
         let granted = world.reserve(Lane::Session).unwrap();
@@ -53,9 +53,10 @@ fn what_was_asked_for_since_the_last_look_is_not_unasked() {
     assert_eq!(world.machine.look_for_unasked().len(), 1);
 }
 
-/// A request asks for what the ones before did, whether or not it says so again, and until something ends that.
+/// An incremental request also fetches the unchanged partitions that it does not list, until they leave the session's
+/// custody.
 #[test]
-fn what_stays_with_the_session_is_asked_for_with_each_request() {
+fn unchanged_session_partition_counts_as_requested_by_each_incremental_fetch() {
     let mut world = World::new(config(), 1);
     let candidates = world.candidates();
     let request = |world: &mut World| {
@@ -82,7 +83,7 @@ fn what_stays_with_the_session_is_asked_for_with_each_request() {
 }
 
 #[test]
-fn a_named_reason_is_no_fault() {
+fn watchdog_ignores_partitions_with_a_legitimate_reason_to_wait() {
     type Make = fn() -> World;
     let table: [(Reason, Make); 8] = [
         (Reason::InFlight, || {
@@ -113,7 +114,7 @@ fn a_named_reason_is_no_fault() {
             assert_eq!(world.reserve(Lane::Session), None);
             world
         }),
-        // topic authorization failed
+        // Error code 29 is TOPIC_AUTHORIZATION_FAILED.
         (Reason::Backoff, || {
             let (mut world, granted) = World::fetching(1);
             world.done(&granted, vec![error(&granted.asks[0], 29)]);
@@ -145,33 +146,33 @@ fn a_named_reason_is_no_fault() {
             assert_eq!(world.reserve(Lane::Session), None);
             world
         }),
-        // no node was ever offered for it
+        // No node was ever offered for the partition.
         (Reason::NoNode, || World::new(config(), 1)),
     ];
     for (reason, make) in table {
         let mut world = make();
         assert_eq!(world.machine.reason(world.ids[0]), Some(reason));
-        assert_eq!(looked(&mut world), [], "{reason:?}");
+        assert_eq!(second_check(&mut world), [], "{reason:?}");
     }
 }
 
 #[test]
-fn between_a_leader_move_and_the_new_leaders_first_offer_nothing_is_unasked() {
+fn watchdog_ignores_a_partition_until_its_new_leader_is_offered() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Session).unwrap();
     let moved = world.ids.clone();
     world.run(|machine, _, effects| machine.leaders_changed(moved, effects));
-    assert_eq!(looked(&mut world), []);
+    assert_eq!(second_check(&mut world), []);
 }
 
-/// A node that rests for the sake of a partition that needs no rest any more.
+/// The injected fault leaves lane 1 waiting for a partition at its credit after that partition was paused.
 #[cfg(feature = "mutants")]
 #[test]
-fn i8_a_pause_after_which_nobody_looked_again_is_noticed() {
+fn i8_watchdog_detects_a_missed_wake_up_after_a_pause() {
     let mut world = World::new(config(), 2);
     world.machine.mutate(Mutant::PauseLooksNotAgain);
     super::lanes::hot_at_credit(&mut world);
-    assert_eq!(looked(&mut world), []);
+    assert_eq!(second_check(&mut world), []);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
-    assert_eq!(looked(&mut world), [(1, Reason::Credit)]);
+    assert_eq!(second_check(&mut world), [(1, Reason::Credit)]);
 }

@@ -1,4 +1,4 @@
-//! Positions are held against the log of a new leader (KIP-320).
+//! Tests of the validation of positions against a new leader's log (KIP-320).
 
 use super::*;
 use crate::model::{EpochAnswer, EpochEnd, Sought};
@@ -12,11 +12,12 @@ fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
     })
 }
 
-/// One partition of which 10 records of leader epoch 5 were read and given, at a leader of epoch 5; it moves to one of epoch 6.
+/// Delivers 10 records of leader epoch 5 from one partition, then moves it to a leader of epoch 6. Returns the
+/// validation lookup.
 fn moved(reset: ResetPolicy) -> (World, Lookup) {
     let mut world = read_to_ten(reset);
     world.take();
-    // the next take says that all of it was given
+    // The second take shows that all records were delivered.
     world.take();
     let lookup = move_leader(&mut world);
     (world, lookup)
@@ -33,7 +34,7 @@ fn move_leader(world: &mut World) -> Lookup {
     world.move_leaders();
     let effects = world.reserve_at(NEW_LEADER, 6);
     assert_eq!(grant(effects), None, "fetched before it is validated");
-    world.lookups.pop().expect("a question")
+    world.lookups.pop().expect("a validation lookup")
 }
 
 fn answer_with(world: &mut World, lookup: &Lookup, answer: EpochAnswer) -> Effects<u32> {
@@ -54,7 +55,7 @@ fn truncated(offset: i64, end: Option<(i32, i64)>) -> PartitionError {
 }
 
 #[test]
-fn a_new_leader_is_asked_about_the_epoch_that_was_read_and_nothing_is_fetched_meanwhile() {
+fn position_is_validated_at_a_new_leader_before_fetching_continues() {
     let (world, lookup) = moved(ResetPolicy::Earliest);
     assert_eq!(lookup.sought, Sought::EpochEnd(5));
     assert_eq!(lookup.name, tp(0));
@@ -66,14 +67,14 @@ fn a_new_leader_is_asked_about_the_epoch_that_was_read_and_nothing_is_fetched_me
 
 /// Java: `SubscriptionState.maybeCompleteValidation`.
 #[test]
-fn b113_b114_b115_what_an_answer_does_to_a_position_of_10() {
+fn b113_b114_b115_validation_response_keeps_rewinds_resets_or_fails_the_position() {
     use ResetPolicy::{Earliest, None as Nowhere};
     let lookup_at_the_beginning = Some(Sought::End(ResetTo::Earliest));
-    // policy, answer, then: where it is fetched, what is looked up, the error
+    // Columns: reset policy and leader's response; then the expected fetch offset, lookup and error.
     let table = [
         (Earliest, ends(5, 10), Some(10), None, None),
         (Nowhere, ends(5, 11), Some(10), None, None),
-        // an older epoch that ends no earlier is none of Java's business
+        // As in Java, an older epoch that ends at or after the position is no truncation.
         (Earliest, ends(4, 10), Some(10), None, None),
         (Earliest, EpochAnswer::Unsupported, Some(10), None, None),
         (Nowhere, EpochAnswer::Unsupported, Some(10), None, None),
@@ -116,12 +117,13 @@ fn b113_b114_b115_what_an_answer_does_to_a_position_of_10() {
     }
 }
 
-/// The position that is told, and committed, is that of the answer, with its epoch.
+/// The position that is published, and later committed, is the divergence offset with the epoch from the leader's
+/// response.
 #[test]
-fn b113_after_a_truncation_the_position_is_the_end_of_the_answer_and_of_its_epoch() {
+fn b113_truncation_moves_the_position_to_the_divergence_offset_and_epoch() {
     let (mut world, lookup) = moved(ResetPolicy::Latest);
     let effects = answer_with(&mut world, &lookup, ends(3, 7));
-    let told = effects.iter().any(|effect| {
+    let is_published = effects.iter().any(|effect| {
         matches!(
             effect,
             Effect::Position {
@@ -131,7 +133,7 @@ fn b113_after_a_truncation_the_position_is_the_end_of_the_answer_and_of_its_epoc
             }
         )
     });
-    assert!(told, "{effects:?}");
+    assert!(is_published, "{effects:?}");
     let reported = effects.iter().any(|effect| {
         let end = EpochEnd {
             leader_epoch: 3,
@@ -142,16 +144,16 @@ fn b113_after_a_truncation_the_position_is_the_end_of_the_answer_and_of_its_epoc
     assert!(reported, "{effects:?}");
 }
 
-/// What was read before the leader moved is given first: the application is told when it has come to the place.
+/// Records fetched before the leader change are delivered first. The reset or the error follows them.
 #[test]
-fn what_is_buffered_is_given_before_a_truncation_is_acted_upon() {
+fn buffered_records_are_delivered_before_a_truncation_is_handled() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
     let lookup = move_leader(&mut world);
     let effects = answer_with(&mut world, &lookup, ends(4, 7));
     assert_eq!(grant(effects), None);
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 10)]);
-    // while the reader holds it the position stays
+    // The position does not move while the reader holds those records.
     let held = vec![world.ids[0]];
     let effects = world.request(held, Vec::new(), None);
     assert_eq!(grant(effects), None);
@@ -166,9 +168,9 @@ fn what_is_buffered_is_given_before_a_truncation_is_acted_upon() {
     assert_eq!(errors(&world.take()), [&truncated(10, Some((4, 7)))]);
 }
 
-/// Policy `none`: told again and again, the leader asked anew each time; a log that has it all again is read on.
+/// With the policy `none`, the validation and its error repeat. Fetching continues if a later leader has the whole log.
 #[test]
-fn b113_without_a_policy_a_truncated_partition_awaits_a_seek_or_a_better_leader() {
+fn b113_truncation_without_reset_policy_waits_for_a_seek_or_a_leader_with_the_full_log() {
     let (mut world, mut lookup) = moved(ResetPolicy::None);
     for _ in 0..3 {
         answer_with(&mut world, &lookup, ends(4, 7));
@@ -177,7 +179,7 @@ fn b113_without_a_policy_a_truncated_partition_awaits_a_seek_or_a_better_leader(
             grant(world.wait_for_deadline(Duration::from_millis(1200))),
             None
         );
-        lookup = world.lookups.pop().expect("asked again");
+        lookup = world.lookups.pop().expect("another validation lookup");
     }
     let mut better = world.clone();
     let effects = answer_with(&mut better, &lookup, ends(5, 12));
@@ -185,15 +187,15 @@ fn b113_without_a_policy_a_truncated_partition_awaits_a_seek_or_a_better_leader(
 
     let effects = world.seek_to(0, 7);
     assert_eq!(offsets(&grant(effects).unwrap()), [(7, false)]);
-    // the answer that was under way means nothing
+    // The response to the validation from before the seek is ignored.
     assert_eq!(answer_with(&mut world, &lookup, EpochAnswer::Undefined), []);
 }
 
 #[test]
-fn a_seek_in_the_middle_of_a_validation_wins() {
+fn seek_overrides_a_pending_validation() {
     let (mut world, lookup) = moved(ResetPolicy::Earliest);
     let effects = world.seek_to(0, 3);
-    // an offset of the application's own choice has no epoch to validate
+    // An offset that the application chose has no leader epoch to validate.
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
     assert_eq!(answer_with(&mut world, &lookup, ends(4, 1)), []);
 }
@@ -215,7 +217,7 @@ fn b113_a_seek_with_an_epoch_is_validated_before_anything_is_fetched() {
     assert_eq!(offsets(&grant(effects).unwrap()), [(5, false)]);
 }
 
-/// B119: the position that a group committed carries an epoch.
+/// B119: a committed offset carries a leader epoch.
 #[test]
 fn b119_f034_a_committed_position_is_validated_before_its_first_fetch() {
     for leader_is_known_first in [false, true] {
@@ -263,9 +265,9 @@ fn b118_a_position_that_is_looked_up_is_not_validated() {
     assert_eq!(world.lookups.pop(), None);
 }
 
-/// The epoch may rise while the leader stays: what is in flight was asked for under the old one.
+/// The leader epoch can rise without a leader change. Requests in flight were then sent with the old epoch.
 #[test]
-fn an_epoch_that_rises_voids_what_is_in_flight_and_a_second_one_the_question() {
+fn new_leader_epoch_invalidates_the_fetch_or_validation_in_flight() {
     let (mut world, first) = World::fetching(1);
     let second = grant(world.done(&first, vec![data(&first.asks[0], 10, 100)]));
     let second = second.or_else(|| world.reserve(Lane::Session)).unwrap();
@@ -281,23 +283,23 @@ fn an_epoch_that_rises_voids_what_is_in_flight_and_a_second_one_the_question() {
     assert_eq!(offsets(&grant(effects).unwrap()), [(10, false)]);
 }
 
-/// An error pause that was for the old leader ends with it.
+/// A backoff that the old leader epoch caused ends with that epoch.
 #[test]
-fn a_fenced_partition_goes_on_as_soon_as_the_new_epoch_is_known() {
+fn fenced_partition_ends_its_backoff_when_the_new_epoch_is_known() {
     const FENCED_LEADER_EPOCH: i16 = 74;
     let (mut world, first) = World::fetching(1);
     let refused = vec![error(&first.asks[0], FENCED_LEADER_EPOCH)];
     world.done(&first, refused);
     assert_eq!(world.reserve(Lane::Quick), None);
-    // nothing was read, so there is no epoch to ask about
+    // No record was fetched, so there is no epoch to validate.
     world.reserve_at(NODE, 6);
     assert_eq!(world.lookups.pop(), None);
     assert!(world.machine.reason(world.ids[0]) != Some(Reason::Backoff));
 }
 
-/// A broker says it unasked.
+/// A broker can report a divergence in a Fetch response, without a validation request.
 #[test]
-fn a_diverging_epoch_in_an_answer_is_a_truncation() {
+fn diverging_epoch_in_a_fetch_response_is_a_truncation() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
     world.take();
     world.take();
@@ -310,7 +312,7 @@ fn a_diverging_epoch_in_an_answer_is_a_truncation() {
     world.done(&second, vec![reply]);
     let third = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&third), [(8, false)]);
-    // one that does not diverge is no news
+    // A diverging epoch that ends at the position is ignored.
     let mut reply = data(&third.asks[0], 5, 50);
     reply.diverging = Some(EpochEnd {
         leader_epoch: 4,
@@ -321,9 +323,10 @@ fn a_diverging_epoch_in_an_answer_is_a_truncation() {
     assert_eq!(spans(&world, &items), [(0, 8, 13)]);
 }
 
-/// What was leased before the truncation is waited for, and only a take says that it was given.
+/// The reset waits for the records leased before the truncation. Only a take shows that they were delivered, so it must
+/// not wait in the take slot.
 #[test]
-fn a_take_is_sent_while_a_lease_holds_up_a_truncation() {
+fn take_must_wake_the_buffer_while_a_truncation_waits_for_a_lease() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
@@ -339,9 +342,9 @@ fn a_take_is_sent_while_a_lease_holds_up_a_truncation() {
     assert!(world.machine.take_would_wait());
 }
 
-/// Data of paused partitions that gave way takes the position, and its epoch, back.
+/// Evicting a paused partition's records rewinds both its position and that position's leader epoch.
 #[test]
-fn the_epoch_of_a_position_goes_back_with_it() {
+fn eviction_rewinds_the_leader_epoch_with_the_position() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.take();
@@ -359,9 +362,9 @@ fn the_epoch_of_a_position_goes_back_with_it() {
     assert_eq!(world.lookups.pop().unwrap().sought, Sought::EpochEnd(5));
 }
 
-/// What gave way is fetched again: it is part of the log that both leaders have.
+/// The eviction rewinds the position below the divergence offset, so the evicted records are fetched again.
 #[test]
-fn a_truncation_below_data_that_gave_way_skips_nothing() {
+fn truncation_within_evicted_records_skips_nothing() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());

@@ -1,5 +1,6 @@
-//! Random walks: whatever happens in whatever order, what lane 1 keeps of one request to the next is what a look at everything finds
-//! (checked at each step in debug builds, with the other invariants), and at the end every partition is asked for.
+//! Random walks over the machine's inputs. After any sequence, lane 1's incrementally updated request must equal a full
+//! scan, which debug builds check at each step with the other invariants. At the end, every unpaused partition must be
+//! fetched.
 
 use actor_kit::Jitter;
 
@@ -10,11 +11,11 @@ const LEADER: NodeId = NODE;
 const FOLLOWER: NodeId = NodeId(7);
 const PARTITIONS: i32 = 4;
 
-/// A planner, brokers and an application that do what comes to their mind.
+/// A planner, brokers and an application that act at random.
 struct Walk {
     world: World,
     random: Jitter,
-    /// Where the planner has each partition read from.
+    /// The node that the planner has chosen for each partition.
     at: Vec<(PartitionId, NodeId)>,
     plans: [(NodeId, Candidates, u64); 2],
     last_plan: u64,
@@ -56,7 +57,7 @@ impl Walk {
         self.replan();
     }
 
-    /// Nodes whose list is as before keep it, as the planner does.
+    /// Rebuilds the candidate lists. Like the planner, it keeps a list that has not changed.
     fn replan(&mut self) {
         for (node, candidates, plan) in &mut self.plans {
             let led = self.at.iter().filter(|(_, at)| at == node);
@@ -84,7 +85,7 @@ impl Walk {
         self.check_take();
     }
 
-    /// I1: no request asks for what another one that is out asks for under the same epoch.
+    /// I1: no two requests in flight fetch the same partition under the same epoch.
     fn check_custody(&self, grant: &Grant) {
         let asked = |grant: &Grant| {
             let asks = grant.asks.iter().filter(|ask| !ask.parked);
@@ -98,7 +99,7 @@ impl Walk {
         }
     }
 
-    /// A take that need not be sent changes nothing but that it waits.
+    /// Checks that a take has no effects whenever `take_would_wait` is true.
     fn check_take(&self) {
         if !self.world.machine.take_would_wait() {
             return;
@@ -116,21 +117,21 @@ impl Walk {
         assert!(effects.is_empty(), "{effects:?}");
     }
 
-    /// The reader takes what there is, and has read what it had.
+    /// The reader finishes its leases and takes whatever is ready.
     fn take(&mut self) {
         let effects = self.world.request(Vec::new(), Vec::new(), None);
         self.note(effects);
     }
 
     fn note(&mut self, effects: Effects<u32>) {
-        let mut anew = false;
+        let mut is_redirected = false;
         for effect in effects {
             match effect {
                 Effect::ReadFrom(id, node) => {
                     let entry = self.at.iter_mut().find(|(known, _)| *known == id);
                     if let Some((_, at)) = entry {
                         *at = node.unwrap_or(LEADER);
-                        anew = true;
+                        is_redirected = true;
                     }
                 }
                 Effect::Granted(grant) => {
@@ -140,8 +141,9 @@ impl Walk {
                 _ => {}
             }
         }
-        if anew {
-            // whom the buffer waits for is offered anew, whatever the list
+        if is_redirected {
+            // After a replica change the buffer waits for a new list, so the lists are rebuilt even if their contents
+            // are the same.
             for (_, candidates, _) in &mut self.plans {
                 *candidates = Candidates::default();
             }
@@ -159,17 +161,17 @@ impl Walk {
         }
     }
 
-    /// A request comes back.
-    fn end(&mut self, goes_well: bool) {
+    /// Ends a random request in flight.
+    fn end(&mut self, is_fault_free: bool) {
         if self.live.is_empty() {
             return;
         }
         let index = self.below(self.live.len());
         let grant = self.live.swap_remove(index);
         let outcome = match self.below(12) {
-            0 if !goes_well => Outcome::Failed,
-            1 if !goes_well => Outcome::Abandoned,
-            2 if !goes_well => Outcome::Discarded,
+            0 if !is_fault_free => Outcome::Failed,
+            1 if !is_fault_free => Outcome::Abandoned,
+            2 if !is_fault_free => Outcome::Discarded,
             _ => {
                 let asked: Vec<Ask> = grant
                     .asks
@@ -179,18 +181,24 @@ impl Walk {
                     .collect();
                 let replies = asked
                     .iter()
-                    .filter_map(|ask| self.reply(&grant, ask, goes_well));
+                    .filter_map(|ask| self.reply(&grant, ask, is_fault_free));
                 Outcome::Reply(replies.collect())
             }
         };
         self.run(|machine, now, effects| machine.done(now, grant.ticket, outcome, 0, effects));
     }
 
-    /// An answer of lane 2 speaks of all that it was asked for.
-    fn reply(&mut self, grant: &Grant, ask: &Ask, goes_well: bool) -> Option<PartitionReply<u32>> {
+    /// Builds a random response for one partition. Lane 2 is sessionless, so its responses list every requested
+    /// partition.
+    fn reply(
+        &mut self,
+        grant: &Grant,
+        ask: &Ask,
+        is_fault_free: bool,
+    ) -> Option<PartitionReply<u32>> {
         let nothing = (grant.lane == Lane::Quick).then(|| data(ask, 0, 0));
         match self.below(10) {
-            _ if goes_well => nothing,
+            _ if is_fault_free => nothing,
             0 => Some(error(ask, 6)),
             1 => Some(error(ask, 1)),
             2 | 3 if grant.node == LEADER => Some(PartitionReply {
@@ -255,7 +263,7 @@ impl Walk {
         self.replan();
     }
 
-    /// Time goes on to whatever is due next: ends of pauses, and of leases of followers.
+    /// Advances the clock to the next deadline, such as the end of a backoff or of a preferred replica.
     fn pass(&mut self) {
         if let Some(at) = self.world.machine.poll_timeout() {
             self.world.now = self.world.now.max(at);
@@ -271,12 +279,12 @@ impl Walk {
         }
     }
 
-    /// From now on all goes well; whatever can be asked for is, again and again.
+    /// Stops injecting faults, and checks that every unpaused partition is eventually fetched.
     fn settle(&mut self, seed: u64) {
         let mut never: Vec<PartitionId> = Vec::new();
         for round in 0..40 {
             self.find_positions();
-            // data that the application does not take holds its node up
+            // Buffered records hold up their node until the application takes them.
             self.take();
             self.take();
             while !self.live.is_empty() && self.below(4) > 0 {
@@ -308,7 +316,7 @@ impl Walk {
 }
 
 #[test]
-fn whatever_happens_the_next_request_is_what_a_look_at_everything_finds() {
+fn incremental_request_equals_a_full_scan_after_random_events() {
     for seed in 0..3000 {
         let mut walk = Walk::new(seed);
         for _ in 0..200 {
