@@ -1,4 +1,29 @@
-//! The member as a state machine without clock or I/O: [`ShareMachine::handle`] applies one input and returns the effects.
+//! The state machine of a share group member (KIP-932). It keeps the membership and one share session per leader,
+//! fetches records for polls and sends acknowledgements. It has no clock and does no I/O.
+//!
+//! # Inputs
+//!
+//! [`ShareMachine::handle`] applies one [`Input`] at the current time and returns the effects.
+//!
+//! - From the application: `Subscribe`, `Poll`, `Acknowledge`, `Unreadable`, `Interrupt` and `Close`.
+//! - From the metadata actor: `Metadata`.
+//! - From the shell: `Group` for the coordinator's responses, `Link` for the events of a leader's connection, and
+//!   `Timer`.
+//!
+//! # Effects
+//!
+//! An [`Effect`] is a request or an operation on a connection, a message for the metadata actor, an update for the
+//! polling task, or an event to log.
+//!
+//! # The caller must
+//!
+//! - Perform the effects in order. For example, a poll's records must be emitted before `PollDone` ends it.
+//! - Report the result of every operation, including failures and timeouts: `FindCoordinator` and `Heartbeat` as
+//!   [`Input::Group`], and `Connect` and `Send` as [`Input::Link`].
+//! - Call [`ShareMachine::withdraw`] before the next input if the application has dropped its poll.
+//! - Check [`ShareMachine::is_settled`] and [`ShareMachine::is_closed`] after each input, because no effect completes a
+//!   commit or a close.
+//! - Read [`ShareMachine::next_timeout`] after each input, and pass [`Input::Timer`] at that time.
 
 mod context;
 mod ledger;
