@@ -1,6 +1,27 @@
-//! Routing, batching, retries and deadlines, without clock or I/O.
+//! The producer's state machine: routing, batching, retries and deadlines. It has no clock and does no I/O.
 //!
 //! Each partition has a queue. A transient failure makes the queue back off and look its leader up again.
+//!
+//! # Inputs
+//!
+//! Each input is a method of [`ProducerMachine`].
+//!
+//! - From the application: `enqueue` and `cancel`.
+//! - From the metadata actor: `set_brokers`.
+//! - From the shell: the results of requests (`metadata_received` and `produced`).
+//!
+//! # Effects
+//!
+//! [`ProducerMachine::advance`] returns the effects. An [`Effect`] is a request to send, the result of a send, or a
+//! failure to log. At most one Metadata request is in flight, and at most one Produce request per broker. Each send
+//! gets one [`Effect::Complete`], unless it is cancelled.
+//!
+//! # The caller must
+//!
+//! - Pass increasing ids to `enqueue`, because they determine the order of a partition's records.
+//! - Call `advance` after each input and at [`ProducerMachine::next_timeout`], and perform its effects.
+//! - Report the result of every request once, including failures and timeouts: `RequestMetadata` to
+//!   `metadata_received`, and `Produce` to `produced`. The machine does not time requests out.
 
 mod cluster;
 mod queue;
