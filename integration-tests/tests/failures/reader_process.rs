@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use integration_tests::lab::cpu_time_of;
 
 /// A limit that only a hang exceeds.
 const WAIT_LIMIT: Duration = Duration::from_secs(90);
@@ -137,16 +138,7 @@ impl ReaderProcess {
 
     /// Returns the CPU time of the process, in user and kernel mode.
     pub(crate) fn cpu(&self) -> Result<Duration> {
-        /// The unit of the times in `/proc`, which the kernel's interface fixes.
-        const TICK: Duration = Duration::from_millis(10);
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.process.id()))?;
-        // The program name is in parentheses and may contain spaces.
-        let (_, fields) = stat.rsplit_once(')').context("no name in stat")?;
-        let mut ticks = 0;
-        for field in fields.split_ascii_whitespace().skip(11).take(2) {
-            ticks += field.parse::<u32>()?;
-        }
-        Ok(TICK * ticks)
+        cpu_time_of(self.process.id())
     }
 
     fn end_of_log(&self) -> String {
