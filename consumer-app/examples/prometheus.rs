@@ -36,7 +36,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         .await?;
     tokio::spawn(consumer.export_metrics(Duration::from_secs(5)));
     consumer.subscribe([topic]).await?;
-    println!("metrics are at http://{address}/metrics; ctrl-c ends");
+    println!("metrics are at http://{address}/metrics; Ctrl-C stops");
     loop {
         tokio::select! {
             records = consumer.poll(Duration::from_millis(500)) => {
@@ -53,13 +53,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
 }
 
 async fn interrupted() {
-    // without a signal handler the process just ends
+    // If no handler can be installed, Ctrl-C ends the process directly.
     if tokio::signal::ctrl_c().await.is_err() {
         std::future::pending().await
     }
 }
 
-/// Answers every request with the metrics: all that a scraper asks for.
+/// Responds to every request with the metrics, whatever its path.
 async fn serve(listener: TcpListener, recorder: PrometheusHandle) {
     while let Ok((mut connection, _)) = listener.accept().await {
         let mut request = [0; 1024];
@@ -72,7 +72,7 @@ async fn serve(listener: TcpListener, recorder: PrometheusHandle) {
              connection: close\r\n\r\n",
             body.len()
         );
-        // a scraper that has gone away comes again
+        // A failed write loses only one scrape.
         let _ = connection.write_all((head + &body).as_bytes()).await;
         recorder.run_upkeep();
     }

@@ -1,4 +1,4 @@
-//! From a configuration to a running consumer.
+//! The builder, which turns a configuration into a running consumer.
 
 mod sasl;
 mod share;
@@ -146,7 +146,7 @@ impl ConsumerBuilder {
     /// [`Error::Config`] with every problem found; [`Error::Start`].
     pub async fn build(self) -> Result<Consumer> {
         let plan = self.check()?;
-        let (begun, started) = oneshot::channel();
+        let (started_sender, started) = oneshot::channel();
         std::thread::Builder::new()
             .name("kafka-consumer".to_owned())
             .spawn(move || {
@@ -154,15 +154,16 @@ impl ConsumerBuilder {
                 let runtime = match runtime.enable_all().build() {
                     Ok(runtime) => Arc::new(runtime),
                     Err(error) => {
-                        // whoever began this may have given up
-                        let _ = begun.send(Err(Error::Start(error.to_string())));
+                        // The send fails only if the caller has dropped the `build` future.
+                        let _ = started_sender.send(Err(Error::Start(error.to_string())));
                         return;
                     }
                 };
                 let (end, ending) = watch::channel(());
-                System::with_tokio_rt(|| Arc::clone(&runtime)).block_on(plan.run(begun, ending));
+                System::with_tokio_rt(|| Arc::clone(&runtime))
+                    .block_on(plan.run(started_sender, ending));
                 drop(end);
-                // a name that is still being looked up is waited for by nobody
+                // A DNS lookup may still be blocking, and must not delay the end of the thread.
                 if let Some(runtime) = Arc::into_inner(runtime) {
                     runtime.shutdown_background();
                 }
@@ -177,10 +178,10 @@ impl ConsumerBuilder {
     /// As [`build`](Self::build); [`Error::Start`] if the arbiter has stopped.
     pub async fn spawn_in(self, arbiter: &ArbiterHandle) -> Result<Consumer> {
         let plan = self.check()?;
-        let (begun, started) = oneshot::channel();
+        let (started_sender, started) = oneshot::channel();
         let (end, ending) = watch::channel(());
         let running = arbiter.spawn(async move {
-            plan.run(begun, ending).await;
+            plan.run(started_sender, ending).await;
             drop(end);
         });
         if !running {
@@ -276,15 +277,20 @@ impl std::fmt::Debug for ConsumerBuilder {
 }
 
 impl Plan {
-    /// Starts the consumer, hands it over, and waits for its end.
-    async fn run(self, begun: oneshot::Sender<Result<Consumer>>, ending: watch::Receiver<()>) {
+    /// Starts the consumer, sends it to the caller, and waits until its actors have stopped.
+    async fn run(
+        self,
+        started_sender: oneshot::Sender<Result<Consumer>>,
+        ending: watch::Receiver<()>,
+    ) {
         let (ended, all_ended) = oneshot::channel();
-        // one that nobody takes, since whoever began this has given up, closes when it is dropped
-        drop(begun.send(self.start(ended, ending)));
+        // If the caller has dropped the future, the consumer is dropped here, which closes it.
+        drop(started_sender.send(self.start(ended, ending)));
         let _ = all_ended.await;
     }
 
-    /// `ended` is dropped when the last actor has stopped, and what `ending` looks at after that.
+    /// Starts the actors. `ended` is dropped when the last one has stopped; the caller must then drop the sender of
+    /// `ending`.
     fn start(self, ended: oneshot::Sender<()>, ending: watch::Receiver<()>) -> Result<Consumer> {
         let config = self.config.clone();
         Ok(Consumer::new(facade::start(self, ended)?, config, ending))
@@ -305,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_refused_is_not_missing_as_well() {
+    fn a_rejected_value_is_not_also_reported_as_missing() {
         let missing = errors(ConsumerBuilder::default());
         assert!(
             matches!(
@@ -317,16 +323,16 @@ mod tests {
             ),
             "{missing:?}"
         );
-        let refused = errors(ConsumerBuilder::default().bootstrap_servers("a:port"));
+        let rejected = errors(ConsumerBuilder::default().bootstrap_servers("a:port"));
         assert!(
             matches!(
-                refused.as_slice(),
+                rejected.as_slice(),
                 [ConfigError::InvalidValue {
                     key: "bootstrap.servers",
                     ..
                 }]
             ),
-            "{refused:?}"
+            "{rejected:?}"
         );
     }
 }

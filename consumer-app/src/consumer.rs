@@ -1,4 +1,4 @@
-//! What a service holds: the consumer that polls, and handles for everything else.
+//! The consumer, which polls for records.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -17,10 +17,10 @@ use crate::reader::{Batches, ErrorBackoff, Reader, Sink};
 use crate::records::Records;
 use crate::status::Mode;
 
-/// How long [`Consumer`]'s drop lets the brokers take to be told, on the actors' thread.
+/// The timeout of the background close that dropping a [`Consumer`] starts.
 const DROP_LIMIT: Duration = Duration::from_secs(1);
 
-/// How long a poll of a stream waits; the next one follows at once.
+/// The timeout of each poll of a stream. The next poll follows at once.
 const STREAM_WAIT: Duration = Duration::from_secs(60);
 
 /// A Kafka consumer.
@@ -206,7 +206,7 @@ impl Consumer {
     /// # Errors
     /// None.
     pub async fn close_with(&mut self, timeout: Duration, option: LeaveOption) -> Result<()> {
-        self.reader.process();
+        self.reader.mark_processed();
         self.handle.begin_close(timeout, option);
         self.reader.finish().await;
         self.handle.ended().await;

@@ -1,4 +1,4 @@
-//! Keys and values as the application wants them, decoded where they are used: a record that cannot be decoded holds up nothing.
+//! Decodes keys and values on demand, so that a record that cannot be decoded does not block its partition.
 
 use std::error::Error as StdError;
 use std::fmt;

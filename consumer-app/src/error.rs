@@ -1,4 +1,4 @@
-//! What a call of the consumer can fail with.
+//! The errors of the consumer's calls.
 
 use std::sync::Arc;
 
@@ -187,10 +187,10 @@ fn of(partition: &Option<TopicPartition>) -> String {
     }
 }
 
-/// What to do, where the failure itself does not say it.
+/// The remedy to append to an error message that has none.
 fn advice(failure: &WireError) -> &'static str {
     match failure {
-        // it says so itself
+        // The message of a non-retriable failure includes its remedy.
         _ if !failure.is_retriable() => "",
         WireError::Connect { .. } | WireError::Closed { .. } | WireError::Lost { .. } => {
             "; check bootstrap.servers and that the brokers are running"

@@ -51,9 +51,9 @@ pub(crate) struct Ports {
     pub(crate) buffer: Addr<BufferActor>,
     pub(crate) fetch: Addr<FetchActor>,
     pub(crate) metadata: Addr<MetadataActor>,
-    /// In a consumer group.
+    /// The coordinator actor; `None` outside a consumer group.
     pub(crate) coordinator: Option<Addr<CoordinatorActor>>,
-    /// In a share group, where nothing is assigned to the buffer and the planner.
+    /// The share actor; `None` outside a share group. In one, the buffer and the planner have no partitions.
     pub(crate) share: Option<Addr<ShareActor>>,
     pub(crate) shared: SharedState,
     pub(crate) status: Status,
@@ -61,12 +61,12 @@ pub(crate) struct Ports {
     pub(crate) stats: Arc<FetchStats>,
     pub(crate) application: ApplicationStats,
     pub(crate) registry: Arc<Registry>,
-    /// With `enable.partition.eof`.
+    /// Collects end-of-partition signals; `None` without `enable.partition.eof`.
     ends: Option<EndWatch>,
 }
 
 impl Ports {
-    /// The one reader of the consumer.
+    /// Creates the reader. A consumer has exactly one.
     pub(crate) fn reader(&self, config: &ConsumerConfig) -> Reader {
         let port = BufferPort {
             take: self.buffer.clone().recipient(),
@@ -85,7 +85,7 @@ impl Ports {
     }
 }
 
-/// A consumer's actors, started.
+/// The addresses of a consumer's running actors, and the reader's connection to the group.
 pub(crate) struct Started {
     pub(crate) ports: Ports,
     pub(crate) group: Option<GroupPort>,

@@ -1,4 +1,4 @@
-//! Membership of a group, as the application sees it.
+//! Group membership on the application's side: settings, the rebalance listener and its events.
 
 mod config;
 mod listener;

@@ -48,7 +48,7 @@ impl ConsumerHandle {
         &self.config
     }
 
-    /// Has an actor do something when what was asked for before is done, whether or not what comes of it is waited for.
+    /// Sends a command that the actor handles after all earlier ones, even if the returned future is dropped.
     pub(crate) fn command<A, M>(
         &self,
         actor: &Addr<A>,
@@ -60,9 +60,9 @@ impl ConsumerHandle {
         M: Message + Send + 'static,
         M::Result: Send,
     {
-        let answer = self.ports.shared.commands().send(actor, message);
+        let response = self.ports.shared.commands().send(actor, message);
         let status = self.ports.status.clone();
-        async move { answer.await.map_err(|_| status.gone()) }
+        async move { response.await.map_err(|_| status.gone()) }
     }
 
     /// Returns a snapshot of the metrics. Its only cost is at most one message per actor.
@@ -116,18 +116,18 @@ impl ConsumerHandle {
         }
     }
 
-    /// Until the consumer is closed and its last actor has stopped.
+    /// Completes when the consumer is closed and its last actor has stopped.
     pub(crate) fn ended(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let mut end = self.end.clone();
         async move {
-            // the sender is dropped when the last actor has stopped
+            // The sender is dropped when the last actor has stopped.
             let _ = end.changed().await;
         }
     }
 
     pub(crate) fn begin_close(&self, timeout: Duration, option: LeaveOption) {
         if self.ports.status.close() {
-            // what was called before is done before
+            // As a command, the close takes effect after all earlier calls.
             drop(self.command(&self.ports.facade, Close { timeout, option }));
         }
     }

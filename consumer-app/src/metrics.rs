@@ -1,4 +1,4 @@
-//! What a consumer did and holds, as numbers.
+//! The consumer's metrics: snapshots, definitions and export.
 
 pub(crate) mod application;
 #[cfg(feature = "metrics")]

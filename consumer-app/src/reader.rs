@@ -1,11 +1,15 @@
-//! The application's end of the data path: takes leases from the buffer, decodes them on the caller's thread, and gives out
-//! up to `max.poll.records` at a time. A message is sent only when the lease is empty or the change word moved.
+//! The application's end of the data path. The reader takes leases from the buffer, decodes them on the caller's
+//! thread, and delivers up to `max.poll.records` records per poll.
+//!
+//! A *take* is the reader's request to the buffer. The response is a *lease*: completed fetches, at most one per
+//! partition, and partition errors. The reader sends a take only when it has nothing to deliver, or when the shared
+//! change counter signals a seek, a pause, a rebalance or an error.
 
 mod batches;
 mod eof;
+mod error_backoff;
 mod held;
 mod kept;
-mod lasting;
 mod limited;
 mod part;
 #[cfg(test)]
@@ -29,10 +33,10 @@ use tokio::sync::oneshot;
 use self::batches::Failures;
 pub use self::batches::{Batches, DecodeFailed, PartitionBatches};
 pub(crate) use self::eof::Polled;
+pub(crate) use self::error_backoff::ErrorBackoff;
 pub(crate) use self::held::HeldToken;
 use self::held::HeldWatch;
 use self::kept::KeptWatch;
-pub(crate) use self::lasting::ErrorBackoff;
 pub(crate) use self::limited::{Quota, Sink};
 use self::part::{Allowance, Part, Step};
 use crate::error::{Error, Result};
@@ -41,20 +45,20 @@ use crate::metrics::application::{ApplicationStats, InPoll};
 use crate::records::Records;
 use crate::status::{Mode, Status};
 
-/// What the reader needs to know of the configuration.
+/// The settings of the reader.
 #[derive(Debug, Clone)]
 pub(crate) struct ReaderOptions {
     /// `max.poll.records`.
     pub(crate) max_poll_records: usize,
     /// `isolation.level`.
     pub(crate) isolation_level: IsolationLevel,
-    /// `check.crcs` and the cap on a decompressed batch.
+    /// `check.crcs` and the limit on the size of a decompressed batch.
     pub(crate) decode: DecodeOptions,
-    /// `retry.backoff.ms` and `.max.ms`: how often the error of a batch that cannot be read is told.
+    /// `retry.backoff.ms` and `retry.backoff.max.ms`, which set how often polls repeat the error of a corrupt batch.
     pub(crate) retry: Backoff,
 }
 
-/// Where the reader asks.
+/// The buffer actor's addresses for the reader's messages.
 #[derive(Debug, Clone)]
 pub(crate) struct BufferPort {
     pub(crate) take: Recipient<Take>,
@@ -62,7 +66,7 @@ pub(crate) struct BufferPort {
     pub(crate) gone: Recipient<ReaderGone>,
 }
 
-/// The one reader of a consumer.
+/// Implements a consumer's polls. A consumer has exactly one reader.
 pub(crate) struct Reader {
     options: ReaderOptions,
     buffer: BufferPort,
@@ -71,58 +75,58 @@ pub(crate) struct Reader {
     memory: Memory,
     application: ApplicationStats,
     decoder: Decoder,
-    /// Answers that are still to come, oldest first. A poll that is dropped leaves them here.
-    awaited: VecDeque<Awaited>,
-    /// Answers that came.
+    /// The takes without a response, oldest first. They outlive a dropped poll, so that no lease is lost.
+    pending: VecDeque<PendingTake>,
+    /// The number of responses to takes so far.
     received: u64,
-    /// What was leased and not given out, the partition served longest ago first.
-    parts: VecDeque<Held>,
-    /// The change word when it was last acted upon.
-    seen: u64,
-    /// Batches given undecoded that could not be read, on whatever thread.
+    /// The leased records and errors that are not delivered yet. The least recently served partition is first.
+    parts: VecDeque<Leased>,
+    /// The value of the shared change counter when the reader last applied changes.
+    seen_changes: u64,
+    /// Batches from `poll_batches` that failed to decode, on any thread.
     failures: Failures,
-    /// What the application keeps.
+    /// Watches how much memory the application holds in delivered records.
     kept: KeptWatch,
     held: HeldWatch,
-    /// Partitions whose records the last poll gave.
-    given: Vec<Arc<PartitionState>>,
-    /// What happens in the group, if there is one.
+    /// The partitions from which the last poll delivered records.
+    delivered: Vec<Arc<PartitionState>>,
+    /// The group's rebalance events; `None` without a group.
     rebalances: Option<Rebalances>,
-    /// With `enable.partition.eof`.
+    /// Collects end-of-partition signals; `None` without `enable.partition.eof`.
     ends: Option<EndWatch>,
 }
 
-struct Awaited {
-    answer: oneshot::Receiver<Vec<LeasedItem>>,
-    /// When it comes at the latest; `None`: at once.
+struct PendingTake {
+    response: oneshot::Receiver<Vec<LeasedItem>>,
+    /// The latest time at which the buffer responds; `None` if it responds at once.
     until: Option<Instant>,
 }
 
-/// A poll that is going on: whoever drops it while it waits ends it then, not when it began.
-struct Ongoing {
+/// The timing guards of a poll in progress. A poll that is dropped during a wait ends at the time of the drop.
+struct ActivePoll {
     in_poll: InPoll,
-    /// As the group's coordinator sees it.
+    /// The guard through which the coordinator enforces `max.poll.interval.ms`.
     polling: Option<Polling>,
 }
 
-impl Ongoing {
-    /// What follows may take long, and be dropped meanwhile.
-    fn waits(&mut self) {
-        self.in_poll.waits();
+impl ActivePoll {
+    /// Marks the start of a wait, during which the poll may be dropped.
+    fn begin_wait(&mut self) {
+        self.in_poll.begin_wait();
         if let Some(polling) = &mut self.polling {
             polling.waits();
         }
     }
 
-    fn goes_on(&mut self, now: Instant) {
-        self.in_poll.goes_on(now);
+    fn end_wait(&mut self, now: Instant) {
+        self.in_poll.end_wait(now);
         if let Some(polling) = &mut self.polling {
             polling.goes_on(now);
         }
     }
 }
 
-enum Held {
+enum Leased {
     Part(Box<Part>),
     Error(LeasedError),
 }
@@ -144,25 +148,25 @@ impl Reader {
             status,
             memory,
             application,
-            awaited: VecDeque::new(),
+            pending: VecDeque::new(),
             received: 0,
             parts: VecDeque::new(),
-            seen: 0,
+            seen_changes: 0,
             failures: Failures::default(),
             kept: KeptWatch::default(),
             held: HeldWatch::default(),
-            given: Vec::new(),
+            delivered: Vec::new(),
             rebalances: None,
             ends: None,
         }
     }
 
-    /// Sees from now on what happens in the group.
+    /// Makes polls handle the group's rebalance events.
     pub(crate) fn join(&mut self, rebalances: Rebalances) {
         self.rebalances = Some(rebalances);
     }
 
-    /// Delivered records are committed without a call of the application.
+    /// Enables the warning that automatic commits pass records which the application still holds.
     pub(crate) fn watch_held_records(&mut self) {
         self.held = HeldWatch::active();
     }
@@ -175,72 +179,74 @@ impl Reader {
             .is_some()
     }
 
-    /// See [`Consumer::poll`](crate::Consumer::poll). May be dropped at any await.
+    /// See [`Consumer::poll`](crate::Consumer::poll). Cancel-safe.
     pub(crate) async fn poll(&mut self, timeout: Duration) -> Result<Records> {
         let found = self.poll_with(timeout, Self::gather).await?;
         Ok(found.unwrap_or_default())
     }
 
-    /// See [`Consumer::poll_batches`](crate::Consumer::poll_batches). May be dropped at any await.
+    /// See [`Consumer::poll_batches`](crate::Consumer::poll_batches). Cancel-safe.
     pub(crate) async fn poll_batches(&mut self, timeout: Duration) -> Result<Batches> {
         let found = self.poll_with(timeout, Self::gather_batches).await?;
         Ok(found.unwrap_or_default())
     }
 
-    /// Polls for what `gather` makes of the lease; `None` if nothing came in time.
+    /// Polls until `gather` builds a result from the lease. Returns `None` after `timeout`.
     async fn poll_with<T: Polled>(
         &mut self,
         timeout: Duration,
         mut gather: impl FnMut(&mut Self, Instant) -> Option<Result<T>>,
     ) -> Result<Option<T>> {
-        // what was called before holds for this poll, though nobody waited for it
+        // Earlier commands apply to this poll, even if their futures were dropped.
         self.shared.commands().done().await;
         let mut now = actor_kit::now();
         let deadline = now
             .checked_add(timeout)
             .unwrap_or(now + Duration::from_secs(u64::from(u32::MAX)));
         let group = self.rebalances.as_ref();
-        let mut ongoing = Ongoing {
+        let mut active = ActivePoll {
             in_poll: self.application.enter(now, timeout),
             polling: group.map(|group| group.enter(now, deadline)),
         };
-        // what the last poll gave counts as processed now that this one begins
-        self.process();
-        let mut has_asked = false;
+        // The start of a poll marks the previous poll's records as processed.
+        self.mark_processed();
+        let mut has_sent_take = false;
         loop {
-            // nor does a listener, or another task, which may commit what is given by then
+            // The listener or another task may have sent more commands. A commit among them must not cover this poll's
+            // records.
             self.shared.commands().done().await;
             if self.status.is_closed() {
                 self.finish().await;
                 return Err(Error::Closed);
             }
             if self.status.has_failed() {
-                // the member is leaving its group, which waits for the listener
+                // The member is leaving its group, and the coordinator waits for the listener to be called.
                 self.drop_lease().await;
                 return Err(Error::Failed);
             }
             self.receive_ready();
             let group = self.rebalances.as_mut();
-            let has_news = group.is_some_and(Rebalances::notice);
-            if has_news || self.shared.changes() != self.seen {
-                ongoing.waits();
-                self.look().await?;
+            let has_events = group.is_some_and(Rebalances::receive_events);
+            if has_events || self.shared.changes() != self.seen_changes {
+                active.begin_wait();
+                self.apply_changes().await?;
             }
             if let Some(group) = &mut self.rebalances
-                && has_news
+                && has_events
             {
-                // before any record: what this poll may give is what remains
-                group.catch_up().await;
-                ongoing.goes_on(actor_kit::now());
+                // The listener runs before any record is delivered, so the poll returns only records of the new
+                // assignment.
+                group.handle_events().await;
+                active.end_wait(actor_kit::now());
                 continue;
             }
-            // of a subscription that the application has given up meanwhile it does not hear
+            // A group failure is not reported once the application has unsubscribed.
             if let Some(error) = self.rebalances.as_ref().and_then(Rebalances::failure)
                 && self.status.mode() == Mode::Subscribed
             {
                 return Err(error.into());
             }
-            // before any record, or a steady flow of records would hide the failure
+            // Failures come before records, or a steady flow of records would hide them.
             if let Some(error) = self.status.take_failure() {
                 return Err(error);
             }
@@ -250,37 +256,37 @@ impl Reader {
             if let Some(error) = self.shared.take_notice() {
                 return Err(error.into());
             }
-            self.kept.look(now, &self.memory, &self.shared);
+            self.kept.warn_if_due(now, &self.memory, &self.shared);
             let mut gathered = gather(self, now);
             self.add_eofs(&mut gathered);
             if let Some(result) = gathered {
-                self.kept.fed();
+                self.kept.reset_error_timer();
                 return result.map(Some);
             }
-            if let Some(error) = self.kept.complaint(now, &self.memory, &self.shared) {
+            if let Some(error) = self.kept.memory_held_error(now, &self.memory, &self.shared) {
                 return Err(error);
             }
-            // a poll that is not to wait asks, too: the answer comes at once
-            if now >= deadline && has_asked {
+            // Even a poll with a zero timeout sends one take, to which the buffer responds at once.
+            if now >= deadline && has_sent_take {
                 return Ok(None);
             }
-            ongoing.waits();
+            active.begin_wait();
             self.wait(now, deadline).await?;
-            has_asked = true;
+            has_sent_take = true;
             now = actor_kit::now();
-            ongoing.goes_on(now);
+            active.end_wait(now);
         }
     }
 
-    /// What was given counts as processed.
-    pub(crate) fn process(&mut self) {
-        self.held.check(&self.given);
-        for state in self.given.drain(..) {
+    /// Marks the delivered records as processed.
+    pub(crate) fn mark_processed(&mut self) {
+        self.held.check(&self.delivered);
+        for state in self.delivered.drain(..) {
             state.process();
         }
     }
 
-    /// Deals with what happens in the group until the coordinator has stopped.
+    /// Handles rebalance events until the coordinator has stopped.
     pub(crate) async fn finish(&mut self) {
         if let Some(group) = &mut self.rebalances {
             let now = actor_kit::now();
@@ -289,49 +295,50 @@ impl Reader {
         }
     }
 
-    /// Nothing is assigned: what is in hand is void, and its memory free. Answers on their way stay awaited, since the buffer
-    /// may yet give records of a later assignment to one of them.
+    /// Drops the lease and frees its memory, because nothing is assigned. Pending takes are kept: the buffer may still
+    /// respond to one with records of a later assignment.
     pub(crate) async fn drop_lease(&mut self) {
         self.parts.clear();
-        self.process();
+        self.mark_processed();
         if let Some(group) = &mut self.rebalances
-            && group.notice()
+            && group.receive_events()
         {
-            // the group waits for the listener, as in any poll
+            // The coordinator waits for the listener, as in any other poll.
             let now = actor_kit::now();
             let mut polling = group.enter(now, now);
             polling.waits();
-            group.catch_up().await;
+            group.handle_events().await;
         }
     }
 
-    /// Something changed: drops what is void, gives back what is paused, asks what is new.
-    async fn look(&mut self) -> Result<()> {
+    /// Drops stale leases, returns those of paused partitions to the buffer, and takes any new records and errors.
+    async fn apply_changes(&mut self) -> Result<()> {
         let changes = self.shared.changes();
-        // an answer on its way belongs to the lease, and may be void as well
+        // A response in flight is part of the lease, and may be stale too.
         self.receive_all().await?;
-        // before anything is given back: what lies behind such a batch is not
+        // Decoding failures come first, so that no records after a corrupt batch are returned to the buffer.
         self.take_failures();
         let mut returned = Vec::new();
         self.parts = std::mem::take(&mut self.parts)
             .into_iter()
-            .filter_map(|held| match held {
-                Held::Part(part) if !part.is_valid() => None,
-                Held::Error(error) if !error.is_valid() => None,
-                // one that cannot be read stays: nobody else could tell of it after the pause
-                Held::Part(part) if part.is_paused() && !part.is_unreadable() => {
-                    returned.push(part.give_back());
+            .filter_map(|item| match item {
+                Leased::Part(part) if !part.is_valid() => None,
+                Leased::Error(error) if !error.is_valid() => None,
+                // A corrupt batch stays leased, because only the reader can report its error after the resume.
+                Leased::Part(part) if part.is_paused() && !part.is_unreadable() => {
+                    returned.push(part.into_remainder());
                     None
                 }
                 other => Some(other),
             })
             .collect();
-        self.seen = changes;
-        self.ask(returned, None);
+        self.seen_changes = changes;
+        self.send_take(returned, None);
         self.receive_all().await
     }
 
-    /// Batches that were given undecoded and turned out to be unreadable are this reader's again, its position before them.
+    /// Takes back the batches from `poll_batches` that failed to decode, and moves each position back to its corrupt
+    /// batch.
     fn take_failures(&mut self) {
         for part in self.failures.take() {
             if !part.is_valid() {
@@ -339,48 +346,49 @@ impl Reader {
             }
             part.take_position_back();
             let is_earlier =
-                |held: &Held| matches!(held, Held::Part(other) if other.stops_before(&part));
+                |item: &Leased| matches!(item, Leased::Part(other) if other.stops_before(&part));
             if self.parts.iter().any(is_earlier) {
                 continue;
             }
             self.buffer.block.do_send(part.block());
-            self.parts.retain(|held| match held {
-                Held::Part(other) => other.partition() != part.partition(),
-                Held::Error(_) => true,
+            self.parts.retain(|item| match item {
+                Leased::Part(other) => other.partition() != part.partition(),
+                Leased::Error(_) => true,
             });
-            self.parts.push_front(Held::Part(Box::new(part)));
+            self.parts.push_front(Leased::Part(Box::new(part)));
         }
     }
 
-    /// Waits until something comes, or `deadline`.
+    /// Waits for a lease, until `deadline` or until an error or a warning is due.
     async fn wait(&mut self, now: Instant, deadline: Instant) -> Result<()> {
-        let retold = self.parts.iter().filter_map(|held| match held {
-            Held::Part(part) => part.retold_at(),
-            Held::Error(_) => None,
+        let reports = self.parts.iter().filter_map(|item| match item {
+            Leased::Part(part) => part.next_report_at(),
+            Leased::Error(_) => None,
         });
-        let watched = retold.chain(self.kept.next_look(now)).min();
+        let watched = reports.chain(self.kept.next_check(now)).min();
         let until = watched.map_or(deadline, |at| at.min(deadline));
-        let too_late = |awaited: &Awaited| awaited.until.is_some_and(|at| at > until);
-        // a take of an earlier poll that waits longer than this one does is replaced: its answer comes at once
-        if self.awaited.back().is_none_or(too_late) {
-            self.ask(Vec::new(), Some(until));
+        let too_late = |pending: &PendingTake| pending.until.is_some_and(|at| at > until);
+        // An earlier poll's take may wait beyond `until`. A new take replaces it, and the buffer responds to the old
+        // one at once.
+        if self.pending.back().is_none_or(too_late) {
+            self.send_take(Vec::new(), Some(until));
         }
         self.receive().await
     }
 
-    fn ask(&mut self, returned: Vec<part::Completed>, until: Option<Instant>) {
-        let (reply, answer) = oneshot::channel();
+    fn send_take(&mut self, returned: Vec<part::Completed>, until: Option<Instant>) {
+        let (reply, response) = oneshot::channel();
         let holding = self
             .parts
             .iter()
-            .filter_map(|held| match held {
-                Held::Part(part) => Some(part.partition()),
-                Held::Error(_) => None,
+            .filter_map(|item| match item {
+                Leased::Part(part) => Some(part.partition()),
+                Leased::Error(_) => None,
             })
             .collect();
         let take = Take {
             request: TakeRequest {
-                // the buffer names it
+                // The buffer assigns the id.
                 id: TakeId(0),
                 received: self.received,
                 holding,
@@ -390,7 +398,7 @@ impl Reader {
             reply,
         };
         let has_nothing = self.parts.is_empty() && take.request.returned.is_empty();
-        let to_send = if has_nothing && self.awaited.is_empty() {
+        let to_send = if has_nothing && self.pending.is_empty() {
             self.shared.takes().leave(take)
         } else {
             Some(take)
@@ -398,17 +406,17 @@ impl Reader {
         if let Some(take) = to_send {
             self.buffer.take.do_send(take);
         }
-        self.awaited.push_back(Awaited { answer, until });
+        self.pending.push_back(PendingTake { response, until });
     }
 
-    /// Waits for the oldest answer.
+    /// Waits for the response to the oldest take.
     async fn receive(&mut self) -> Result<()> {
-        let Some(awaited) = self.awaited.front_mut() else {
+        let Some(pending) = self.pending.front_mut() else {
             return Ok(());
         };
-        let answer = (&mut awaited.answer).await;
-        self.awaited.pop_front();
-        match answer {
+        let response = (&mut pending.response).await;
+        self.pending.pop_front();
+        match response {
             Ok(items) => {
                 self.received += 1;
                 self.hold(items);
@@ -419,107 +427,108 @@ impl Reader {
         }
     }
 
-    /// Takes answers that came while nobody polled.
+    /// Collects the responses that have already arrived.
     fn receive_ready(&mut self) {
-        while let Some(awaited) = self.awaited.front_mut()
-            && let Ok(items) = awaited.answer.try_recv()
+        while let Some(pending) = self.pending.front_mut()
+            && let Ok(items) = pending.response.try_recv()
         {
-            self.awaited.pop_front();
+            self.pending.pop_front();
             self.received += 1;
             self.hold(items);
         }
     }
 
-    /// What is new was served longest ago: it comes first.
+    /// Adds a lease to the front of the queue, because its partitions were served least recently.
     fn hold(&mut self, items: Vec<LeasedItem>) {
         for item in items.into_iter().rev() {
             self.parts.push_front(match item {
                 LeasedItem::Data { state, completed } => {
                     let part = Part::new(state, completed, self.options.isolation_level);
-                    Held::Part(Box::new(part))
+                    Leased::Part(Box::new(part))
                 }
-                LeasedItem::Error(error) => Held::Error(error),
+                LeasedItem::Error(error) => Leased::Error(error),
             });
         }
     }
 
-    /// Waits for all answers; one that may be long in coming is asked for anew, which ends it.
+    /// Waits for the responses to all takes. A take that may wait long is first replaced by an immediate one.
     async fn receive_all(&mut self) -> Result<()> {
         if self
-            .awaited
+            .pending
             .back()
-            .is_some_and(|awaited| awaited.until.is_some())
+            .is_some_and(|pending| pending.until.is_some())
         {
-            self.ask(Vec::new(), None);
+            self.send_take(Vec::new(), None);
         }
-        while !self.awaited.is_empty() {
+        while !self.pending.is_empty() {
             self.receive().await?;
         }
         Ok(())
     }
 
-    /// What can be given without asking; `None` if that is nothing.
+    /// Decodes records from the current lease; `None` if it has nothing to deliver.
     ///
-    /// The budget is overdrawn by one batch at a time, and only when none is at hand that is decompressed already.
+    /// With a full budget, one batch may be decompressed beyond it, and only if no decompressed records are ready.
     fn gather(&mut self, now: Instant) -> Option<Result<Records>> {
         let mut allowance = Allowance {
             records: self.options.max_poll_records,
             overdraws: 0,
             copies: self.memory.is_much_kept(),
-            fell_short: false,
+            lacked_memory: false,
             room: None,
         };
         let served = self.serve(now, &mut allowance);
-        if served.is_some() || !allowance.fell_short {
+        if served.is_some() || !allowance.lacked_memory {
             return served;
         }
         allowance.overdraws = 1;
         self.serve(now, &mut allowance)
     }
 
-    /// Gives each part its turn, as long as something is allowed.
+    /// Gives each leased partition one turn, until the allowance is spent.
     fn serve(&mut self, now: Instant, allowance: &mut Allowance) -> Option<Result<Records>> {
         let mut records = Records::default();
         let mut turns = self.parts.len();
-        // Parts that were requeued without delivering since the last one that delivered.
+        // The number of parts that were requeued without delivering, since the last part that delivered.
         let mut passed_over = 0;
         while turns > 0 && allowance.records > 0 {
             turns -= 1;
             match self.parts.pop_front()? {
-                Held::Error(error) if records.is_empty() && !records.has_moved() => {
+                Leased::Error(error) if records.is_empty() && !records.has_moved() => {
                     return Some(Err(error.error.into()));
                 }
-                Held::Error(error) => {
-                    // the records first, the error with the next poll
-                    self.parts.push_front(Held::Error(error));
+                Leased::Error(error) => {
+                    // This poll returns the records gathered so far, and the next one returns the error.
+                    self.parts.push_front(Leased::Error(error));
                     passed_over = 0;
                     break;
                 }
-                Held::Part(mut part) => {
-                    let step = part.give(
+                Leased::Part(mut part) => {
+                    let step = part.deliver(
                         &mut records,
                         allowance,
                         now,
                         &mut self.decoder,
                         &self.memory,
                     );
-                    if part.has_given() {
-                        self.given.push(Arc::clone(part.state()));
+                    if part.has_delivered() {
+                        self.delivered.push(Arc::clone(part.state()));
                         passed_over = 0;
                     } else if !matches!(step, Step::Finished) {
                         passed_over += 1;
                     }
                     match step {
                         Step::Finished => {}
-                        Step::More => self.parts.push_back(Held::Part(part)),
+                        Step::More => self.parts.push_back(Leased::Part(part)),
                         Step::Unreadable { fresh } => {
                             if fresh {
                                 self.buffer.block.do_send(part.block());
                             }
                             let first = records.is_empty() && !records.has_moved();
-                            let error =
-                                first.then(|| part.tell(now, &self.options.retry)).flatten();
-                            self.parts.push_back(Held::Part(part));
+                            let error = first
+                                .then(|| part.due_error(now, &self.options.retry))
+                                .flatten();
+                            self.parts.push_back(Leased::Part(part));
                             if let Some(error) = error {
                                 return Some(Err(error));
                             }
@@ -528,7 +537,8 @@ impl Reader {
                 }
             }
         }
-        // They keep their turn. Otherwise a full budget, which allows one batch per poll, would serve the same partition each time.
+        // The parts that delivered nothing keep their turn. Otherwise a full budget, which allows one batch per poll,
+        // would serve the same partition each time.
         self.parts.rotate_right(passed_over);
         if !records.is_empty() {
             records.held = self.held.token();
@@ -536,28 +546,28 @@ impl Reader {
         (!records.is_empty() || records.has_moved()).then_some(Ok(records))
     }
 
-    /// All that is leased, undecoded; `None` if that is nothing.
+    /// Delivers the whole lease undecoded; `None` if it has nothing to deliver.
     fn gather_batches(&mut self, now: Instant) -> Option<Result<Batches>> {
         let mut batches = Batches::default();
         let mut kept = VecDeque::new();
         let mut error = None;
-        while let Some(held) = self.parts.pop_front() {
-            match held {
-                Held::Error(told) if batches.is_empty() && error.is_none() => {
-                    error = Some(told.error.into());
+        while let Some(item) = self.parts.pop_front() {
+            match item {
+                Leased::Error(leased) if batches.is_empty() && error.is_none() => {
+                    error = Some(leased.error.into());
                 }
-                Held::Part(mut part) if part.is_unreadable() => {
+                Leased::Part(mut part) if part.is_unreadable() => {
                     if batches.is_empty() && error.is_none() {
-                        error = part.tell(now, &self.options.retry);
+                        error = part.due_error(now, &self.options.retry);
                     }
-                    kept.push_back(Held::Part(part));
+                    kept.push_back(Leased::Part(part));
                 }
-                Held::Part(mut part) if error.is_none() => {
-                    part.give_whole();
-                    if !part.has_given() {
+                Leased::Part(mut part) if error.is_none() => {
+                    part.deliver_whole();
+                    if !part.has_delivered() {
                         continue;
                     }
-                    self.given.push(Arc::clone(part.state()));
+                    self.delivered.push(Arc::clone(part.state()));
                     batches.push(PartitionBatches::new(
                         part,
                         self.options.decode,

@@ -1,4 +1,4 @@
-//! What a poll gives: records as borrowed views.
+//! The records that a poll returns, as borrowed views.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -128,7 +128,7 @@ impl Chunk {
         }
     }
 
-    /// Of these records, decompressed.
+    /// The decompressed size of these records.
     pub(crate) fn bytes(&self) -> usize {
         match &self.span {
             Span::Batch { from, to, .. } => to.bytes().saturating_sub(from.bytes()),
@@ -137,7 +137,7 @@ impl Chunk {
     }
 }
 
-/// A place in [`Records`].
+/// A saved length of [`Records`], for counting or removing later additions.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Mark {
     chunks: usize,
@@ -166,7 +166,7 @@ impl Records {
         self.chunks.push(chunk);
     }
 
-    /// Where it ends now.
+    /// Saves the current length.
     pub(crate) const fn mark(&self) -> Mark {
         Mark {
             chunks: self.chunks.len(),
@@ -175,19 +175,20 @@ impl Records {
         }
     }
 
-    /// Takes out again what was pushed since.
+    /// Removes the records that were pushed after `mark`.
     pub(crate) fn truncate(&mut self, mark: Mark) {
         self.chunks.truncate(mark.chunks);
         self.len = mark.len;
         self.bytes = mark.bytes;
     }
 
-    /// Records, and their bytes, that were pushed since.
+    /// The number and the bytes of the records that were pushed after `mark`.
     pub(crate) const fn pushed_since(&self, mark: Mark) -> (usize, usize) {
         (self.len - mark.len, self.bytes - mark.bytes)
     }
 
-    /// This poll moved the position of a partition to `next`, after a batch of `leader_epoch`. Each has one turn in a poll.
+    /// Records that this poll moved a partition's position to `next`, after a batch of `leader_epoch`. A poll calls it
+    /// at most once per partition.
     pub(crate) fn moved(
         &mut self,
         state: &Arc<PartitionState>,
@@ -201,7 +202,8 @@ impl Records {
         self.next_offsets.push((Arc::clone(state), next));
     }
 
-    /// Whether this poll moved a position, be it without a record: past control batches, or batches emptied by compaction.
+    /// Whether this poll moved a position, even without a record: past control batches, or batches emptied by
+    /// compaction.
     pub(crate) fn has_moved(&self) -> bool {
         !self.next_offsets.is_empty()
     }
@@ -290,7 +292,7 @@ impl<'a> IntoIterator for &'a Records {
 }
 
 impl Records {
-    /// The records as those of one partition, which all of them are.
+    /// Converts records that all belong to `partition`.
     pub(crate) fn into_partition(self, partition: TopicPartition) -> PartitionRecords {
         PartitionRecords {
             partition,
@@ -325,7 +327,7 @@ impl<'a> RecordsIter<'a> {
         }
     }
 
-    /// Goes on to the next batch. Out of line, so that the walk over its records becomes part of the caller's loop.
+    /// Moves to the next batch. It is not inlined, so that the rest of `next` is small enough for the caller's loop.
     #[inline(never)]
     fn advance(&mut self) -> Option<()> {
         if let Some(current) = &mut self.current
@@ -354,7 +356,7 @@ impl<'a> RecordsIter<'a> {
 impl<'a> Iterator for RecordsIter<'a> {
     type Item = Record<'a>;
 
-    // a call would pass each record through memory, which costs more than all else that is done for it
+    // A function call would pass each record through memory, which costs more than all other work per record.
     #[inline(always)]
     fn next(&mut self) -> Option<Record<'a>> {
         loop {

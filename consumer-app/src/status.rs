@@ -1,4 +1,4 @@
-//! What concerns the consumer as a whole, for `poll` to look at.
+//! The state of the consumer as a whole, which each poll checks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -10,52 +10,52 @@ use kafka_wire::WireError;
 
 use crate::error::Error;
 
-/// Shared by the actors and all handles. Cheap to clone.
+/// The status that the actors and all handles share. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Status(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// What the next poll is to fail with.
+    /// The error that the next poll returns.
     failure: Mutex<Option<Error>>,
     closed: AtomicBool,
-    /// An actor panicked.
+    /// Whether an actor has panicked.
     failed: AtomicBool,
     usage: Mutex<Usage>,
 }
 
-/// Who says what is read.
+/// How partitions are assigned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) enum Mode {
-    /// Nothing is.
+    /// There is no assignment and no subscription.
     #[default]
     Idle,
-    /// The application, by hand.
+    /// The application assigns partitions manually.
     Assigned,
-    /// The group.
+    /// The group assigns partitions.
     Subscribed,
 }
 
 #[derive(Debug, Default)]
 struct Usage {
     mode: Mode,
-    /// When the mode ceased to be idle.
+    /// The time at which the mode last left [`Mode::Idle`].
     active_since: Option<Instant>,
     subscription: Option<Subscription>,
 }
 
 impl Status {
-    /// Brokers cannot be reached or used: `poll` tells.
+    /// Stores an error for the next poll to return.
     pub(crate) fn set_failure(&self, error: Error) {
         *self.lock() = Some(error);
     }
 
-    /// The failure, once.
+    /// Removes and returns the stored error.
     pub(crate) fn take_failure(&self) -> Option<Error> {
         self.lock().take()
     }
 
-    /// The consumer is being closed. Returns whether it was not before.
+    /// Marks the consumer as closed. Returns whether this is the first call.
     pub(crate) fn close(&self) -> bool {
         !self.0.closed.swap(true, Ordering::AcqRel)
     }
@@ -64,7 +64,7 @@ impl Status {
         self.0.closed.load(Ordering::Acquire)
     }
 
-    /// An actor panicked: nothing goes on.
+    /// Marks the consumer as failed, because an actor has panicked.
     pub(crate) fn fail(&self) {
         self.0.failed.store(true, Ordering::Release);
     }
@@ -73,29 +73,29 @@ impl Status {
         self.0.failed.load(Ordering::Acquire)
     }
 
-    /// What is read is said by the application from now on, if anything is. `tell` tells the actors so: they hear of changes of the mode in the
-    /// order in which those were made, whoever made them.
+    /// Switches to manual assignment, or to idle if `any` is false. `notify` sends the change to the actors. It runs
+    /// under the lock, so they receive concurrent changes of the mode in the order in which they were made.
     ///
     /// # Errors
     /// There is a subscription.
-    pub(crate) fn assign<T>(&self, any: bool, tell: impl FnOnce() -> T) -> Result<T, Error> {
+    pub(crate) fn assign<T>(&self, any: bool, notify: impl FnOnce() -> T) -> Result<T, Error> {
         let mut usage = self.usage();
         if usage.mode == Mode::Subscribed {
             return Err(Error::MixedUse);
         }
         usage.mode = if any { Mode::Assigned } else { Mode::Idle };
         usage.active_since = any.then(|| usage.active_since.unwrap_or_else(actor_kit::now));
-        Ok(tell())
+        Ok(notify())
     }
 
-    /// It is said by the group from now on. As [`assign`](Self::assign).
+    /// Switches to a subscription. `notify` runs as in [`assign`](Self::assign).
     ///
     /// # Errors
-    /// Partitions are assigned by hand.
+    /// There is a manual assignment.
     pub(crate) fn subscribe<T>(
         &self,
         subscription: &Subscription,
-        tell: impl FnOnce() -> T,
+        notify: impl FnOnce() -> T,
     ) -> Result<T, Error> {
         let mut usage = self.usage();
         if usage.mode == Mode::Assigned {
@@ -106,14 +106,14 @@ impl Status {
             active_since: Some(usage.active_since.unwrap_or_else(actor_kit::now)),
             subscription: Some(subscription.clone()),
         };
-        Ok(tell())
+        Ok(notify())
     }
 
-    /// Nothing is read any more. As [`assign`](Self::assign); `tell` is told what was before.
-    pub(crate) fn leave<T>(&self, tell: impl FnOnce(Mode) -> T) -> T {
+    /// Switches to idle. `notify` runs as in [`assign`](Self::assign), and receives the previous mode.
+    pub(crate) fn leave<T>(&self, notify: impl FnOnce(Mode) -> T) -> T {
         let mut usage = self.usage();
         let before = std::mem::take(&mut *usage).mode;
-        tell(before)
+        notify(before)
     }
 
     pub(crate) fn mode(&self) -> Mode {
@@ -132,7 +132,7 @@ impl Status {
         self.0.usage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Why an actor does not answer.
+    /// The error for a call to an actor that has stopped.
     pub(crate) fn gone(&self) -> Error {
         if self.is_closed() {
             Error::Closed
@@ -154,7 +154,7 @@ impl metadata_actor::Status for Status {
         self.set_failure(Error::Unreachable { source });
     }
 
-    /// Brokers are reached again: that they were not is no news any more.
+    /// Withdraws an unreported [`Error::Unreachable`], because a broker has responded.
     fn reachable(&self) {
         self.lock()
             .take_if(|error| matches!(error, Error::Unreachable { .. }));

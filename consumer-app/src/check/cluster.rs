@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use super::probe::{Prober, Reached};
 use super::{Finding, Status, Step, Subject, group, topic};
 
-/// Stays below the usual limits on file descriptors.
+/// The limit on concurrent connections, which stays below the usual limits on file descriptors.
 const MAX_CONNECTIONS: usize = 200;
 
 pub(super) async fn check(prober: &Prober, topics: &BTreeSet<String>) -> Vec<Finding> {

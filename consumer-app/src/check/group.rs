@@ -12,7 +12,7 @@ use kafka_wire::{ErrorCode, Peer};
 use super::probe::Prober;
 use super::{Finding, Status, Step, Subject};
 
-/// Real member ids contain a UUID.
+/// A member id that cannot exist, because real ones contain a UUID.
 const NO_MEMBER: &str = "consumer-app-check";
 /// The first version of FindCoordinator with a list of keys (KIP-699).
 const BATCHED_SINCE: i16 = 4;
@@ -23,7 +23,7 @@ pub(super) enum Role {
     Other,
 }
 
-/// The error is the detail of a finding.
+/// Finds out whether this broker is the group's coordinator. The error is the detail of a finding.
 pub(super) async fn role(
     prober: &Prober,
     client: &ControlClient,
@@ -72,7 +72,7 @@ fn rejected(code: ErrorCode, operation: &str) -> String {
     }
 }
 
-/// `roles` has `None` for each unreachable broker.
+/// Combines the brokers' roles into one finding. `roles` has `None` for each unreachable broker.
 pub(super) fn conclude(group: &str, roles: &[Option<Result<Role, String>>]) -> Finding {
     let subject = Subject::Group(group.to_owned());
     let mut failure = None;

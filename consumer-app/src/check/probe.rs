@@ -24,7 +24,7 @@ pub(super) struct Prober {
     pub(super) config: ConsumerConfig,
     pub(super) connector: Arc<dyn Connect>,
     pub(super) timeout: Duration,
-    /// False with a custom connector.
+    /// Whether there is a DNS step. A custom connector resolves names itself.
     pub(super) resolves: bool,
 }
 

@@ -34,13 +34,13 @@ impl Report {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Finding {
-    /// What was checked.
+    /// The client, broker, topic or group that was checked.
     pub subject: Subject,
     /// The step.
     pub step: Step,
     /// Whether the step succeeded.
     pub status: Status,
-    /// What was found; for a problem, the cause and the remedy. Control characters are escaped.
+    /// The details of the result; for a problem, the cause and the remedy. Control characters are escaped.
     pub detail: String,
 }
 
@@ -56,7 +56,7 @@ impl Display for Finding {
     }
 }
 
-/// What a finding is about. `Display` escapes control characters.
+/// The object of a finding. `Display` escapes control characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Subject {

@@ -51,7 +51,7 @@ impl Resolve for TracedResolver {
     }
 }
 
-/// The bottom of the stack, below TLS.
+/// The lowest connector of the stack, below TLS. It records the TCP step.
 pub(super) struct TracedTransport(pub(super) Arc<dyn Connect>);
 
 impl Connect for TracedTransport {
@@ -72,7 +72,7 @@ impl Connect for TracedTransport {
     }
 }
 
-/// The top of the stack.
+/// Wraps the whole connector stack, and records the TLS and ApiVersions steps.
 pub(super) struct TracedStack<'a>(pub(super) &'a dyn Connect);
 
 impl Connect for TracedStack<'_> {

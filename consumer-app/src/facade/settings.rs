@@ -115,7 +115,7 @@ pub(crate) fn reconnect(config: &ConsumerConfig) -> Backoff {
     }
 }
 
-/// Validation has rejected negative values.
+/// Converts a setting that validation has shown to be non-negative.
 fn unsigned(value: i32) -> u32 {
     u32::try_from(value).unwrap_or(0)
 }

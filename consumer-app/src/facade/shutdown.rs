@@ -30,7 +30,7 @@ pub(crate) struct FacadeActor {
     pub(super) wiring: Rc<Wiring<Direct>>,
     /// The latest metadata.
     pub(super) snapshot: Option<Arc<ClusterSnapshot>>,
-    /// Started on first use.
+    /// The dead-letter producer, which starts on first use.
     pub(super) producer: Option<Producer>,
     /// Dropped to signal that shutdown is complete.
     pub(super) ended: Option<oneshot::Sender<()>>,
@@ -45,7 +45,7 @@ impl Handler<ActorFailed> for FacadeActor {
 
     fn handle(&mut self, failed: ActorFailed, ctx: &mut Context<Self>) {
         if ctx.state() != ActorState::Running {
-            // the runtime was dropped with all actors in it
+            // The runtime was dropped with all its actors, so this is not a panic.
             return;
         }
         let ActorFailed { actor, state } = failed;
@@ -57,7 +57,7 @@ impl Handler<ActorFailed> for FacadeActor {
         if let Some(coordinator) = &self.ports.coordinator
             && !self.ports.status.is_closed()
         {
-            // Heartbeats would keep partitions that nobody reads.
+            // Otherwise heartbeats would keep partitions assigned that the application cannot read.
             coordinator.do_send(messages::Close {
                 option: LeaveOption::Default,
                 timeout: FAILED_CLOSE,
@@ -125,7 +125,7 @@ impl Handler<Close> for FacadeActor {
             fetch.do_send(CloseAll { done });
             let longest = tokio::time::Instant::now() + LONGEST_CLOSE;
             let until = until.map_or(longest, |until| until.min(longest));
-            // dropped by the planner when the last lane has closed
+            // The planner drops `done` when its last fetch connection has closed.
             let _ = tokio::time::timeout_at(until, closed).await;
         };
         ctx.spawn(closing.into_actor(self).map(|(), actor, ctx| {

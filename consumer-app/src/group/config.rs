@@ -1,4 +1,4 @@
-//! From the keys of a group, and what the builder was given beside them, to what the coordinator needs.
+//! Builds the coordinator's configuration from the group keys and the builder's settings.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,10 +12,10 @@ use super::Callbacks;
 use crate::config::{self, ConsumerConfig};
 use crate::facade::{bootstrap, reconnect, retry};
 
-/// What a key cannot say.
+/// The builder's group settings that have no configuration key.
 #[derive(Clone, Default)]
 pub(crate) struct Membership {
-    /// In place of `partition.assignment.strategy`, if there are any.
+    /// Custom assignors. If there are any, they replace `partition.assignment.strategy`.
     pub(crate) assignors: Vec<Arc<dyn Assignor>>,
     pub(crate) listener: Option<Arc<dyn Callbacks>>,
     /// Makes `group.id` a share group.
@@ -23,7 +23,7 @@ pub(crate) struct Membership {
     pub(crate) renews_locks: bool,
 }
 
-/// `None` without a consumer group.
+/// The coordinator's configuration; `None` without a consumer group.
 pub(crate) fn group_config(
     config: &ConsumerConfig,
     membership: &Membership,

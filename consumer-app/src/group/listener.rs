@@ -1,4 +1,4 @@
-//! What an application does about a rebalance.
+//! The listener through which an application reacts to a rebalance.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -24,9 +24,9 @@ use crate::handle::ConsumerHandle;
 ///
 /// impl RebalanceListener for Flush {
 ///     async fn revoked(&self, context: &RebalanceContext, partitions: &[TopicPartition]) {
-///         // write out what was read of them, then:
+///         // Flush the results for these partitions before the commit.
 ///         if let Err(error) = context.commit().await {
-///             eprintln!("not committed: {error}; {partitions:?} will be read again");
+///             eprintln!("not committed: {error}; {partitions:?} will be redelivered");
 ///         }
 ///     }
 /// }
@@ -70,15 +70,15 @@ pub trait RebalanceListener: Send + Sync + 'static {
 #[derive(Debug, Clone)]
 pub struct RebalanceContext {
     handle: ConsumerHandle,
-    /// Those that go.
-    going: Arc<[Arc<PartitionState>]>,
+    /// The partitions that are being revoked or were lost.
+    revoked: Arc<[Arc<PartitionState>]>,
 }
 
 impl RebalanceContext {
-    pub(super) fn new(handle: ConsumerHandle, going: Vec<Arc<PartitionState>>) -> Self {
+    pub(super) fn new(handle: ConsumerHandle, revoked: Vec<Arc<PartitionState>>) -> Self {
         Self {
             handle,
-            going: going.into(),
+            revoked: revoked.into(),
         }
     }
 
@@ -89,8 +89,8 @@ impl RebalanceContext {
 
     /// The next offset to deliver, also for a partition being revoked; `None` during its lookup.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
-        let going = self.going.iter().find(|state| state.name() == partition);
-        match going {
+        let revoked = self.revoked.iter().find(|state| state.name() == partition);
+        match revoked {
             Some(state) => state.offsets().given,
             None => self.handle.position(partition),
         }
@@ -220,10 +220,10 @@ impl RebalanceContext {
     }
 }
 
-/// A call of the listener that is going on, whoever waits for it.
+/// A listener call in progress. It outlives a dropped poll.
 pub(super) type Callback = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A [`RebalanceListener`] of whatever type.
+/// A type-erased [`RebalanceListener`].
 pub(crate) trait Callbacks: Send + Sync {
     fn call(self: Arc<Self>, context: RebalanceContext, event: RebalanceEvent) -> Callback;
 }

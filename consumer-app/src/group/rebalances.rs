@@ -1,4 +1,4 @@
-//! The reader's end of a membership: sees what happens to the assignment, calls the listener, confirms.
+//! The reader's side of a group membership: it receives rebalance events, calls the listener, and confirms each event.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -26,13 +26,13 @@ pub(crate) struct GroupPort {
 pub(crate) struct Rebalances {
     port: GroupPort,
     handle: ConsumerHandle,
-    /// What was seen and not dealt with.
-    noticed: VecDeque<Rebalance>,
-    /// A call of the listener that a poll began.
+    /// Events that have been received and not handled yet.
+    received: VecDeque<Rebalance>,
+    /// The listener call that a poll has started, until it completes.
     running: Option<Running>,
 }
 
-/// Confirms the event when it is dropped, that is when the listener is done with it.
+/// A listener call in progress. Dropping it confirms the event to the coordinator.
 struct Running {
     id: EventId,
     handle: ConsumerHandle,
@@ -63,19 +63,19 @@ impl GroupPort {
         Rebalances {
             port: self,
             handle,
-            noticed: VecDeque::new(),
+            received: VecDeque::new(),
             running: None,
         }
     }
 }
 
 impl Rebalances {
-    /// A poll begins, to take until `deadline`.
+    /// Records the start of a poll that may last until `deadline`.
     pub(crate) fn enter(&self, now: Instant, deadline: Instant) -> Polling {
         self.port.poll_clock.enter(now, deadline)
     }
 
-    /// Why the group is of no use, if it is not.
+    /// The fatal error that has ended the membership, if any.
     pub(crate) fn failure(&self) -> Option<GroupError> {
         self.port.failure.get()
     }
@@ -85,38 +85,39 @@ impl Rebalances {
         self.port.failure.take_retried()
     }
 
-    /// Looks what happened. Returns whether there is something to deal with, a call of the listener that has not ended included.
+    /// Receives the queued events. Returns whether there is an event to handle or an unfinished listener call.
     ///
-    /// The coordinator tells the buffer first. So whoever hears from the buffer after this knows that nothing more is given of
-    /// what goes, and may [`catch_up`](Self::catch_up): what is confirmed there is committed.
-    pub(crate) fn notice(&mut self) -> bool {
+    /// The coordinator notifies the buffer before it sends an event. The caller must complete a round trip to the
+    /// buffer after this call and before [`handle_events`](Self::handle_events). That ensures that no record of a
+    /// revoked partition is delivered after the confirmation, which commits the partition.
+    pub(crate) fn receive_events(&mut self) -> bool {
         while let Ok(rebalance) = self.port.events.try_recv() {
-            self.noticed.push_back(rebalance);
+            self.received.push_back(rebalance);
         }
-        self.running.is_some() || !self.noticed.is_empty()
+        self.running.is_some() || !self.received.is_empty()
     }
 
-    /// Deals with all that was noticed. May be dropped at any await.
-    pub(crate) async fn catch_up(&mut self) {
+    /// Calls the listener for each received event, and confirms it. Cancel-safe.
+    pub(crate) async fn handle_events(&mut self) {
         self.finish_call().await;
-        while let Some(rebalance) = self.noticed.pop_front() {
+        while let Some(rebalance) = self.received.pop_front() {
             self.begin(rebalance);
             self.finish_call().await;
         }
     }
 
-    /// Deals with all that happens until the coordinator has stopped; a listener that takes longer is not waited for.
+    /// Handles events until the coordinator has stopped. It does not wait for a listener call that outlasts the actors.
     pub(crate) async fn finish(&mut self) {
         let ended = self.handle.ended();
         tokio::select! {
             biased;
-            () = self.see_out() => {}
+            () = self.handle_remaining_events() => {}
             () = ended => {}
         }
     }
 
-    async fn see_out(&mut self) {
-        self.catch_up().await;
+    async fn handle_remaining_events(&mut self) {
+        self.handle_events().await;
         while let Some(rebalance) = self.port.events.recv().await {
             self.begin(rebalance);
             self.finish_call().await;
@@ -146,7 +147,7 @@ impl Rebalances {
             let Some(mut running) = self.running.take() else {
                 return Poll::Ready(());
             };
-            // not back in its place if it panics: that call is over then
+            // The call is taken out while it is polled, so that a panic ends it.
             let poll = running.callback.as_mut().poll(task);
             if poll.is_pending() {
                 self.running = Some(running);

@@ -54,7 +54,7 @@ impl ConsumerHandle {
         &self,
         partitions: Vec<(TopicPartition, Start)>,
     ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
-        let refused = partitions.iter().find_map(|(partition, start)| {
+        let rejection = partitions.iter().find_map(|(partition, start)| {
             if partition.topic().trim().is_empty() {
                 return Some(Error::BlankTopic);
             }
@@ -66,7 +66,7 @@ impl ConsumerHandle {
                 Start::Offset(_) | Start::Committed | Start::Reset => None,
             }
         });
-        let sent = match refused {
+        let sent = match rejection {
             Some(error) => Err(error),
             None if self.ports.share.is_some() => Err(ShareError::NotApplicable.into()),
             None => self.ports.status.assign(!partitions.is_empty(), || {

@@ -1,4 +1,4 @@
-//! What an application asks of its group, from any task.
+//! The handle's group operations: subscriptions, commits and committed offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl ConsumerHandle {
         let subscribed = if let Err(error) = checked {
             Err(error)
         } else if topics.is_empty() {
-            // as in Java: to subscribe to nothing is to unsubscribe
+            // As in Java, an empty subscription unsubscribes.
             Ok(None)
         } else {
             Ok(Some(Subscription::Topics(topics)))
@@ -83,14 +83,14 @@ impl ConsumerHandle {
         if self.ports.status.has_failed() {
             return Err(Error::Failed);
         }
-        // before anything is as if it were read
+        // An invalid pattern must fail before the status records the subscription.
         if self.config.group_protocol() == GroupProtocol::Classic {
             subscription.check()?;
         }
-        let answer = self.ports.status.subscribe(&subscription, || {
+        let response = self.ports.status.subscribe(&subscription, || {
             self.command(coordinator, Subscribe(subscription.clone()))
         })?;
-        Ok(async move { Ok(answer.await??) })
+        Ok(async move { Ok(response.await??) })
     }
 
     /// Clears the subscription or assignment. A member commits processed records if `enable.auto.commit` is on, then leaves the
@@ -164,14 +164,14 @@ impl ConsumerHandle {
         async move { Ok(sent?.await?.result()?) }
     }
 
-    /// Commits behind what was called before. If all of that is done it is no [`Command`](buffer_actor::Command), since no poll need wait for it:
-    /// what it commits is known.
+    /// Sends a commit that takes effect after all earlier calls. If none is pending, the offsets are already known, so
+    /// the commit is not a [`Command`](buffer_actor::Command) and no poll waits for it.
     pub(crate) fn send_commit(
         &self,
         offsets: Option<BoundOffsets>,
         timeout: Option<Duration>,
     ) -> impl Future<Output = Result<CommitOutcome>> + Send + 'static + use<> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let shared = &self.ports.shared;
         let is_idle = shared.commands().is_idle();
         let offsets = match offsets {
@@ -190,7 +190,7 @@ impl ConsumerHandle {
         let status = self.ports.status.clone();
         async move {
             sent?;
-            answer.await.map_err(|_| status.gone())
+            response.await.map_err(|_| status.gone())
         }
     }
 
@@ -205,7 +205,7 @@ impl ConsumerHandle {
         }
     }
 
-    /// The listener is done with this event, and with those before.
+    /// Reports to the coordinator that the listener has finished this event and all earlier ones.
     pub(crate) fn confirm(&self, event: EventId) {
         if let Some(coordinator) = &self.ports.coordinator {
             drop(self.command(coordinator, Confirm(event)));
@@ -246,14 +246,14 @@ impl ConsumerHandle {
         &self,
         partitions: Option<Vec<TopicPartition>>,
     ) -> impl Future<Output = Result<Committed>> + Send + 'static + use<> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let sent = self
             .coordinator()
             .map(|coordinator| self.command(coordinator, FetchCommitted { partitions, reply }));
         let status = self.ports.status.clone();
         async move {
             sent?.await?;
-            Ok(answer.await.map_err(|_| status.gone())??)
+            Ok(response.await.map_err(|_| status.gone())??)
         }
     }
 
@@ -265,10 +265,10 @@ impl ConsumerHandle {
     pub fn group_metadata(
         &self,
     ) -> impl Future<Output = Result<GroupMetadata>> + Send + 'static + use<> {
-        let asked = self
+        let request = self
             .coordinator()
             .map(|coordinator| self.command(coordinator, GetGroupMetadata));
-        async move { asked?.await }
+        async move { request?.await }
     }
 
     /// Triggers a rebalance; the broker logs `reason` (KIP-568, KIP-800). Has no effect with `group.protocol=consumer`.

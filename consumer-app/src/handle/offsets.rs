@@ -1,4 +1,4 @@
-//! Offsets of partitions, assigned or not, that are asked for at the brokers (ListOffsets).
+//! Offset lookups (ListOffsets) for any partitions, assigned or not.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -43,14 +43,14 @@ impl ConsumerHandle {
         let is_blank = wanted
             .keys()
             .any(|partition| partition.topic().trim().is_empty());
-        let asked = (!is_blank && !wanted.is_empty())
+        let request = (!is_blank && !wanted.is_empty())
             .then(|| self.ports.metadata.send(ListOffsets(wanted)));
         let status = self.ports.status.clone();
         async move {
-            match asked {
+            match request {
                 None if is_blank => Err(Error::BlankTopic),
                 None => Ok(BTreeMap::new()),
-                Some(asked) => Ok(asked.await.map_err(|_| status.gone())??),
+                Some(request) => Ok(request.await.map_err(|_| status.gone())??),
             }
         }
     }
@@ -98,7 +98,7 @@ impl ConsumerHandle {
         let listed = self.list_offsets(wanted);
         async move {
             let listed = listed.await?.into_iter();
-            // every log has both ends
+            // Every log has a start and an end offset, so the filter drops nothing.
             Ok(listed
                 .filter_map(|(partition, end)| Some((partition, end?.offset)))
                 .collect())
@@ -120,7 +120,7 @@ impl ConsumerHandle {
         I: IntoIterator<Item = (TopicPartition, i64)>,
     {
         let times: Vec<_> = times.into_iter().collect();
-        // to the broker these would mean the ends of the log
+        // A broker would interpret a negative timestamp as a special lookup, such as the start or the end of the log.
         let negative = times.iter().find(|(_, timestamp)| *timestamp < 0).cloned();
         let sent = match negative {
             Some((partition, timestamp)) => Err(Error::NegativeTimestamp {

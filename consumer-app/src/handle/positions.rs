@@ -1,4 +1,4 @@
-//! Positions of assigned partitions: where they are, and seeking elsewhere.
+//! Reads and changes the positions of assigned partitions.
 
 use std::future::Future;
 
@@ -45,7 +45,7 @@ impl ConsumerHandle {
     /// Reads local state.
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {
         let (end, position) = (self.known_end(partition)?, self.position(partition)?);
-        // what is not committed yet may have been given before, and is behind the end now (F067)
+        // The position can exceed the known end, for example the last stable offset, so the lag is clamped to 0 (F067).
         Some(u64::try_from(end.saturating_sub(position)).unwrap_or(0))
     }
 
@@ -57,12 +57,12 @@ impl ConsumerHandle {
         &self,
         partition: &TopicPartition,
     ) -> impl Future<Output = Result<i64>> + Send + 'static + use<> {
-        let question = AwaitPosition {
+        let request = AwaitPosition {
             partition: partition.clone(),
             limit: self.config.default_api_timeout(),
         };
-        // behind a seek, and before a poll that begins later
-        let found = self.command(&self.ports.buffer, question);
+        // As a command, the request is handled after an earlier seek and before a later poll.
+        let found = self.command(&self.ports.buffer, request);
         async move { Ok(found.await??) }
     }
 
@@ -102,7 +102,7 @@ impl ConsumerHandle {
     /// ```no_run
     /// # async fn example(consumer: consumer_app::Consumer) -> consumer_app::Result<()> {
     /// # let orders = consumer_app::TopicPartition::new("orders", 0);
-    /// // back to where the group would go on
+    /// // Return to the group's committed offset.
     /// if let Some(committed) = &consumer.committed([&orders]).await?[&orders] {
     ///     consumer.seek_with_metadata(&orders, committed).await?;
     /// }
@@ -130,11 +130,11 @@ impl ConsumerHandle {
         offset: i64,
         to: SeekTo,
     ) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
-        let refused = (offset < 0).then(|| Error::NegativeOffset {
+        let rejection = (offset < 0).then(|| Error::NegativeOffset {
             partition: partition.clone(),
             offset,
         });
-        let sent = match refused {
+        let sent = match rejection {
             Some(error) => Err(error),
             None => {
                 let partition = partition.clone();
@@ -176,7 +176,7 @@ impl ConsumerHandle {
             to: SeekTo::End(end),
         };
         let sought = self.command(&self.ports.buffer, seek);
-        // the position that the seek looks for
+        // This waits for the offset that the seek looks up.
         let found = self.await_position(partition);
         async move {
             sought.await?.map_err(NoPosition::from)?;

@@ -1,4 +1,4 @@
-//! The topics of a cluster, as its brokers list them, and the names that a topic can have.
+//! Lists the cluster's topics, and validates topic names.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -42,9 +42,9 @@ impl ConsumerHandle {
     ) -> impl Future<Output = Result<Vec<TopicPartition>>> + Send + 'static + use<> {
         let status = self.ports.status.clone();
         let topic: Arc<str> = topic.into();
-        let asked = self.ports.metadata.send(AskPartitions(Arc::clone(&topic)));
+        let request = self.ports.metadata.send(AskPartitions(Arc::clone(&topic)));
         async move {
-            match asked.await.map_err(|_| status.gone())? {
+            match request.await.map_err(|_| status.gone())? {
                 Ok(count) => Ok((0..count)
                     .filter_map(|index| i32::try_from(index).ok())
                     .map(|index| TopicPartition::new(Arc::clone(&topic), index))
@@ -63,9 +63,9 @@ impl ConsumerHandle {
         &self,
     ) -> impl Future<Output = Result<BTreeMap<Arc<str>, TopicInfo>>> + Send + 'static + use<> {
         let status = self.ports.status.clone();
-        let asked = self.ports.metadata.send(ListTopics);
+        let request = self.ports.metadata.send(ListTopics);
         async move {
-            let listed = asked.await.map_err(|_| status.gone())?;
+            let listed = request.await.map_err(|_| status.gone())?;
             listed.map_err(|source| {
                 source.map_or_else(|| status.gone(), |source| Error::Unreachable { source })
             })

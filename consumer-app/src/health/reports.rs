@@ -22,7 +22,7 @@ use crate::{ConsumerHandle, Result};
 /// Shorter failures, such as a reconnect or a coordinator move, are normal operation.
 pub(super) const GRACE: Duration = Duration::from_secs(5);
 
-/// Whatever processes records after a poll has returned them.
+/// A processor, which reports on the records that polls have returned and its handlers have not finished.
 pub(crate) trait Handlers: Send + Sync {
     fn report(&self) -> HandlerReport;
 }
@@ -30,7 +30,7 @@ pub(crate) trait Handlers: Send + Sync {
 #[derive(Debug, Default)]
 pub(crate) struct HandlerReport {
     pub(crate) unfinished: BTreeMap<TopicPartition, Unfinished>,
-    /// Polls take no records.
+    /// Whether the processor has no room for more records.
     pub(crate) is_saturated: bool,
     pub(crate) is_stopping: bool,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Unfinished {
     pub(crate) offset: i64,
     pub(crate) age: Duration,
     pub(crate) is_stuck: bool,
-    /// Later records of its partition finish.
+    /// Whether later records of its partition are finishing.
     pub(crate) is_overtaken: bool,
     /// The processor takes no more of the partition's records, and may have paused it.
     pub(crate) is_partition_full: bool,
@@ -71,7 +71,7 @@ impl Registry {
     }
 }
 
-/// Everything that a diagnosis is derived from.
+/// The state from which a diagnosis is derived.
 pub(super) struct Reports {
     pub(super) now: Instant,
     pub(super) mode: Mode,

@@ -114,7 +114,7 @@ pub struct Rebalance {
     /// The time since the change.
     #[serde(rename = "age_ms", serialize_with = "millis")]
     pub age: Duration,
-    /// What happened to the partitions.
+    /// The kind of change.
     pub kind: RebalanceKind,
     /// Their number; zero for a rebalance that added none.
     pub count: usize,

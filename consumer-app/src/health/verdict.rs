@@ -13,11 +13,11 @@ use crate::Error;
 pub struct Health {
     /// The severity of the worst problem.
     pub status: HealthStatus,
-    /// Worst first.
+    /// The problems, worst first.
     pub problems: Vec<Problem>,
 }
 
-/// Ordered from best to worst.
+/// The severity of a consumer's problems, ordered from best to worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -36,7 +36,7 @@ pub enum HealthStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Problem {
-    /// What is wrong.
+    /// The category of the problem.
     pub kind: ProblemKind,
     /// The status that this problem alone causes.
     pub severity: HealthStatus,
@@ -44,7 +44,7 @@ pub struct Problem {
     pub message: String,
 }
 
-/// What is wrong with a consumer.
+/// The category of a consumer's problem.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]

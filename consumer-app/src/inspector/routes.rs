@@ -16,7 +16,8 @@ use super::{page, prometheus};
 use crate::health::{Health, ProblemKind};
 use crate::{ConsumerHandle, Error};
 
-/// Actors never block, so this passes only if application code, such as an assignor, blocks their thread.
+/// The time after which the actors count as unresponsive. It expires only if application code, such as an assignor,
+/// blocks their thread.
 const ACTOR_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn router() -> Router<ConsumerHandle> {

@@ -1,4 +1,4 @@
-//! What the application does, timed on its side: its polls, and the calls of its listener.
+//! Timings on the application's side: its polls and the calls of its listener.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use actor_kit::{Sampled, Samples};
 use coordinator_actor::RebalanceEvent;
 
-/// Written by the reader, twice a poll; read by handles. Cheap to clone.
+/// Shared timings, which the reader writes twice per poll and the handles read. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ApplicationStats(Arc<Mutex<Inner>>);
 
@@ -46,7 +46,7 @@ pub struct ListenerMetrics {
 }
 
 impl ApplicationStats {
-    /// A poll begins. It is going on until what is returned is dropped.
+    /// Records the start of a poll, which lasts until the returned guard is dropped.
     pub(crate) fn enter(&self, now: Instant, timeout: Duration) -> InPoll {
         let mut inner = self.lock();
         if let Some((began, took)) = inner.last_poll {
@@ -62,11 +62,11 @@ impl ApplicationStats {
             stats: self.clone(),
             began: now,
             at: now,
-            waits: false,
+            is_waiting: false,
         }
     }
 
-    /// A call of the listener ended.
+    /// Records the duration of a listener call.
     pub(crate) fn called(&self, kind: Callback, took: Duration) {
         let now = actor_kit::now();
         let mut inner = self.lock();
@@ -108,7 +108,7 @@ impl ApplicationStats {
     }
 }
 
-/// Which method of the listener.
+/// A method of the rebalance listener.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Callback {
     Assigned,
@@ -117,7 +117,7 @@ pub(crate) enum Callback {
 }
 
 impl Callback {
-    /// What is called for an event, if anything is.
+    /// The method that handles `event`, if any.
     pub(crate) const fn of(event: &RebalanceEvent) -> Option<Self> {
         match event {
             RebalanceEvent::Checkpoint => None,
@@ -128,32 +128,32 @@ impl Callback {
     }
 }
 
-/// A poll that is going on.
+/// A guard for a poll in progress. Dropping it records the poll's duration.
 #[derive(Debug)]
 pub(crate) struct InPoll {
     stats: ApplicationStats,
     began: Instant,
     at: Instant,
-    waits: bool,
+    is_waiting: bool,
 }
 
 impl InPoll {
-    /// What follows may take long, and be dropped meanwhile.
-    pub(crate) const fn waits(&mut self) {
-        self.waits = true;
+    /// Marks the start of a wait, during which the poll may be dropped.
+    pub(crate) const fn begin_wait(&mut self) {
+        self.is_waiting = true;
     }
 
-    /// The poll still goes on at this time, as it found out.
-    pub(crate) const fn goes_on(&mut self, now: Instant) {
+    /// Marks the end of a wait at `now`.
+    pub(crate) const fn end_wait(&mut self, now: Instant) {
         self.at = now;
-        self.waits = false;
+        self.is_waiting = false;
     }
 }
 
 impl Drop for InPoll {
     fn drop(&mut self) {
-        // a clock is read only if a poll was dropped while it waited
-        let end = if self.waits {
+        // The clock is read only if the poll was dropped during a wait.
+        let end = if self.is_waiting {
             actor_kit::now()
         } else {
             self.at
@@ -176,8 +176,8 @@ mod tests {
         let at = |millis| start + Duration::from_millis(millis);
         assert_eq!(stats.polls(start).since_last, None);
         let mut polling = stats.enter(at(0), Duration::MAX);
-        polling.waits();
-        polling.goes_on(at(300));
+        polling.begin_wait();
+        polling.end_wait(at(300));
         drop(polling);
         drop(stats.enter(at(400), Duration::MAX));
         drop(stats.enter(at(600), Duration::MAX));

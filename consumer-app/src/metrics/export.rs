@@ -1,4 +1,4 @@
-//! The same values through the facade of the `metrics` crate, for any exporter.
+//! Exports the metrics through the `metrics` crate, to any of its exporters.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -25,9 +25,10 @@ const METADATA: Metadata<'static> =
 /// [`ConsumerHandle::export_metrics`] exports periodically.
 #[derive(Default)]
 pub struct MetricsExporter {
-    /// Those that had a value the last time.
+    /// The gauges that had a value in the previous snapshot.
     gauges: HashMap<Key, Gauge>,
-    /// What each counter was told: it may be that of several consumers, one after another or at once.
+    /// Each counter's total in the previous snapshot. Only differences are added, because several consumers may share a
+    /// counter.
     counted: HashMap<Key, u64>,
 }
 
@@ -66,9 +67,9 @@ impl MetricsExporter {
                 match value.definition.kind() {
                     MetricKind::Counter => {
                         let counter = recorder.register_counter(&key, &METADATA);
-                        // a counter of the facade is an integer: times are rounded down to whole units
+                        // The `metrics` crate's counters are integers, so times are rounded down to whole units.
                         let total = value.value as u64;
-                        // a lower total: the topic expired and was assigned again between two readings
+                        // A lower total means that the topic expired and was assigned again between two snapshots.
                         let before = counted.get(&key).copied().filter(|before| *before <= total);
                         counter.increment(total - before.unwrap_or(0));
                         self.counted.insert(key, total);

@@ -1,4 +1,4 @@
-//! A reading of all counters at one moment.
+//! A snapshot of all metrics.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -59,8 +59,8 @@ pub struct Metrics {
     pub paused_fetches_dropped: u64,
     /// Responses read although `buffer.memory` was full.
     pub overdrawn_replies: u64,
-    /// What was delivered, by topic. A topic is removed one minute after its last partition is unassigned; it still counts in the
-    /// consumer's totals.
+    /// The delivered records and bytes, by topic. A topic is removed one minute after its last partition is unassigned;
+    /// it still counts in the consumer's totals.
     pub topics: BTreeMap<Arc<str>, ConsumedCounts>,
     /// Progress in each assigned partition.
     pub partitions: BTreeMap<TopicPartition, PartitionMetrics>,
@@ -94,7 +94,7 @@ pub struct PartitionMetrics {
 
 impl PartitionMetrics {
     fn read(state: &PartitionState, isolation: IsolationLevel, now: Instant) -> Self {
-        // the position first: an end that is told meanwhile is further on (F067)
+        // The position is read first, so that a concurrent update can only move the end further ahead of it (F067).
         let position = state.offsets().given;
         let end = match isolation {
             IsolationLevel::ReadCommitted => state.last_stable_offset(),
@@ -132,7 +132,7 @@ impl PartitionMetrics {
     }
 }
 
-/// Where a reading comes from.
+/// The shared state from which a snapshot is read.
 pub(crate) struct Sources {
     pub(crate) client_id: Arc<str>,
     pub(crate) isolation: IsolationLevel,
@@ -249,7 +249,7 @@ impl Metrics {
         self.sum(|topic| topic.recent_bytes.rate())
     }
 
-    /// Records of the last minute for each of its responses that brought some.
+    /// The records delivered in the last minute, divided by the number of responses with records.
     pub(super) fn records_per_request(&self) -> Option<f64> {
         let records = self.sum(|topic| topic.recent_records.sum);
         let responses = self.fetch.size.count;

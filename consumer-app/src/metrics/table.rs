@@ -1,5 +1,5 @@
-//! Every metric, defined once: what it is called, what it means, and where its value comes from. The documentation, the iterator
-//! and the export are made of this table.
+//! The table that defines each metric's name, description and source. The documentation, the iterator and the export
+//! are derived from it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +26,9 @@ pub struct MetricDefinition {
 /// The metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricKind {
-    /// Only ever rises, from 0.
+    /// A total that starts at 0 and never decreases.
     Counter,
-    /// Goes up and down.
+    /// A value that can rise and fall.
     Gauge,
 }
 
@@ -105,7 +105,7 @@ impl MetricDefinition {
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct MetricValue<'a> {
-    /// Which metric.
+    /// The metric's definition.
     pub definition: &'static MetricDefinition,
     /// `client.id`, which may be empty.
     pub client_id: &'a str,

@@ -1,4 +1,4 @@
-//! The table against the names of a Java client, and the documentation that is made of it.
+//! Compares the metrics table with the Java client's names, and checks the generated documentation.
 
 mod documentation;
 
@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{MetricDefinition, definitions};
 
-/// Taken from a running Java client.
+/// The metric names of a running Java client.
 const NAMES: &str = include_str!("tests/java/names.tsv");
 const LEFT_OUT: &str = include_str!("tests/java/left_out.tsv");
 
-/// Group, name, tags.
+/// A metric's group, name and tags.
 type Name = (String, String, String);
 
 fn lines(table: &str) -> impl Iterator<Item = Vec<&str>> {
@@ -31,7 +31,7 @@ fn java() -> BTreeSet<Name> {
         .collect()
 }
 
-/// With the reasons.
+/// The Java metrics that this client omits, each with the reason.
 fn left_out() -> BTreeMap<Name, &'static str> {
     lines(LEFT_OUT)
         .map(|columns| match columns[..] {
@@ -48,7 +48,7 @@ fn defined(definition: &MetricDefinition) -> Name {
 }
 
 #[test]
-fn b208_every_metric_of_the_java_client_is_there_or_left_out_for_a_reason() {
+fn b208_every_java_metric_is_defined_or_omitted_with_a_reason() {
     let ours: BTreeSet<Name> = definitions().iter().map(defined).collect();
     let left_out = left_out();
     for metric in java() {
@@ -68,18 +68,18 @@ fn b208_every_metric_of_the_java_client_is_there_or_left_out_for_a_reason() {
 }
 
 #[test]
-fn b208_what_is_said_to_be_javas_is_javas_and_every_name_is_there_once() {
+fn b208_is_java_matches_the_java_client_and_names_are_unique() {
     let java = java();
     let mut seen = BTreeSet::new();
     for definition in definitions() {
         let name = defined(definition);
         assert_eq!(java.contains(&name), definition.is_java(), "{name:?}");
-        assert!(seen.insert(name), "{definition:?} is there twice");
+        assert!(seen.insert(name), "{definition:?} is defined twice");
         assert!(!definition.meaning().is_empty());
     }
 }
 
-/// What OpenMetrics asks of names, and Java does of its own.
+/// OpenMetrics requires this of metric names, and the Java client follows it.
 #[test]
 fn b208_totals_are_counters_and_nothing_else_is() {
     for definition in definitions() {

@@ -9,7 +9,7 @@ const HEADROOM: u64 = 16;
 #[derive(Debug)]
 pub(super) struct Budget {
     limit: u64,
-    /// What each partition may hold without the pool.
+    /// The bytes that each partition may hold without the pool.
     share: u64,
     pool: u64,
     used: u64,
@@ -62,7 +62,7 @@ impl Budget {
         *held = to;
     }
 
-    /// What is left of a partition's share.
+    /// The unused bytes of a partition's share.
     pub(super) const fn reserved(&self, held: u64) -> u64 {
         self.share.saturating_sub(held)
     }

@@ -24,7 +24,7 @@ pub enum Order {
     Unordered,
 }
 
-/// What follows a record's last failed attempt.
+/// The action after a record's last failed attempt.
 pub(super) enum LastResort {
     Stop,
     Skip,

@@ -50,7 +50,7 @@ pub(super) struct State {
     pub(super) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
     pub(super) totals: ProcessorMetrics,
     pub(super) outage_log: OutageLog,
-    /// No record may start any more, not even to complete a drain.
+    /// No further record may start, not even to complete a drain.
     pub(super) is_halted: bool,
     pub(super) error: Option<ProcessorError>,
 }

@@ -56,7 +56,7 @@ struct Unfinished {
 pub(super) struct Tracker {
     position: Option<Position>,
     unfinished: SortedMap<i64, Unfinished>,
-    /// What an earlier owner finished at or after the position.
+    /// The offset ranges that an earlier owner finished at or after the position.
     restored: VecDeque<Range<i64>>,
     restored_epoch: Option<i32>,
     rewinds: u64,

@@ -299,7 +299,7 @@ fn errors_name_their_cause_immediately_or_at_the_deadline() {
 fn a_response_without_the_partition_is_no_acknowledgement() {
     run(async {
         let test = Fixture::new().await;
-        // v12: no topics, no throttle time, no tags
+        // The body is a Produce v12 response with no topics, throttle time or tags.
         test.broker
             .inject(Fault::answer_body(vec![1, 0, 0, 0, 0, 0]).on(ApiKey::Produce));
         let error = test.send(0, 0).await.unwrap_err();

@@ -1,4 +1,4 @@
-//! Completed fetches given undecoded, to be decoded on other threads.
+//! Completed fetches that are delivered undecoded, so that other threads can decode them.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -59,13 +59,13 @@ pub struct PartitionBatches {
     memory: Memory,
     failures: Failures,
     held: Option<HeldToken>,
-    /// Dropped after a failure to decode has moved the position back.
+    /// Holds back automatic commits. It is dropped only after a decoding failure has moved the position back.
     _undecoded: Undecoded,
     shared: SharedState,
 }
 
 thread_local! {
-    /// The contexts of the codecs are expensive to make: each thread keeps them.
+    /// Each thread keeps its decoder, because the codecs' contexts are expensive to create.
     static DECODER: RefCell<Option<Decoder>> = const { RefCell::new(None) };
 }
 
@@ -112,13 +112,13 @@ impl PartitionBatches {
     pub fn decode(mut self) -> Result<PartitionRecords, DecodeFailed> {
         let name = self.topic_partition().clone();
         let mut records = Records::default();
-        // memory is what this is asked to use
+        // The caller has chosen to decode everything, so the budget does not limit it.
         let mut all = Allowance {
             records: usize::MAX,
             overdraws: usize::MAX,
-            // the application has all of the reply as it is
+            // The application already holds the whole response, so copies would free nothing.
             copies: false,
-            fell_short: false,
+            lacked_memory: false,
             room: None,
         };
         let (mark, at) = (records.mark(), self.part.bytes_read());
@@ -136,7 +136,7 @@ impl PartitionBatches {
         let Some(source) = self.part.error() else {
             return Ok(decoded);
         };
-        // also in a revoked partition, whose offset may still be committed
+        // This applies to a revoked partition too, whose offset may still be committed.
         self.part.take_position_back();
         if self.part.is_valid() {
             self.failures.push(*self.part);
@@ -168,7 +168,7 @@ pub struct DecodeFailed {
     pub source: Box<Error>,
 }
 
-/// Parts that turned out to be unreadable, on their way back to the reader.
+/// A queue that returns parts with a corrupt batch from the decoding threads to the reader.
 #[derive(Clone, Default)]
 pub(super) struct Failures(Arc<Mutex<Vec<Part>>>);
 

@@ -5,7 +5,7 @@ use buffer_actor::{EndWatch, PartitionEof};
 use super::Reader;
 use crate::error::Result;
 
-/// What a poll returns.
+/// The result of a poll, to which end-of-partition signals can be added.
 pub(crate) trait Polled: Default {
     fn set_partition_eofs(&mut self, eofs: Vec<PartitionEof>);
 }
@@ -21,7 +21,7 @@ impl Reader {
         let Some(ends) = &self.ends else {
             return;
         };
-        for partition in &self.given {
+        for partition in &self.delivered {
             ends.check(partition);
         }
         if matches!(gathered, Some(Err(_))) {

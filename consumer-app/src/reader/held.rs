@@ -5,18 +5,18 @@ use std::sync::Arc;
 use buffer_actor::PartitionState;
 use tracing::warn;
 
-/// Lives as long as the records of a poll, or any part of them.
+/// A token that lives as long as any of the records of a poll.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HeldToken(Arc<()>);
 
 impl HeldToken {
-    /// Whether records with a clone of it are alive.
+    /// Whether any records with a clone of this token are alive.
     pub(crate) fn is_held(&self) -> bool {
         Arc::strong_count(&self.0) > 1
     }
 }
 
-/// Inactive by default, and after its one warning.
+/// Checks the token at each poll. It is inactive by default, and after its one warning.
 #[derive(Debug, Default)]
 pub(super) struct HeldWatch(Option<HeldToken>);
 
@@ -29,7 +29,7 @@ impl HeldWatch {
         self.0.clone()
     }
 
-    /// What the last poll delivered from these partitions is about to count as processed.
+    /// Warns if the application still holds records from these partitions, which are about to count as processed.
     pub(super) fn check(&mut self, delivered: &[Arc<PartitionState>]) {
         if self.0.take_if(|token| token.is_held()).is_none() {
             return;

@@ -1,5 +1,6 @@
-//! Watches how much the application keeps of what it was given: above half of `buffer.memory` the log says so, and a poll that
-//! finds nothing says so when it is all of it (KIP-81). What is kept never stops fetching, but the requests become small.
+//! Watches how much memory the application holds in delivered records (KIP-81). Holding more than half of
+//! `buffer.memory` logs a warning. Holding all of it makes polls without records fail with [`Error::MemoryHeld`]. Held
+//! records never stop fetching, but they make the requests small.
 
 use std::time::{Duration, Instant};
 
@@ -9,25 +10,25 @@ use tracing::warn;
 
 use crate::error::Error;
 
-/// What is dropped within this time was only being worked on.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How long nothing must come before a poll says that the application keeps all of the memory.
-const FRUITLESS: Duration = Duration::from_secs(5);
-/// The log is told again.
-const REMINDER: Duration = Duration::from_secs(60);
+/// Records that are dropped within this time were only being processed, and cause no warning.
+const WARNING_DELAY: Duration = Duration::from_secs(1);
+/// How long polls must find no records before one fails with [`Error::MemoryHeld`].
+const ERROR_DELAY: Duration = Duration::from_secs(5);
+/// The minimum time between two warnings.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What the watch remembers between two looks.
+/// The timers for the warning and the error.
 #[derive(Debug, Default)]
 pub(super) struct KeptWatch {
-    /// Since when more than half is kept.
+    /// The time since which more than half of the budget has been held.
     since: Option<Instant>,
     warned: Option<Instant>,
-    /// Since when polls have found nothing, or said last that they do.
-    hungry: Option<Instant>,
+    /// The time of the first poll without records, or of the last error if that is later.
+    empty_since: Option<Instant>,
 }
 
 impl KeptWatch {
-    /// Takes note of how much is kept of how much. Returns whether the application is to be warned.
+    /// Records that `kept` of `limit` bytes are held. Returns whether a warning is due.
     fn observe(&mut self, now: Instant, kept: u64, limit: u64) -> bool {
         if kept <= limit / 2 {
             self.since = None;
@@ -42,36 +43,38 @@ impl KeptWatch {
     }
 
     fn warning_due(&self, since: Instant) -> Instant {
-        let reminder = self.warned.map(|warned| warned + REMINDER);
-        (since + PATIENCE).max(reminder.unwrap_or(since))
+        let reminder = self.warned.map(|warned| warned + WARNING_INTERVAL);
+        (since + WARNING_DELAY).max(reminder.unwrap_or(since))
     }
 
-    /// A poll has nothing to give. Returns whether it is to say that all memory is kept.
-    fn is_starving(&mut self, now: Instant, kept: u64, limit: u64) -> bool {
-        let hungry = *self.hungry.get_or_insert(now);
-        let starves = kept >= limit && now >= hungry + FRUITLESS;
-        if starves {
-            self.hungry = Some(now);
+    /// Records that a poll has found no records. Returns whether it must fail with [`Error::MemoryHeld`].
+    fn is_error_due(&mut self, now: Instant, kept: u64, limit: u64) -> bool {
+        let empty_since = *self.empty_since.get_or_insert(now);
+        let is_due = kept >= limit && now >= empty_since + ERROR_DELAY;
+        if is_due {
+            self.empty_since = Some(now);
         }
-        starves
+        is_due
     }
 
-    /// A poll gives something.
-    pub(super) const fn fed(&mut self) {
-        self.hungry = None;
+    /// Restarts the error's timer, because a poll has a result.
+    pub(super) const fn reset_error_timer(&mut self) {
+        self.empty_since = None;
     }
 
-    /// When to look again, if nothing comes before.
-    pub(super) fn next_look(&self, now: Instant) -> Option<Instant> {
+    /// The time at which a waiting poll must wake up, because the warning or the error may be due.
+    pub(super) fn next_check(&self, now: Instant) -> Option<Instant> {
         let since = self.since?;
-        let telling = self.hungry.map(|hungry| hungry + FRUITLESS);
-        let due = telling.into_iter().chain([self.warning_due(since)]);
-        // what was due before now was looked at, and there was nothing to say
+        let error_due = self
+            .empty_since
+            .map(|empty_since| empty_since + ERROR_DELAY);
+        let due = error_due.into_iter().chain([self.warning_due(since)]);
+        // Past deadlines have already been checked, and would make the poll spin.
         due.filter(|&at| at > now).min()
     }
 
-    /// Looks at what is kept, and warns.
-    pub(super) fn look(&mut self, now: Instant, memory: &Memory, shared: &SharedState) {
+    /// Logs the warning if it is due.
+    pub(super) fn warn_if_due(&mut self, now: Instant, memory: &Memory, shared: &SharedState) {
         let (kept, limit) = (memory.kept(), memory.limit());
         if self.observe(now, kept, limit) {
             let partition = most_kept(shared);
@@ -85,15 +88,15 @@ impl KeptWatch {
         }
     }
 
-    /// A poll has nothing to give: the error to tell, if the reason may be that the application keeps all memory.
-    pub(super) fn complaint(
+    /// Returns [`Error::MemoryHeld`] if it is due. Call it when a poll has found no records.
+    pub(super) fn memory_held_error(
         &mut self,
         now: Instant,
         memory: &Memory,
         shared: &SharedState,
     ) -> Option<Error> {
         let (kept, limit) = (memory.kept(), memory.limit());
-        self.is_starving(now, kept, limit)
+        self.is_error_due(now, kept, limit)
             .then(|| Error::MemoryHeld {
                 partition: most_kept(shared),
                 kept,
@@ -102,7 +105,7 @@ impl KeptWatch {
     }
 }
 
-/// The assigned partition of which most is kept. The reader itself is taken to have little.
+/// The assigned partition with the most bytes held. The reader's own part of them is assumed to be small.
 fn most_kept(shared: &SharedState) -> Option<TopicPartition> {
     let all = shared.all().into_iter();
     let kept = all.filter(|state| state.lent() > 0);
@@ -124,13 +127,13 @@ mod tests {
     }
 
     #[test]
-    fn f014_more_than_half_for_a_second_is_told_once_a_minute() {
-        // time, kept, whether the log is told
+    fn f014_holding_over_half_the_budget_for_a_second_warns_once_a_minute() {
+        // Each row has the time in ms, the bytes held, and whether a warning is due.
         let table = [
             (0, 50, false),
             (100, 51, false),
             (1000, 90, false),
-            // less for a moment: it was only worked on
+            // A brief drop below half restarts the delay.
             (1050, 20, false),
             (1100, 90, false),
             (2099, 90, false),
@@ -143,14 +146,18 @@ mod tests {
             (62_100, 90, true),
         ];
         let mut watch = KeptWatch::default();
-        for (millis, kept, told) in table {
-            assert_eq!(watch.observe(at(millis), kept, LIMIT), told, "at {millis}");
+        for (millis, kept, is_due) in table {
+            assert_eq!(
+                watch.observe(at(millis), kept, LIMIT),
+                is_due,
+                "at {millis}"
+            );
         }
     }
 
     #[test]
-    fn f014_all_of_it_and_nothing_for_five_seconds_is_an_error() {
-        // time, kept, whether the poll says so
+    fn f014_holding_the_whole_budget_fails_after_five_seconds_without_records() {
+        // Each row has the time in ms, the bytes held, and whether the error is due.
         let table = [
             (0, 100, false),
             (4999, 100, false),
@@ -161,32 +168,32 @@ mod tests {
             (10_001, 100, true),
         ];
         let mut watch = KeptWatch::default();
-        for (millis, kept, told) in table {
+        for (millis, kept, is_due) in table {
             assert_eq!(
-                watch.is_starving(at(millis), kept, LIMIT),
-                told,
+                watch.is_error_due(at(millis), kept, LIMIT),
+                is_due,
                 "at {millis}"
             );
         }
-        watch.fed();
+        watch.reset_error_timer();
         assert!(
-            !watch.is_starving(at(60_000), 100, LIMIT),
-            "it had something"
+            !watch.is_error_due(at(60_000), 100, LIMIT),
+            "a poll with records restarts the timer"
         );
     }
 
     #[test]
-    fn a_poll_that_waits_looks_again_when_something_is_due() {
+    fn a_waiting_poll_wakes_when_a_warning_or_error_is_due() {
         let mut watch = KeptWatch::default();
-        assert_eq!(watch.next_look(at(0)), None);
-        watch.is_starving(at(0), 10, LIMIT);
-        assert_eq!(watch.next_look(at(0)), None, "nothing is kept");
+        assert_eq!(watch.next_check(at(0)), None);
+        watch.is_error_due(at(0), 10, LIMIT);
+        assert_eq!(watch.next_check(at(0)), None, "less than half is held");
         watch.observe(at(100), 80, LIMIT);
-        assert_eq!(watch.next_look(at(100)), Some(at(1100)));
+        assert_eq!(watch.next_check(at(100)), Some(at(1100)));
         assert!(watch.observe(at(1100), 80, LIMIT));
-        assert_eq!(watch.next_look(at(1100)), Some(at(5000)));
-        // not all of it is kept: a poll that waits must not look all the time
-        assert!(!watch.is_starving(at(5000), 80, LIMIT));
-        assert_eq!(watch.next_look(at(5000)), Some(at(61_100)));
+        assert_eq!(watch.next_check(at(1100)), Some(at(5000)));
+        // The error is not due below the limit, and its past deadline must not keep waking the poll.
+        assert!(!watch.is_error_due(at(5000), 80, LIMIT));
+        assert_eq!(watch.next_check(at(5000)), Some(at(61_100)));
     }
 }

@@ -1,7 +1,7 @@
 //! Polls for a caller that takes records by partition and by bytes.
 //!
-//! What the caller has no room for stays leased. Unlike a pause, that keeps the partition in its fetch session, and unlike a seek, it
-//! discards nothing.
+//! Records that the caller has no room for stay leased. Unlike a pause, that keeps the partition in its fetch session,
+//! and unlike a seek, it discards nothing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,14 +10,14 @@ use buffer_actor::{PartitionEof, PartitionState};
 use record_batch::Record;
 
 use super::part::{Allowance, Part, Room, Step};
-use super::{Held, Polled, Reader};
+use super::{Leased, Polled, Reader};
 use crate::error::{Error, Result};
 use crate::records::Records;
 
-/// What a partition may deliver in one turn.
+/// The most that a partition may deliver in one turn.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Quota {
-    /// Exceeded only to finish a decompressed batch.
+    /// The record limit, which is exceeded only to finish a decompressed batch.
     pub(crate) records: usize,
     pub(crate) bytes: u64,
 }
@@ -75,18 +75,18 @@ impl Reader {
         }
     }
 
-    /// Errors do not wait for room.
+    /// Removes the first error that is due. Errors are returned even if the sink has no room.
     fn take_error(&mut self, now: Instant) -> Option<Error> {
         for index in 0..self.parts.len() {
             match &mut self.parts[index] {
-                Held::Part(part) if part.is_unreadable() => {
-                    if let Some(error) = part.tell(now, &self.options.retry) {
+                Leased::Part(part) if part.is_unreadable() => {
+                    if let Some(error) = part.due_error(now, &self.options.retry) {
                         return Some(error);
                     }
                 }
-                Held::Part(_) => {}
-                Held::Error(_) => {
-                    if let Some(Held::Error(leased)) = self.parts.remove(index) {
+                Leased::Part(_) => {}
+                Leased::Error(_) => {
+                    if let Some(Leased::Error(leased)) = self.parts.remove(index) {
                         return Some(leased.error.into());
                     }
                 }
@@ -95,24 +95,25 @@ impl Reader {
         None
     }
 
-    /// Returns whether the sink should poll again at once.
+    /// Gives each leased partition one turn. Returns whether a position moved or a part ended, so that the poll should
+    /// return.
     fn round(&mut self, sink: &mut impl Sink, now: Instant) -> bool {
         let leased = self.parts.len();
-        // The parts that delivered are at the back, behind those that found no room.
+        // The parts that delivered go to the back of the queue, after those that found no room.
         let mut served = 0;
-        let mut has_news = false;
+        let mut has_progressed = false;
         for _ in 0..leased {
-            let Some(mut held) = self.parts.pop_front() else {
+            let Some(mut item) = self.parts.pop_front() else {
                 break;
             };
-            let mut has_given = false;
-            if let Held::Part(part) = &mut held
+            let mut has_delivered = false;
+            if let Leased::Part(part) = &mut item
                 && !part.is_unreadable()
                 && let Some(quota) = sink.quota(part.state(), part.batch_bytes())
             {
                 let step;
-                (step, has_given) = self.turn(part, sink, quota, now);
-                has_news |= has_given || !matches!(step, Step::More);
+                (step, has_delivered) = self.turn(part, sink, quota, now);
+                has_progressed |= has_delivered || !matches!(step, Step::More);
                 match step {
                     Step::More => {}
                     Step::Unreadable { .. } => self.buffer.block.do_send(part.block()),
@@ -122,23 +123,23 @@ impl Reader {
                     }
                 }
             }
-            if has_given {
+            if has_delivered {
                 served += 1;
-                self.parts.push_back(held);
+                self.parts.push_back(item);
             } else {
-                self.parts.insert(self.parts.len() - served, held);
+                self.parts.insert(self.parts.len() - served, item);
             }
         }
         sink.end_round();
         // The buffer leases a partition's next fetch only once it knows that this one is finished. The remaining parts, or a take
         // that is already waiting, could delay that.
-        if self.parts.len() < leased && !(self.parts.is_empty() && self.awaited.is_empty()) {
-            self.ask(Vec::new(), None);
+        if self.parts.len() < leased && !(self.parts.is_empty() && self.pending.is_empty()) {
+            self.send_take(Vec::new(), None);
         }
-        has_news
+        has_progressed
     }
 
-    /// Returns how far the part came, and whether its position moved.
+    /// Delivers one partition's records within `quota`. Returns the part's state, and whether its position moved.
     fn turn<S: Sink>(
         &mut self,
         part: &mut Part,
@@ -150,33 +151,33 @@ impl Reader {
             records: quota.records,
             overdraws: 0,
             copies: false,
-            fell_short: false,
+            lacked_memory: false,
             room: Some(Room {
                 bytes: quota.bytes,
                 overhead: S::RECORD_OVERHEAD,
             }),
         };
-        let (mut has_given, mut has_overdrawn) = (false, false);
+        let (mut has_delivered, mut has_overdrawn) = (false, false);
         loop {
             let mut records = Records::default();
-            let step = part.give(
+            let step = part.deliver(
                 &mut records,
                 &mut allowance,
                 now,
                 &mut self.decoder,
                 &self.memory,
             );
-            if part.has_given() {
-                has_given = true;
-                self.given.push(Arc::clone(part.state()));
+            if part.has_delivered() {
+                has_delivered = true;
+                self.delivered.push(Arc::clone(part.state()));
                 sink.accept(part.state(), &records);
             }
             if !matches!(step, Step::More) || allowance.records == 0 {
-                return (step, has_given);
+                return (step, has_delivered);
             }
-            if std::mem::take(&mut allowance.fell_short) {
+            if std::mem::take(&mut allowance.lacked_memory) {
                 if std::mem::replace(&mut has_overdrawn, true) {
-                    return (step, has_given);
+                    return (step, has_delivered);
                 }
                 // Only one batch may exceed the budget, so the other partitions must release theirs.
                 self.close_batches();
@@ -188,14 +189,14 @@ impl Reader {
             {
                 (allowance.records, allowance.room) = (1, None);
             } else {
-                return (step, has_given);
+                return (step, has_delivered);
             }
         }
     }
 
     fn close_batches(&mut self) {
-        for held in &mut self.parts {
-            if let Held::Part(part) = held {
+        for item in &mut self.parts {
+            if let Leased::Part(part) = item {
                 part.close_batch();
             }
         }

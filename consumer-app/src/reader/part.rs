@@ -1,4 +1,4 @@
-//! One leased completed fetch: walked batch by batch, decoded no further than the poll needs.
+//! One leased completed fetch. It is read batch by batch, and decoded only as far as the poll needs.
 
 mod room;
 
@@ -28,50 +28,50 @@ const HELD_RUN_BYTES: usize = 16 << 10;
 /// A completed fetch as the buffer leases it.
 pub(super) type Completed = buffer_actor::Completed<FetchedRecords>;
 
-/// What is left of a completed fetch.
+/// The undelivered rest of one partition's completed fetch.
 pub(super) struct Part {
     state: Arc<PartitionState>,
     completed: Completed,
-    /// Lets a forward seek reuse it.
+    /// The buffer's reference to this fetch, which lets a forward seek reuse it.
     shared: Option<SharedLease>,
-    /// Its records field, as it is lent to the application.
+    /// The fetched record batches. Slices of them count as memory that the application holds.
     bytes: Bytes,
     isolation: IsolationLevel,
     filter: TransactionFilter,
-    /// Where in the records field the next entry begins, bytes.
+    /// The byte position of the next batch in `bytes`.
     at: usize,
-    /// Bytes of the records field that were counted as consumed before a seek or pause ended an earlier lease.
+    /// The prefix of `bytes` that was already counted as consumed, before a seek or pause ended an earlier lease.
     counted: usize,
-    /// The next offset to give.
+    /// The next offset to deliver.
     position: i64,
     /// The leader epoch of the last batch that moved `position`, delivered or skipped. The next owner validates the pair (KIP-320).
     leader_epoch: Option<i32>,
     /// The offset after the last record that was read, until that is delivered.
     records_end: Option<i64>,
-    /// The batch that is being given out.
+    /// The batch that is being delivered.
     batch: Option<Opened>,
     /// The batch at `at` is compressed, and the budget was full at the last attempt.
     needs_memory: bool,
-    given: bool,
+    delivered: bool,
     unreadable: Option<Unreadable>,
 }
 
-/// A batch of which not all records were given.
+/// A decoded batch with undelivered records.
 struct Opened {
     batch: DecodedBatch,
     cursor: RecordCursor,
-    /// Its bytes in the records field.
+    /// The batch's fetched size in bytes.
     length: usize,
-    /// On its buffer, if it has one of its own.
+    /// The memory claim on the batch's own buffer, if it was decompressed or copied.
     claim: Option<Claim>,
 }
 
-/// A batch that cannot be read: nothing behind it is given until the application seeks.
+/// A corrupt batch. No later record of its partition is delivered until the application seeks.
 struct Unreadable {
     error: BatchError,
-    /// The application is told again from then on.
-    next_telling: Option<Instant>,
-    tellings: u32,
+    /// The earliest time at which a poll repeats the error.
+    next_report: Option<Instant>,
+    reports: u32,
 }
 
 /// Keeps automatic commits from passing batches that may still prove corrupt.
@@ -87,17 +87,18 @@ impl Drop for Undecoded {
     }
 }
 
-/// What may still be read.
+/// The limits on the rest of a poll.
 #[derive(Clone, Copy)]
 pub(super) struct Allowance {
-    /// Records.
+    /// The number of records that may still be delivered.
     pub(super) records: usize,
-    /// Batches to decompress although the budget is used up.
+    /// The number of batches that may still be decompressed although the budget is full.
     pub(super) overdraws: usize,
-    /// The application kept much before this poll. What a poll gives is not kept yet, however much it is.
+    /// Whether to copy small batches out of their response, because the application held much memory before this poll.
+    /// This poll's own records do not count as held.
     pub(super) copies: bool,
-    /// A batch was left as it is, for want of memory.
-    pub(super) fell_short: bool,
+    /// Whether a batch was left compressed because the budget was full.
+    pub(super) lacked_memory: bool,
     /// The caller's memory for copies of the records, if it has a limit.
     pub(super) room: Option<Room>,
 }
@@ -111,25 +112,25 @@ impl Allowance {
         }
     }
 
-    /// Takes note that a batch is to be decompressed, with the budget used up. Returns whether it may be.
+    /// Spends one overdraft to decompress a batch beyond the budget. Returns `false` if none is left.
     const fn overdraw(&mut self) -> bool {
         let may = self.overdraws > 0;
         if may {
             self.overdraws -= 1;
         } else {
-            self.fell_short = true;
+            self.lacked_memory = true;
         }
         may
     }
 }
 
-/// How far a part came.
+/// The state of a part after a turn.
 pub(super) enum Step {
-    /// Nothing is left.
+    /// The part has no records left.
     Finished,
-    /// What is allowed is used up; or, in a part that cannot be read on, it is not yet time to say so again.
+    /// The allowance is spent, or the error of the part's corrupt batch is not due again yet.
     More,
-    /// It cannot be read on. `fresh`: this was found out just now.
+    /// The next batch is corrupt. `fresh` is true in the turn that discovered it.
     Unreadable { fresh: bool },
 }
 
@@ -159,7 +160,7 @@ impl Part {
             completed,
             batch: None,
             needs_memory: false,
-            given: false,
+            delivered: false,
             unreadable: None,
         }
     }
@@ -172,7 +173,7 @@ impl Part {
         &self.state
     }
 
-    /// No seek, reset or unassignment came in between (I6).
+    /// Whether no seek, reset or unassignment has made this lease stale (invariant I6).
     pub(super) fn is_valid(&self) -> bool {
         self.state.is_valid(self.completed.epoch)
     }
@@ -181,19 +182,20 @@ impl Part {
         self.state.is_paused()
     }
 
-    /// Whether the last [`give`](Self::give) or [`give_whole`](Self::give_whole) gave a record or moved the position.
-    pub(super) const fn has_given(&self) -> bool {
-        self.given
+    /// Whether the last [`deliver`](Self::deliver) or [`deliver_whole`](Self::deliver_whole) delivered a record or
+    /// moved the position.
+    pub(super) const fn has_delivered(&self) -> bool {
+        self.delivered
     }
 
-    /// When the application is told again that it cannot be read on; not while it is paused.
-    pub(super) fn retold_at(&self) -> Option<Instant> {
+    /// The time at which the error of a corrupt batch is due again; `None` while the partition is paused.
+    pub(super) fn next_report_at(&self) -> Option<Instant> {
         let unreadable = self.unreadable.as_ref().filter(|_| !self.is_paused())?;
-        unreadable.next_telling
+        unreadable.next_report
     }
 
-    /// What is left, for the buffer to keep while the partition is paused.
-    pub(super) fn give_back(self) -> Completed {
+    /// The undelivered rest, for the buffer to keep while the partition is paused.
+    pub(super) fn into_remainder(self) -> Completed {
         Completed {
             from: self.position,
             from_epoch: self
@@ -203,7 +205,7 @@ impl Part {
         }
     }
 
-    /// The message that stops fetching behind a batch that cannot be read.
+    /// The message that stops the buffer from fetching beyond a corrupt batch.
     pub(super) const fn block(&self) -> Block {
         Block {
             partition: self.completed.partition,
@@ -211,9 +213,10 @@ impl Part {
         }
     }
 
-    /// Gives the records that are allowed, and the position that follows them. After a seek, reset or unassignment, which may
-    /// come from another thread while this decodes, it gives nothing: what does not count as given would be given twice.
-    pub(super) fn give(
+    /// Appends the records that the allowance permits, and advances the position. Another thread may seek, reset or
+    /// unassign the partition during decoding. The records are then withdrawn, because the position would not cover
+    /// them and they would be delivered twice.
+    pub(super) fn deliver(
         &mut self,
         records: &mut Records,
         allowance: &mut Allowance,
@@ -221,9 +224,9 @@ impl Part {
         decoder: &mut Decoder,
         memory: &Memory,
     ) -> Step {
-        self.given = false;
+        self.delivered = false;
         if let Some(unreadable) = &self.unreadable {
-            let due = unreadable.next_telling.is_none_or(|at| at <= now);
+            let due = unreadable.next_report.is_none_or(|at| at <= now);
             return if due {
                 Step::Unreadable { fresh: false }
             } else {
@@ -232,7 +235,7 @@ impl Part {
         }
         // With a full budget every poll visits every part, so this avoids reading each one's next header again.
         if self.needs_memory && allowance.overdraws == 0 && memory.is_over_limit() {
-            allowance.fell_short = true;
+            allowance.lacked_memory = true;
             return Step::More;
         }
         self.needs_memory = false;
@@ -241,13 +244,13 @@ impl Part {
         let allowed = *allowance;
         let step = self.read(records, allowance, decoder, memory);
         if self.position > before {
-            self.given = self.state.deliver(
+            self.delivered = self.state.deliver(
                 self.completed.epoch,
                 self.position,
                 self.leader_epoch,
                 self.records_end.take(),
             );
-            if !self.given {
+            if !self.delivered {
                 records.truncate(mark);
                 *allowance = allowed;
                 return Step::Finished;
@@ -261,7 +264,7 @@ impl Part {
         step
     }
 
-    /// Counts what was given since `mark`, when the next entry began at `at`.
+    /// Adds the records since `mark`, and the fetched bytes since the byte position `at`, to the metrics.
     pub(super) fn count(&self, now: Instant, records: &Records, mark: Mark, at: usize) {
         let (count, bytes) = records.pushed_since(mark);
         self.state.consumed(
@@ -274,7 +277,7 @@ impl Part {
         );
     }
 
-    /// Where the partition ends for this reader, as far as a broker told; -1 before.
+    /// The partition's end offset for this isolation level, from the latest Fetch response; -1 before the first.
     fn known_end(&self) -> i64 {
         match self.isolation {
             IsolationLevel::ReadCommitted => self.state.last_stable_offset(),
@@ -282,7 +285,7 @@ impl Part {
         }
     }
 
-    /// Decodes what is allowed into `records`.
+    /// Decodes as many records into `records` as the allowance permits.
     pub(super) fn read(
         &mut self,
         records: &mut Records,
@@ -332,8 +335,8 @@ impl Part {
                     self.forget_bytes();
                     self.unreadable = Some(Unreadable {
                         error,
-                        next_telling: None,
-                        tellings: 0,
+                        next_report: None,
+                        reports: 0,
                     });
                     return Step::Unreadable { fresh: true };
                 }
@@ -349,21 +352,21 @@ impl Part {
         }
     }
 
-    /// Gives all of it without decoding: the position moves to its end. What was begun is given from where it stands. Nothing
-    /// is given after a seek, reset or unassignment.
-    pub(super) fn give_whole(&mut self) {
+    /// Delivers the rest without decoding it, by moving the position to its end. A partly delivered batch continues at
+    /// the old position. After a seek, reset or unassignment, nothing is delivered.
+    pub(super) fn deliver_whole(&mut self) {
         let rest = scan(self.bytes.get(self.at..).unwrap_or_default(), self.position);
         let leader_epoch = if rest.progressed() {
             rest.last_leader_epoch
         } else {
             self.leader_epoch
         };
-        self.given = self
+        self.delivered = self
             .state
             .give(self.completed.epoch, self.completed.next, leader_epoch);
     }
 
-    /// The application has all of it from now on, undecoded.
+    /// Transfers the undecoded rest to the application, so that its memory counts as held.
     pub(super) fn hand_over(&mut self) -> Undecoded {
         self.shared = None;
         self.completed.data.claim = None;
@@ -379,7 +382,7 @@ impl Part {
         }
     }
 
-    /// What cannot be read on takes no memory: it may be long until the application seeks.
+    /// Frees the bytes after a corrupt batch, because the application may not seek for a long time.
     fn forget_bytes(&mut self) {
         self.shared = None;
         self.completed.data = FetchedRecords {
@@ -390,13 +393,13 @@ impl Part {
         self.bytes = Bytes::new();
     }
 
-    /// The position goes back to the batch that cannot be read, unless a seek moved it since.
+    /// Moves the partition's position back to the corrupt batch, unless a seek has moved it since.
     pub(super) fn take_position_back(&self) {
         self.state
             .take_back_from(self.completed.epoch, self.position);
     }
 
-    /// Whether it cannot be read from an offset before that of `other`, in the same partition.
+    /// Whether this part has a corrupt batch at or before the position of `other`, in the same partition.
     pub(super) fn stops_before(&self, other: &Self) -> bool {
         self.partition() == other.partition()
             && self.is_valid()
@@ -404,7 +407,7 @@ impl Part {
             && self.position <= other.position
     }
 
-    /// Bytes of batches that were stepped over or decoded.
+    /// The bytes of the batches that were skipped or decoded.
     pub(super) const fn bytes_read(&self) -> usize {
         self.at
     }
@@ -414,33 +417,33 @@ impl Part {
         self.bytes.len().saturating_sub(self.at)
     }
 
-    /// The offset that follows all of it.
+    /// The offset after the last batch.
     pub(super) const fn next(&self) -> i64 {
         self.completed.next
     }
 
-    /// Whether a batch of it cannot be read.
+    /// Whether decoding has stopped at a corrupt batch.
     pub(super) const fn is_unreadable(&self) -> bool {
         self.unreadable.is_some()
     }
 
-    /// The error to tell now, unless it is too soon after the last time, or the application has paused the partition.
-    pub(super) fn tell(&mut self, now: Instant, pause: &Backoff) -> Option<Error> {
+    /// Returns the error of a corrupt batch, unless its backoff is running or the partition is paused.
+    pub(super) fn due_error(&mut self, now: Instant, backoff: &Backoff) -> Option<Error> {
         if self.is_paused() {
             return None;
         }
         let unreadable = self.unreadable.as_mut()?;
-        if unreadable.next_telling.is_some_and(|at| at > now) {
+        if unreadable.next_report.is_some_and(|at| at > now) {
             return None;
         }
-        // the middle of the jitter: what follows is the application's own timing
-        let delay = pause.delay(unreadable.tellings, 200);
-        unreadable.tellings = unreadable.tellings.saturating_add(1);
-        unreadable.next_telling = Some(now + delay);
+        // The random number 200 adds no jitter; the application's own timing varies the polls.
+        let delay = backoff.delay(unreadable.reports, 200);
+        unreadable.reports = unreadable.reports.saturating_add(1);
+        unreadable.next_report = Some(now + delay);
         self.error()
     }
 
-    /// Why it cannot be read on.
+    /// The error of the corrupt batch, if there is one.
     pub(super) fn error(&self) -> Option<Error> {
         Some(Error::CorruptBatch {
             partition: self.state.name().clone(),
@@ -449,8 +452,8 @@ impl Part {
         })
     }
 
-    /// Makes sure that there is a batch to give records of, unless the end is reached. Batches that the application will not
-    /// see are stepped over by their headers.
+    /// Opens the next batch with records to deliver, unless one is open. Batches that the application does not see are
+    /// skipped by their headers.
     fn next_batch(
         &mut self,
         allowance: &mut Allowance,
@@ -469,8 +472,8 @@ impl Part {
                 return Ok(Found::End);
             };
             let header = *entry.header();
-            // Of what lies wholly below the position, given before it was given back, the filter is told all the same: else it would take a
-            // producer whose abort stands there for one that goes on aborting.
+            // The filter must also see the batches below the position, which an earlier lease delivered. If it missed
+            // an abort marker among them, it would treat that producer's later transactions as aborted.
             match self.filter.judge(&header) {
                 Verdict::Deliver if header.is_before(self.position) => {}
                 // A damaged attribute must not make a batch of records pass for a marker.
@@ -482,7 +485,8 @@ impl Part {
                     let mut buffers = BatchBuffers::new(memory, &self.state);
                     let marker = decoder.decode(&rest, &entry, &mut buffers);
                     let control_type = match marker.and_then(|marker| marker.control_type()) {
-                        // A seek has passed it. The broker listed the transaction that it ends as aborted.
+                        // A seek has passed this corrupt marker. The broker listed the transaction that it ends as
+                        // aborted.
                         Err(_) if header.is_before(self.position) => Some(ControlType::Abort),
                         decoded => decoded?,
                     };
@@ -518,7 +522,8 @@ impl Part {
                     }
                     let batch = decoder.decode(&rest, &entry, &mut buffers)?;
                     self.at += length;
-                    // not by the header: a compressed message of magic 0 or 1 carries the offset of its last record
+                    // The header cannot show the first offset: a compressed message of magic 0 or 1 carries that of its
+                    // last record.
                     let cursor = batch.cursor_at(self.position);
                     if cursor.index() < batch.len() {
                         self.batch = Some(Opened {
@@ -538,13 +543,13 @@ impl Part {
         }
     }
 
-    /// Whether a record of this batch would keep a reply of more than four times its size.
+    /// Whether a record of this batch would retain a response of more than four times the batch's size.
     fn would_pin(&self, batch: usize) -> bool {
-        let reply = self.completed.data.claim.as_ref().map_or(0, Claim::bytes);
-        (batch as u64).saturating_mul(4) < reply
+        let response = self.completed.data.claim.as_ref().map_or(0, Claim::bytes);
+        (batch as u64).saturating_mul(4) < response
     }
 
-    /// Up to `room` records of the current batch.
+    /// Takes up to `room` records from the open batch.
     fn take(&mut self, room: usize) -> Option<Chunk> {
         let Opened {
             batch,
@@ -581,7 +586,7 @@ impl Part {
     }
 }
 
-/// What [`Part::next_batch`] found.
+/// The result of [`Part::next_batch`].
 enum Found {
     Batch,
     /// Small batches, all of which the allowance covers.

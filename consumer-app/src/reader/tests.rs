@@ -1,4 +1,5 @@
-//! A seek or an unassignment, from another thread, between the look at what is held and the giving of it.
+//! Tests of the reader, mostly of a seek or unassignment by another thread between a poll's check for changes and its
+//! delivery.
 
 use std::time::Duration;
 
@@ -16,14 +17,14 @@ use test_broker::{BatchBuilder, Compression};
 use super::*;
 use crate::testing::{Harness, broker, builder, run};
 
-/// What comes between.
+/// The command that races with the poll.
 #[derive(Debug, Clone, Copy)]
-enum Between {
+enum Race {
     Unassignment,
     Seek,
 }
 
-struct World {
+struct Fixture {
     reader: Reader,
     buffer: Addr<BufferActor>,
     shared: SharedState,
@@ -33,22 +34,22 @@ fn tp(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-impl World {
-    /// Partitions 0 and 1 of a topic, assigned at offset 0, the reader holding two records of each.
+impl Fixture {
+    /// Assigns partitions 0 and 1 at offset 0, and leases two records of each to the reader.
     async fn new() -> Self {
         let builder = builder(&broker("t", 2))
             .set("max.poll.records", "3")
             .set("auto.offset.reset", "latest");
         let wiring = Harness::buffer(builder).wiring;
-        let mut world = Self {
+        let mut test = Self {
             reader: wiring.ports.reader(&wiring.plan.config),
             buffer: wiring.ports.buffer,
             shared: wiring.ports.shared,
         };
-        world.assign(&[0, 1]).await;
-        let held = [0, 1].map(|partition| world.held(partition));
-        world.reader.hold(held.into());
-        world
+        test.assign(&[0, 1]).await;
+        let held = [0, 1].map(|partition| test.held(partition));
+        test.reader.hold(held.into());
+        test
     }
 
     async fn assign(&self, partitions: &[i32]) {
@@ -90,11 +91,11 @@ impl World {
         LeasedItem::Data { state, completed }
     }
 
-    /// Of partition 0.
-    async fn happens(&self, between: Between) {
-        match between {
-            Between::Unassignment => self.assign(&[1]).await,
-            Between::Seek => {
+    /// Unassigns or seeks partition 0.
+    async fn apply(&self, race: Race) {
+        match race {
+            Race::Unassignment => self.assign(&[1]).await,
+            Race::Seek => {
                 let seek = Seek {
                     partition: tp(0),
                     to: SeekTo::Offset(40),
@@ -106,106 +107,104 @@ impl World {
 }
 
 #[test]
-fn b151_records_that_do_not_count_as_given_are_not_given() {
-    for between in [Between::Unassignment, Between::Seek] {
+fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_records() {
+    for race in [Race::Unassignment, Race::Seek] {
         run(async {
-            let mut world = World::new().await;
-            let state = world.shared.get(&tp(0)).unwrap();
+            let mut test = Fixture::new().await;
+            let state = test.shared.get(&tp(0)).unwrap();
             let before = state.offsets();
-            world.happens(between).await;
-            let records = world.reader.gather(actor_kit::now()).unwrap().unwrap();
-            let given: Vec<_> = records
+            test.apply(race).await;
+            let records = test.reader.gather(actor_kit::now()).unwrap().unwrap();
+            let delivered: Vec<_> = records
                 .iter()
                 .map(|record| (record.partition(), record.offset()))
                 .collect();
-            // what is left out makes room for the others
-            assert_eq!(given, [(1, 0), (1, 1)], "{between:?}");
+            // The withdrawn records do not count against `max.poll.records`.
+            assert_eq!(delivered, [(1, 0), (1, 1)], "{race:?}");
             assert_eq!(records.len(), 2);
             let moved: Vec<_> = records.next_offsets().into_keys().collect();
             assert_eq!(moved, [tp(1)]);
-            let given = match between {
-                Between::Unassignment => before.given,
-                Between::Seek => Some(40),
+            let delivered = match race {
+                Race::Unassignment => before.given,
+                Race::Seek => Some(40),
             };
-            assert_eq!(state.offsets().given, given, "{between:?}");
-            // and the reader does not keep them for the next poll
-            assert!(world.reader.gather(actor_kit::now()).is_none());
+            assert_eq!(state.offsets().given, delivered, "{race:?}");
+            // The next poll does not deliver them either.
+            assert!(test.reader.gather(actor_kit::now()).is_none());
         });
     }
 }
 
 #[test]
-fn b151_batches_that_do_not_count_as_given_are_not_given() {
-    for between in [Between::Unassignment, Between::Seek] {
+fn b151_a_concurrent_seek_or_unassignment_withdraws_leased_batches() {
+    for race in [Race::Unassignment, Race::Seek] {
         run(async {
-            let mut world = World::new().await;
-            world.happens(between).await;
-            let batches = world
+            let mut test = Fixture::new().await;
+            test.apply(race).await;
+            let batches = test
                 .reader
                 .gather_batches(actor_kit::now())
                 .unwrap()
                 .unwrap();
-            let given: Vec<_> = batches
+            let delivered: Vec<_> = batches
                 .into_partitions()
                 .map(|batches| batches.topic_partition().partition())
                 .collect();
-            assert_eq!(given, [1], "{between:?}");
-            assert!(world.reader.gather_batches(actor_kit::now()).is_none());
+            assert_eq!(delivered, [1], "{race:?}");
+            assert!(test.reader.gather_batches(actor_kit::now()).is_none());
         });
     }
 }
 
-/// The coordinator has told the buffer, which has not acted upon it, and the reader, whose change word has not moved: its thread
-/// is that quick.
+/// The reader receives the rebalance event before the buffer has handled the coordinator's message, so the change
+/// counter has not moved yet.
 #[test]
-fn b151_a_revocation_that_is_confirmed_has_reached_the_buffer() {
+fn b151_a_poll_waits_for_the_buffer_before_confirming_a_revocation() {
     run(async {
-        let mut world = World::new().await;
+        let mut test = Fixture::new().await;
         let mut consumer = builder(&broker("t", 2)).spawn_local().unwrap();
         let (coordinator, port) = crate::group::GroupPort::new();
-        world.reader.join(port.rebalances(consumer.handle()));
-        world.reader.seen = world.shared.changes();
-        world
-            .buffer
-            .do_send(Assign(vec![(tp(1), Start::Offset(0))]));
+        test.reader.join(port.rebalances(consumer.handle()));
+        test.reader.seen_changes = test.shared.changes();
+        test.buffer.do_send(Assign(vec![(tp(1), Start::Offset(0))]));
         let revoked = Rebalance {
             id: EventId(1),
             event: RebalanceEvent::Checkpoint,
             going: Vec::new(),
         };
         coordinator.send(revoked).unwrap();
-        let records = world.reader.poll(Duration::from_secs(1)).await.unwrap();
-        let given: Vec<_> = records.iter().map(|record| record.partition()).collect();
-        assert_eq!(given, [1, 1]);
+        let records = test.reader.poll(Duration::from_secs(1)).await.unwrap();
+        let delivered: Vec<_> = records.iter().map(|record| record.partition()).collect();
+        assert_eq!(delivered, [1, 1]);
         consumer.close(Duration::from_secs(1)).await.unwrap();
     });
 }
 
 #[test]
-fn what_is_given_back_begins_behind_the_leader_epoch_that_was_read() {
+fn a_returned_lease_keeps_its_position_and_last_leader_epoch() {
     run(async {
-        let mut world = World::new().await;
-        world.reader.gather(actor_kit::now()).unwrap().unwrap();
-        let Some(Held::Part(part)) = world.reader.parts.pop_front() else {
-            panic!("three of four records were given");
+        let mut test = Fixture::new().await;
+        test.reader.gather(actor_kit::now()).unwrap().unwrap();
+        let Some(Leased::Part(part)) = test.reader.parts.pop_front() else {
+            panic!("three of four records were delivered");
         };
-        let left = part.give_back();
+        let left = part.into_remainder();
         assert_eq!((left.from, left.from_epoch), (1, Some(7)));
     });
 }
 
-/// An eviction would make that epoch the fetch position's, which the new topic's leader cannot validate.
+/// An eviction would copy that epoch to the fetch position, and the new topic's leader could not validate it.
 #[test]
 fn a_returned_lease_has_no_leader_epoch_after_a_topic_id_change() {
     run(async {
-        let mut world = World::new().await;
-        world.reader.gather(actor_kit::now()).unwrap().unwrap();
-        let Some(Held::Part(part)) = world.reader.parts.pop_front() else {
+        let mut test = Fixture::new().await;
+        test.reader.gather(actor_kit::now()).unwrap().unwrap();
+        let Some(Leased::Part(part)) = test.reader.parts.pop_front() else {
             panic!("three of four records were delivered");
         };
         let changed = TopicsRecreated(vec![part.partition()]);
-        world.buffer.send(changed).await.unwrap();
-        let left = part.give_back();
+        test.buffer.send(changed).await.unwrap();
+        let left = part.into_remainder();
         assert_eq!((left.from, left.from_epoch), (1, None));
     });
 }
@@ -213,8 +212,8 @@ fn a_returned_lease_has_no_leader_epoch_after_a_topic_id_change() {
 #[test]
 fn partitions_take_turns_while_the_budget_allows_one_batch_per_poll() {
     run(async {
-        let mut world = World::new().await;
-        // Too large to share a run.
+        let mut test = Fixture::new().await;
+        // These batches are too large to be decompressed together into one buffer.
         let batch = |offset| {
             let batch = BatchBuilder::new().compression(Compression::Lz4);
             batch
@@ -223,16 +222,13 @@ fn partitions_take_turns_while_the_budget_allows_one_batch_per_poll() {
                 .build()
         };
         let log: Bytes = (0..3).flat_map(batch).collect();
-        let leases = [0, 1].map(|partition| world.lease(partition, log.clone()));
-        world.reader.parts.clear();
-        world.reader.hold(leases.into());
-        let (memory, state) = (
-            world.reader.memory.clone(),
-            world.shared.get(&tp(0)).unwrap(),
-        );
+        let leases = [0, 1].map(|partition| test.lease(partition, log.clone()));
+        test.reader.parts.clear();
+        test.reader.hold(leases.into());
+        let (memory, state) = (test.reader.memory.clone(), test.shared.get(&tp(0)).unwrap());
         let _held = BatchBuffers::new(&memory, &state).copy(&vec![0; memory.limit() as usize + 1]);
         let polls = [(); 6].map(|()| {
-            let records = world.reader.gather(actor_kit::now()).unwrap().unwrap();
+            let records = test.reader.gather(actor_kit::now()).unwrap().unwrap();
             let partitions = records.iter().map(|record| record.partition());
             partitions.collect::<Vec<_>>()
         });

@@ -172,10 +172,10 @@ impl ShareConsumer {
                 demand,
                 done,
             ));
-            in_poll.waits();
+            in_poll.begin_wait();
             finished.await.map_err(|_| self.base.ports.status.gone())?;
             (now, has_requested) = (actor_kit::now(), true);
-            in_poll.goes_on(now);
+            in_poll.end_wait(now);
         }
     }
 

@@ -73,7 +73,7 @@ impl<'a> IntoIterator for &'a ShareRecords {
 #[non_exhaustive]
 pub struct ShareRecordsIter<'a> {
     records: RecordsIter<'a>,
-    /// None is empty.
+    /// The remaining stretches, none of which is empty.
     stretches: &'a [Stretch],
     /// The records taken from the first stretch.
     taken: usize,

@@ -1,4 +1,4 @@
-//! `docs/metrics.md` is written from the table; with `UPDATE_DOCS=1` in the environment this test writes it.
+//! Generates `docs/metrics.md` from the table. The test compares the page, or rewrites it with `UPDATE_DOCS=1`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -26,7 +26,7 @@ pub(in crate::processor) struct Arrival<T> {
     pub(in crate::processor) bytes: u64,
 }
 
-/// What to do with a record that exceeds its partition's quota.
+/// The decision about a record that exceeds its partition's quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::processor) enum Oversized {
     /// Let the consumer deliver it.

@@ -10,7 +10,7 @@ use crate::records::Chunk;
 #[derive(Debug, Clone, Copy)]
 pub(in crate::reader) struct Room {
     pub(in crate::reader) bytes: u64,
-    /// What each record takes besides its encoded size.
+    /// The memory that each record takes besides its encoded size.
     pub(in crate::reader) overhead: u64,
 }
 

@@ -17,7 +17,7 @@ const BACKOFF: Backoff = Backoff {
 const NO_JITTER: u64 = 200;
 
 pub(crate) struct ErrorBackoff {
-    /// The caller's runtime need not have a timer.
+    /// The timer runs on the actors' thread, because the caller's runtime may have none.
     timer: Recipient<WakeAt>,
     errors: u32,
     not_before: Option<Instant>,
