@@ -30,12 +30,13 @@ pub(super) fn keep_equals_signs(program: &Command, words: &mut [OsString]) {
     }
 }
 
-/// The value of such an option may itself look like an option.
+/// Whether the option takes free text, which may itself look like an option.
 fn is_free_text(option: &Arg) -> bool {
     option.is_allow_hyphen_values_set()
 }
 
-/// Where the value begins, if `word` is a run of short options whose first one with a value takes free text.
+/// The index at which the value begins, if `word` is a run of short options whose first one with a value takes free
+/// text.
 fn free_text_start(command: &Command, word: &str) -> Option<usize> {
     for (index, letter) in word.strip_prefix('-')?.char_indices() {
         let mut options = command.get_arguments();

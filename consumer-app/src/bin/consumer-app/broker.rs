@@ -47,7 +47,7 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         }
         Err(error) => return Err(error.into()),
     };
-    // whoever started it may have read enough; clients may not
+    // The broker keeps serving its clients even if stdout has been closed.
     let _ = stdout::print(format_args!("listening on {}", broker.bootstrap_servers()))?;
     log::note("data is kept in memory only; Ctrl-C stops the broker");
     interrupt.wait().await;

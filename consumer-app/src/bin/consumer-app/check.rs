@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use consumer_app::check::{Check, Finding, Report, Step};
 use serde::Serialize;
 
-use super::connect::{Connection, Own};
+use super::connect::{CommandSettings, Connection};
 use super::stdout;
 use super::usage::WrongUsage;
 
@@ -38,17 +38,17 @@ struct JsonFinding<'a> {
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let own = Own {
-        strong: arguments
+    let command = CommandSettings {
+        overrides: arguments
             .group
             .iter()
             .map(|group| ("group.id", group.as_str()))
             .collect(),
         keeps_group: true,
-        ..Own::default()
+        ..CommandSettings::default()
     };
     let timeout = Duration::from_millis(arguments.timeout_ms.into());
-    let report = match arguments.connection.builder(&own) {
+    let report = match arguments.connection.builder(&command) {
         Ok(builder) => {
             Check::new(builder)
                 .topics(arguments.topic)

@@ -1,4 +1,4 @@
-//! What `consume` and `perf` have in common: which cluster, with which settings.
+//! The connection options that the subcommands share, and the order in which settings override each other.
 
 mod file;
 #[cfg(test)]
@@ -11,7 +11,7 @@ use consumer_app::{Consumer, ConsumerBuilder, ConsumerConfig, Error, ShareConsum
 use super::log;
 use super::usage::WrongUsage;
 
-/// Which cluster, with which settings.
+/// The options that select a cluster and configure the consumer.
 #[derive(Debug, clap::Args)]
 pub(super) struct Connection {
     /// Bootstrap servers, as comma-separated host:port. Overrides bootstrap.servers from --config, --env or --property; required if
@@ -29,7 +29,7 @@ pub(super) struct Connection {
     env: Option<String>,
 }
 
-/// Not a parser of clap's, which shows what it does not take: there may be a password in it.
+/// Splits `KEY=VALUE`. A clap parser would print a rejected argument, which may contain a password.
 fn pair(text: &str) -> Result<(&str, &str), WrongUsage> {
     match text.split_once('=') {
         Some((key, value)) if !key.trim().is_empty() => Ok((key.trim(), value)),
@@ -44,13 +44,13 @@ fn pair(text: &str) -> Result<(&str, &str), WrongUsage> {
     }
 }
 
-/// Settings that a command has of its own.
+/// The settings that a subcommand adds to the user's.
 #[derive(Debug, Default)]
-pub(super) struct Own<'a> {
-    /// Where nothing else is said.
-    pub(super) weak: Vec<(&'static str, &'a str)>,
-    /// Whatever else is said.
-    pub(super) strong: Vec<(&'static str, &'a str)>,
+pub(super) struct CommandSettings<'a> {
+    /// These apply unless the user sets the key.
+    pub(super) defaults: Vec<(&'static str, &'a str)>,
+    /// These override the user's settings.
+    pub(super) overrides: Vec<(&'static str, &'a str)>,
     /// Whether a `group.id` from the settings applies without `--group`.
     pub(super) keeps_group: bool,
     /// Turns `enable.partition.eof` on.
@@ -59,10 +59,10 @@ pub(super) struct Own<'a> {
     pub(super) auto_offset_store: Option<bool>,
 }
 
-impl<'a> Own<'a> {
+impl<'a> CommandSettings<'a> {
     /// Joins a share group and accepts no record implicitly.
     pub(super) fn set_share_group(&mut self, group: &'a str) {
-        self.strong.extend([
+        self.overrides.extend([
             ("group.id", group),
             ("share.acknowledgement.mode", "explicit"),
         ]);
@@ -87,16 +87,19 @@ fn start_error(error: Error) -> anyhow::Error {
 }
 
 impl Connection {
-    /// The consumer. What is wrong with its settings is wrong usage.
-    pub(super) async fn open(&self, own: &Own<'_>) -> anyhow::Result<Consumer> {
-        build(self.builder(own)?).await
+    /// Starts the consumer. Invalid settings are a usage error.
+    pub(super) async fn open(&self, command: &CommandSettings<'_>) -> anyhow::Result<Consumer> {
+        build(self.builder(command)?).await
     }
 
-    /// From the weakest to the strongest.
-    pub(super) fn builder(&self, own: &Own<'_>) -> Result<ConsumerBuilder, WrongUsage> {
-        // a mistyped name must not become a topic
+    /// Applies all sources of settings, each overriding the previous one.
+    pub(super) fn builder(
+        &self,
+        command: &CommandSettings<'_>,
+    ) -> Result<ConsumerBuilder, WrongUsage> {
+        // A mistyped topic name must not create a topic.
         let mut builder = Consumer::builder().set("allow.auto.create.topics", "false");
-        for (key, value) in &own.weak {
+        for (key, value) in &command.defaults {
             builder = builder.set(key, value);
         }
         let mut config = self
@@ -123,7 +126,7 @@ impl Connection {
             builder = builder.bootstrap_servers(servers);
         }
         // The settings may be those of a service, whose offsets only --group may use or move.
-        if !own.keeps_group && !own.strong.iter().any(|(key, _)| *key == "group.id") {
+        if !command.keeps_group && !command.overrides.iter().any(|(key, _)| *key == "group.id") {
             if names_group {
                 log::note(
                     "group.id is ignored without --group: no committed offset is used or changed",
@@ -131,13 +134,13 @@ impl Connection {
             }
             builder = builder.without_group();
         }
-        for (key, value) in &own.strong {
+        for (key, value) in &command.overrides {
             builder = builder.set(key, value);
         }
-        if own.needs_partition_eof {
+        if command.needs_partition_eof {
             builder = builder.enable_partition_eof(true);
         }
-        if let Some(is_enabled) = own.auto_offset_store {
+        if let Some(is_enabled) = command.auto_offset_store {
             builder = builder.enable_auto_offset_store(is_enabled);
         }
         Ok(builder)

@@ -35,19 +35,19 @@ use super::{connect, log, stdout};
 /// The released tracing target, which log filters depend on.
 const LOG: &str = "consumer_app::cli::consume";
 
-/// How long a poll waits when nothing is to be written.
+/// The poll timeout while no output is buffered.
 const POLL: Duration = Duration::from_millis(500);
-/// How long the brokers may take to be told of the end.
+/// The timeout for closing the consumer.
 const CLOSE: Duration = Duration::from_secs(5);
 
 /// Why the printing ended, other than by a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum End {
-    /// What was asked for has been printed.
+    /// A limit was reached, such as `--max-records` or `--exit-at-end`.
     Done,
-    /// By Ctrl-C or SIGTERM.
+    /// Ctrl-C or SIGTERM was received.
     Interrupted,
-    /// Nobody reads the output any more.
+    /// The reader of stdout has closed the pipe.
     ReaderGone,
 }
 
@@ -61,7 +61,9 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         return share::run(&arguments, printer, interrupt).await;
     }
     let listener = SeekOnAssignment::if_needed(&arguments);
-    let mut builder = arguments.connection.builder(&arguments.own()?)?;
+    let mut builder = arguments
+        .connection
+        .builder(&arguments.command_settings()?)?;
     if let Some(listener) = &listener {
         builder = builder.rebalance_listener(listener.clone());
     }
@@ -96,11 +98,11 @@ async fn finish(
     printer: &mut Printer,
     end: anyhow::Result<End>,
 ) -> anyhow::Result<End> {
-    // what the output did not take is lost, and does not count as printed
+    // After a failed write the buffered records are lost, so they must not be committed.
     if end.as_ref().is_err_and(|error| error.is::<io::Error>()) {
         return end;
     }
-    // whatever else the end is, what was taken is printed
+    // In every other case the buffered records are printed.
     if printer.writer.finish()? == Reader::Gone {
         return end.and(Ok(End::ReaderGone));
     }
@@ -110,7 +112,7 @@ async fn finish(
     end
 }
 
-/// Polls and prints until a limit is reached. May be dropped at any await.
+/// Polls and prints until a limit is reached. Cancel-safe.
 async fn follow(
     consumer: &mut Consumer,
     arguments: &Arguments,
@@ -135,7 +137,7 @@ async fn follow(
         {
             return Ok(End::Done);
         }
-        // not zero, or what the buffer has would not be asked for
+        // The timeout is at least 1 ms, so that the poll has time to take records from the buffer.
         let timeout = printer
             .writer
             .poll_timeout(now(), POLL)
@@ -144,19 +146,19 @@ async fn follow(
         let records = match consumer.poll(timeout).await {
             Ok(records) => records,
             Err(error) => {
-                heed(consumer, arguments, error).await?;
+                recover(consumer, arguments, error).await?;
                 continue;
             }
         };
         let has_records = !records.is_empty();
         if has_records {
-            silence.heard(now());
+            silence.reset(now());
         } else if now() - idle_since >= max_idle {
             log::note(format_args!("no record for {max_idle:?} (--timeout-ms)"));
             return Ok(End::Done);
-        } else if now() >= silence.next_look() {
+        } else if now() >= silence.next_check() {
             silence.set_throttled(throttle.is_active(consumer).await?);
-            if let Some(why) = silence.look(now(), || Stage::of(consumer)) {
+            if let Some(why) = silence.check(now(), || Stage::of(consumer)) {
                 log::note(why);
             }
         }
@@ -209,8 +211,8 @@ async fn commit_poll(
     }
 }
 
-/// Goes on from what a person at a terminal can wait for, or need not care about.
-async fn heed(consumer: &Consumer, arguments: &Arguments, error: Error) -> anyhow::Result<()> {
+/// Recovers from an unexpected partition error or an out-of-range `--from` offset, and returns any other error.
+async fn recover(consumer: &Consumer, arguments: &Arguments, error: Error) -> anyhow::Result<()> {
     match error {
         Error::Partition(PartitionError::UnexpectedError { .. }) => {
             warn!(target: LOG, %error, "cannot read the partition; retrying");

@@ -1,19 +1,19 @@
-//! Ctrl-C and SIGTERM: the first asks for an orderly end, the second one ends at once.
+//! Ctrl-C and SIGTERM: the first signal starts a graceful shutdown, and the second exits at once.
 
 use std::sync::mpsc;
 use std::thread;
 
 use tokio::sync::watch;
 
-/// As shells have it for a program that SIGINT ended.
+/// The exit code that shells report for a program ended by SIGINT.
 const EXIT_INTERRUPTED: i32 = 130;
 
-/// Becomes true with the first signal.
+/// A flag that the first signal sets.
 #[derive(Debug, Clone)]
 pub(super) struct Interrupt(watch::Receiver<bool>);
 
 impl Interrupt {
-    /// Begins to listen, on a thread of its own: the one that prints may hang in a pipe that nobody reads.
+    /// Listens on a dedicated thread, because the printing thread may block on a full pipe.
     pub(super) fn listen() -> anyhow::Result<Self> {
         let (sender, receiver) = watch::channel(false);
         let (ready, started) = mpsc::channel();
@@ -28,7 +28,7 @@ impl Interrupt {
                         let mut signals = Signals::new()?;
                         let _ = ready.send(Ok(()));
                         signals.next().await;
-                        // nobody may be waiting for it any more
+                        // The send fails only if all receivers have been dropped.
                         let _ = sender.send(true);
                         signals.next().await;
                         std::process::exit(EXIT_INTERRUPTED)
@@ -44,7 +44,7 @@ impl Interrupt {
         *self.0.borrow()
     }
 
-    /// Waits for the first signal; at once if it has come.
+    /// Waits for the first signal. Returns at once if it has already arrived.
     pub(super) async fn wait(&mut self) {
         if self.0.wait_for(|&set| set).await.is_err() {
             std::future::pending::<()>().await;

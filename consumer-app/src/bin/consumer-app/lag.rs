@@ -10,7 +10,7 @@ use consumer_app::{Consumer, TopicPartition};
 use serde::Serialize;
 use tracing::warn;
 
-use super::connect::{Connection, Own};
+use super::connect::{CommandSettings, Connection};
 use super::interrupt::Interrupt;
 use super::output::{Reader, Target};
 use super::stdout;
@@ -75,11 +75,11 @@ struct Lag {
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let mut own = Own::default();
+    let mut command = CommandSettings::default();
     if let Some(group) = &arguments.group {
-        own.strong = vec![("group.id", group), ("enable.auto.commit", "false")];
+        command.overrides = vec![("group.id", group), ("enable.auto.commit", "false")];
     }
-    let mut consumer = arguments.connection.open(&own).await?;
+    let mut consumer = arguments.connection.open(&command).await?;
     let shown = if arguments.watch.is_some() {
         let mut interrupt = Interrupt::listen()?;
         tokio::select! {

@@ -1,4 +1,4 @@
-//! What goes to stderr: log lines of the library, notes for whoever watches, and why the program failed.
+//! The output on stderr: the library's log, notes for the user, and the reason for a failure.
 
 use std::fmt;
 use std::io::{self, IsTerminal};
@@ -12,9 +12,9 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 
-/// The target of notes; its subtargets too are for people rather than for a log.
+/// The tracing target of notes. Its events, and those of its subtargets, are printed without time and origin.
 const NOTES: &str = "consumer-app";
-/// A target of its own, so that RUST_LOG cannot hide why the program failed.
+/// Failures have their own target, so that RUST_LOG cannot hide why the program failed.
 const FAILURE: &str = "consumer-app::failure";
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -25,11 +25,11 @@ pub(super) enum Format {
     Json,
 }
 
-/// Begins to write to stderr. Once per process.
+/// Installs the subscriber that writes to stderr. Call it once per process.
 pub(super) fn start(format: Format, is_quiet: bool) {
     let directives = std::env::var("RUST_LOG").ok();
     let (filter, ignored) = filter(directives.as_deref().or(is_quiet.then_some("error")));
-    // a closed stderr is no reason to stop
+    // A closed stderr must not stop the program.
     let layer = Layer::new()
         .with_writer(io::stderr)
         .with_ansi(io::stderr().is_terminal())
@@ -44,7 +44,7 @@ pub(super) fn start(format: Format, is_quiet: bool) {
     }
 }
 
-/// Which events are written as RUST_LOG has it, and why it is ignored if it is.
+/// Builds the filter from the value of RUST_LOG. An invalid value is ignored, and its error is returned too.
 fn filter(directives: Option<&str>) -> (EnvFilter, Option<String>) {
     let usual = || EnvFilter::new(format!("warn,{NOTES}=info"));
     let directives = directives.unwrap_or_default().trim();
@@ -64,12 +64,12 @@ fn filter(directives: Option<&str>) -> (EnvFilter, Option<String>) {
     (filter, ignored)
 }
 
-/// Tells whoever watches something that is neither data nor a failure.
+/// Prints information for the user that is neither data nor a failure.
 pub(super) fn note(text: impl fmt::Display) {
     info!(target: NOTES, "{text}");
 }
 
-/// Tells why the program ends with a failure, its causes after it where it does not tell them itself.
+/// Prints the error that ends the program, followed by the causes that its message does not already include.
 pub(super) fn failure(error: &anyhow::Error) {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
@@ -80,7 +80,7 @@ pub(super) fn failure(error: &anyhow::Error) {
     error!(target: FAILURE, "{text}");
 }
 
-/// Log lines as tracing writes them; notes and failures as those of a command, without time and origin.
+/// Formats log events in tracing's default way, and notes and failures without time and origin.
 #[derive(Default)]
 struct Lines(format::Format);
 
@@ -112,7 +112,7 @@ mod tests {
 
     use super::*;
 
-    /// What is written with RUST_LOG set to this, and whether it was understood.
+    /// The output with this value of RUST_LOG, and whether the value is valid.
     fn written(directives: Option<&str>) -> (String, bool) {
         let bytes = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&bytes);
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn f076_what_goes_to_stderr_can_be_silenced_but_not_why_the_program_failed() {
+    fn f076_rust_log_can_silence_everything_except_the_failure() {
         let failure = "consumer-app: outer: has inner in it\n";
         for unset in [None, Some(""), Some(" ")] {
             let (text, understood) = written(unset);
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rust_log_that_is_not_understood_is_as_none() {
+    fn an_invalid_rust_log_is_ignored() {
         let (text, understood) = written(Some("a=b=c"));
         assert!(!understood);
         assert_eq!(text.lines().count(), 3, "{text}");

@@ -1,4 +1,4 @@
-//! The command line: what can be said on it and its exit codes: 0 done, 1 failed, 2 wrong usage.
+//! The command line's subcommands. The exit codes are 0 for success, 1 for a failure and 2 for a usage error.
 
 mod attached;
 mod broker;
@@ -70,7 +70,7 @@ enum Command {
 fn main() -> ExitCode {
     let mut words = with_default_command(std::env::args_os().collect());
     attached::keep_equals_signs(&Arguments::command(), &mut words);
-    // wrong usage ends here, with the same exit code
+    // On a usage error, clap exits here with the same code as `EXIT_WRONG_USAGE`.
     let arguments = Arguments::parse_from(words);
     let is_quiet = matches!(&arguments.command, Command::Consume(consume) if consume.quiet);
     log::start(arguments.log_format, is_quiet);
@@ -94,7 +94,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The command lines of kcat and the console consumer have no subcommand.
+/// Inserts `consume` if the line has no subcommand, like those of kcat and the console consumer.
 fn with_default_command(mut words: Vec<OsString>) -> Vec<OsString> {
     const TOP_LEVEL: [&str; 4] = ["-h", "--help", "-V", "--version"];
     // The global option may precede a subcommand, so the word after it decides.

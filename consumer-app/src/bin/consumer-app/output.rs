@@ -1,5 +1,4 @@
-//! Records as the command line prints them. Nothing else goes to the same place: notes, errors and progress are for
-//! others to print elsewhere.
+//! Formats and writes records. Notes, errors and progress go to stderr instead.
 
 mod envelope;
 mod json;
@@ -23,7 +22,7 @@ pub(crate) use terminal::{Target, printable};
 
 use sink::Sink;
 
-/// What is printed of the records.
+/// The output format of the records.
 #[derive(Debug, Clone)]
 pub(crate) enum Layout {
     Text(Template),
@@ -33,7 +32,7 @@ pub(crate) enum Layout {
     Count,
 }
 
-/// Whose conventions apply where this program's differ from kcat's.
+/// Selects this program's conventions or kcat's, where they differ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Dialect {
     Native,
@@ -71,7 +70,7 @@ impl Decoded {
     }
 }
 
-/// What to print in place of a record's raw key and value.
+/// The decoded key and value, which are printed in place of the raw ones.
 #[derive(Debug, Default)]
 pub(crate) struct DecodedFields {
     pub(crate) key: Option<Decoded>,
@@ -91,7 +90,7 @@ pub(crate) struct RecordView<'a, H> {
     pub(crate) topic: &'a str,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
-    /// In ms since the epoch as stored: -1 is none.
+    /// Unix time in milliseconds, or -1 if the record has none.
     pub(crate) timestamp: i64,
     pub(crate) timestamp_type: TimestampType,
     /// The id of the broker that serves the partition.
@@ -99,16 +98,16 @@ pub(crate) struct RecordView<'a, H> {
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
     pub(crate) decoded: &'a DecodedFields,
-    /// Names and values, in their order, repeated names and all.
+    /// The headers in their original order, including duplicate names.
     pub(crate) headers: H,
 }
 
 /// Prints records to an output that may be slow, a pipe, or closed at its other end.
 ///
-/// Records are gathered and written in large pieces; none waits for more than [`LONGEST_WAIT`] provided that
-/// [`polled`](Self::polled) is called after each poll and that the next poll takes no longer than
-/// [`poll_timeout`](Self::poll_timeout) says. When the reader of a pipe is gone, as after `| head -1`, that is no
-/// error: the result tells, and nothing more is written.
+/// The writer buffers records and writes them in large blocks. No record waits longer than [`LONGEST_WAIT`], provided
+/// that the caller calls [`polled`](Self::polled) after each poll and limits the next one to
+/// [`poll_timeout`](Self::poll_timeout). A closed pipe, as after `| head -1`, is not an error: the methods return
+/// [`Reader::Gone`] and write nothing more.
 #[derive(Debug)]
 pub(crate) struct RecordWriter<W> {
     sink: Sink<W>,
@@ -117,11 +116,11 @@ pub(crate) struct RecordWriter<W> {
     records: u64,
 }
 
-/// The longest that a record waits to be written out.
+/// The longest time that a record stays buffered.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_millis(100);
 
 impl<W: Write> RecordWriter<W> {
-    /// A writer that has written nothing.
+    /// Creates a writer with an empty buffer.
     pub(crate) fn new(output: W, layout: Layout, target: Target) -> Self {
         Self {
             sink: Sink::new(output),
@@ -131,7 +130,7 @@ impl<W: Write> RecordWriter<W> {
         }
     }
 
-    /// Prints a record, now or later.
+    /// Appends a record to the buffer, and writes the buffer if it is full.
     ///
     /// # Errors
     /// The record does not match a pack string, or an [`io::Error`] other than a closed pipe. After the latter, buffered records
@@ -160,8 +159,8 @@ impl<W: Write> RecordWriter<W> {
         Ok(self.sink.appended()?)
     }
 
-    /// To be called after each poll whose records have been printed, an empty one too: writes out what has waited
-    /// long enough, and everything when there was nothing new.
+    /// Flushes if the buffered records have waited long enough, or if the poll was empty. Call it after printing each
+    /// poll, even an empty one.
     ///
     /// # Errors
     /// As for [`write`](Self::write).
@@ -169,7 +168,7 @@ impl<W: Write> RecordWriter<W> {
         self.sink.polled(now)
     }
 
-    /// Writes out what waits.
+    /// Writes and flushes the buffered records.
     ///
     /// # Errors
     /// As for [`write`](Self::write).
@@ -177,7 +176,7 @@ impl<W: Write> RecordWriter<W> {
         self.sink.flush()
     }
 
-    /// How long the next poll may take that would take `wanted` if nothing waited.
+    /// Shortens the `wanted` poll timeout, so that the buffered records are flushed in time.
     pub(crate) fn poll_timeout(&self, now: Instant, wanted: Duration) -> Duration {
         self.sink
             .longest_wait_left(now)
@@ -189,8 +188,7 @@ impl<W: Write> RecordWriter<W> {
         self.records
     }
 
-    /// Writes out what waits, after the number of records where that was asked for. Also to be called when
-    /// interrupted.
+    /// Prints the count for [`Layout::Count`], and flushes. Call it after an interrupt too.
     ///
     /// # Errors
     /// As for [`write`](Self::write).

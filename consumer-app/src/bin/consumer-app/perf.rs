@@ -1,4 +1,4 @@
-//! `perf`: reads a topic and says what it cost.
+//! `perf`: reads a topic and reports the throughput, CPU time and memory.
 
 mod cost;
 mod share;
@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use self::cost::Cost;
-use super::connect::{Connection, Own};
+use super::connect::{CommandSettings, Connection};
 use super::interrupt::Interrupt;
 use super::output::Reader;
 use super::stdout;
@@ -21,9 +21,9 @@ use super::tally::{Rate, Tally};
 use super::throttle::Throttle;
 
 /// A pass fails when no position has moved for this long, unless a quota is the reason.
-const PATIENCE: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_millis(500);
-/// How long the brokers may take to be told of the end.
+/// The timeout for closing the consumer.
 const CLOSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
@@ -51,26 +51,26 @@ pub(super) struct Arguments {
     json: bool,
 }
 
-/// What one pass read and took. Its names are those of the JSON.
+/// The measurements of one pass. The field names are those of the JSON output.
 #[derive(Debug, Serialize)]
 struct Pass {
     records: u64,
-    /// Of keys and values.
+    /// The bytes of keys and values.
     bytes: u64,
-    /// From the assignment or subscription to the last record.
+    /// The seconds from the assignment or subscription to the last record.
     wall_s: f64,
-    /// Of all threads, in user and system, in the same time.
+    /// The user and system CPU seconds of all threads during `wall_s`.
     cpu_s: f64,
-    /// The most bytes that were resident at any time since the program began.
+    /// The peak resident memory since the program started, in bytes.
     max_rss: u64,
     fetch_requests: u64,
     /// Bytes of fetch responses.
     bytes_received: u64,
-    /// A decimal string: JSON readers make a float of so large a number.
+    /// The checksum as a decimal string, because JSON parsers would round such a large number to a float.
     checksum: String,
 }
 
-/// For people.
+/// The human-readable form.
 impl fmt::Display for Pass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -108,19 +108,19 @@ pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
 }
 
 async fn run_pass(arguments: &Arguments, interrupt: &mut Interrupt) -> anyhow::Result<Pass> {
-    let mut strong = vec![
+    let mut overrides = vec![
         ("auto.offset.reset", "earliest"),
-        // the next pass reads the same
+        // Without commits, every pass reads the same records.
         ("enable.auto.commit", "false"),
     ];
     if let Some(group) = &arguments.group {
-        strong.push(("group.id", group));
+        overrides.push(("group.id", group));
     }
-    let own = Own {
-        strong,
-        ..Own::default()
+    let command = CommandSettings {
+        overrides,
+        ..CommandSettings::default()
     };
-    let mut consumer = arguments.connection.open(&own).await?;
+    let mut consumer = arguments.connection.open(&command).await?;
     let pass = tokio::select! {
         biased;
         () = interrupt.wait() => Err(anyhow!("interrupted")),
@@ -131,7 +131,7 @@ async fn run_pass(arguments: &Arguments, interrupt: &mut Interrupt) -> anyhow::R
 }
 
 async fn pass(consumer: &mut Consumer, arguments: &Arguments) -> anyhow::Result<Pass> {
-    // also where there is a group: a topic that does not exist is told
+    // A group member needs no partition list, but the lookup reports a missing topic.
     let partitions = consumer.partitions_for(&arguments.topic).await?;
     let begin = Instant::now();
     let before = Cost::so_far()?;
@@ -176,10 +176,10 @@ async fn read(consumer: &mut Consumer, records: u64) -> anyhow::Result<Tally> {
             idle_since = None;
         } else {
             ensure!(
-                idle_since.get_or_insert_with(Instant::now).elapsed() < PATIENCE,
+                idle_since.get_or_insert_with(Instant::now).elapsed() < STALL_TIMEOUT,
                 "received {} of {records} records, then none for {} s; {}",
                 tally.records,
-                PATIENCE.as_secs(),
+                STALL_TIMEOUT.as_secs(),
                 if is_at_end(consumer) {
                     "check that the topic has that many"
                 } else {

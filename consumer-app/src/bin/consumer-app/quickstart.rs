@@ -1,4 +1,4 @@
-//! `quickstart`: a million records through the whole actor system, from an embedded broker, checked.
+//! `quickstart`: consumes a million records from an embedded broker, and verifies them.
 
 mod check;
 mod embedded;
@@ -23,9 +23,9 @@ use super::tally::Rate;
 const LOG: &str = "consumer_app::cli::quickstart";
 
 const POLL: Duration = Duration::from_millis(500);
-/// Polls in a row without a record after which something is wrong.
-const PATIENCE: u32 = 20;
-/// How long the brokers may take to be told of the end.
+/// The run fails after this many consecutive empty polls.
+const MAX_EMPTY_POLLS: u32 = 20;
+/// The timeout for closing the consumer.
 const CLOSE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
@@ -73,7 +73,7 @@ async fn fill_and_read(records: u64) -> anyhow::Result<()> {
     let program = std::env::args()
         .next()
         .unwrap_or_else(|| "consumer-app".to_owned());
-    // whoever cuts the output short has read enough
+    // A closed pipe is not a failure.
     let _ = stdout::print(format_args!(
         "\
 records    {}
@@ -90,19 +90,23 @@ Next, a broker for any Kafka client, and what is produced to it:
     Ok(())
 }
 
-/// Reads until all records came.
+/// Polls until all produced records have arrived.
 async fn read(
     consumer: &mut Consumer,
     check: &mut Check,
     progress: &Progress,
 ) -> anyhow::Result<()> {
     consumer.subscribe([TOPIC]).await?;
-    let mut in_vain = 0;
+    let mut empty_polls = 0;
     while !check.is_complete() {
         let records = consumer.poll(POLL).await?;
-        in_vain = if records.is_empty() { in_vain + 1 } else { 0 };
+        empty_polls = if records.is_empty() {
+            empty_polls + 1
+        } else {
+            0
+        };
         ensure!(
-            in_vain < PATIENCE,
+            empty_polls < MAX_EMPTY_POLLS,
             "the consumer stalled after {} records",
             check.seen().records
         );
@@ -111,7 +115,7 @@ async fn read(
             let value = record.value().map_or(0, <[u8]>::len);
             check.record(record.partition(), record.offset(), key, value)?;
         }
-        progress.is_at(check.seen().records);
+        progress.set_position(check.seen().records);
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Where `--from` tells to begin.
+//! Parses the start position of `--from`.
 
 #[cfg(test)]
 mod tests;
@@ -37,10 +37,10 @@ fn milliseconds(text: &str) -> Result<i64, StartFromError> {
     }
 }
 
-/// Where each partition starts.
+/// The start position of each partition.
 ///
-/// A number is always an offset. One that looks like a time is read as an offset too, since a long-lived partition
-/// gets there, and [`note`](Self::note) tells how it was read.
+/// A number is always an offset, even if it looks like a Unix time, because a long-lived partition can reach such
+/// offsets. [`note`](Self::note) then points out the ambiguity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StartFrom {
     /// The first record that each partition has.
@@ -53,27 +53,27 @@ pub(crate) enum StartFrom {
     BeforeEnd(i64),
     /// This offset.
     Offset(i64),
-    /// The first record that is not older, in ms since 1970 in UTC.
+    /// The first record at or after this Unix time in milliseconds.
     Time(i64),
 }
 
-/// What is wrong with a place to begin.
+/// The reason why a `--from` value is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub(crate) enum StartFromError {
-    /// A number that is no offset.
+    /// The number is too large for an offset.
     #[error("an offset is a number from 0 to {}", i64::MAX)]
     NoOffset,
-    /// A time that could be in any zone.
+    /// The time has no zone.
     #[error("the time has no zone: use {example}, or a UTC offset such as +02:00")]
     NoZone {
-        /// The same in UTC.
+        /// The same date and time in UTC, as a suggestion.
         example: Timestamp,
     },
-    /// A time that no broker looks up.
+    /// The time is before 1970. ListOffsets gives negative timestamps other meanings.
     #[error("the time is before 1970")]
     BeforeEpoch,
-    /// None of what can be given.
+    /// The value has none of the accepted forms.
     #[error(
         "expected beginning, latest, stored, an offset, -N, s@MS, e@MS, or a time like 2026-01-31T12:00:00Z"
     )]
@@ -110,14 +110,14 @@ impl FromStr for StartFrom {
     }
 }
 
-/// The time in UTC that a text without a zone would be.
+/// Parses a time without a zone as UTC.
 fn zoneless(text: &str) -> Option<Timestamp> {
     let time: DateTime = text.parse().ok()?;
     Offset::UTC.to_timestamp(time).ok()
 }
 
 impl StartFrom {
-    /// Timestamps of records are in ms, so the first one not older than a time within a ms is that of the next.
+    /// Rounds the time up to a whole millisecond, the resolution of record timestamps, so that no older record matches.
     fn at(time: Timestamp) -> Result<Self, StartFromError> {
         let nanos =
             u128::try_from(time.as_nanosecond()).map_err(|_| StartFromError::BeforeEpoch)?;
@@ -126,12 +126,12 @@ impl StartFrom {
         Ok(Self::Time(millis))
     }
 
-    /// How an offset was read that looks like a time, and how to write the time.
+    /// Returns a note for the user if the offset looks like a Unix time.
     pub(crate) fn note(self) -> Option<String> {
         let Self::Offset(offset) = self else {
             return None;
         };
-        // from 2001 to 2100, as numbers of ten digits in s and of thirteen in ms
+        // The range covers the years 2001 to 2100: ten digits in seconds, thirteen in milliseconds.
         const SECONDS: std::ops::Range<i64> = 1_000_000_000..4_102_444_800;
         let (unit, time) = if SECONDS.contains(&offset) {
             ("seconds", Timestamp::from_second(offset).ok()?)
@@ -146,7 +146,7 @@ impl StartFrom {
     }
 }
 
-/// As it is given; a time in UTC.
+/// Formats the position as a value of `--from`, with times in UTC.
 impl fmt::Display for StartFrom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -1,4 +1,4 @@
-//! Results go here, and nothing else. That nobody reads them any more, as after `| head -1`, is no failure.
+//! Writes results, and only results, to stdout. A closed pipe, as after `| head -1`, is not a failure.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -29,7 +29,7 @@ pub(super) fn print_json_lines(
     Ok(Reader::Listening)
 }
 
-/// Waits until the other end of the pipe that stdout is has been closed; for ever if stdout is no pipe. A write tells too,
+/// Completes when the reader closes stdout's pipe, and never if stdout is not a pipe. A write would detect that too,
 /// but there may be nothing to write for hours.
 #[cfg(unix)]
 pub(super) async fn closed() {
@@ -40,7 +40,7 @@ pub(super) async fn closed() {
         .name("stdout".to_owned())
         .spawn(move || {
             let stdout = io::stdout();
-            // asked for nothing, the system tells errors and hang-ups only
+            // With no events requested, poll(2) reports only errors and hang-ups.
             let mut watched = [PollFd::new(stdout.as_fd(), PollFlags::empty())];
             while let Err(nix::errno::Errno::EINTR) = poll(&mut watched, PollTimeout::NONE) {}
             let is_gone = watched.iter().any(|stdout| stdout.any() == Some(true));
@@ -53,7 +53,7 @@ pub(super) async fn closed() {
     }
 }
 
-/// Waits for ever: a write tells.
+/// Never completes: on this platform, only a write detects a closed pipe.
 #[cfg(not(unix))]
 pub(super) async fn closed() {
     std::future::pending().await

@@ -1,4 +1,4 @@
-//! What a reader counted, comparable with what any other Kafka client counts.
+//! Totals of the consumed records, which any other Kafka client can compute for comparison.
 
 use std::fmt;
 
@@ -32,7 +32,7 @@ impl Tally {
     }
 }
 
-/// How fast something was read, for people.
+/// A throughput in human-readable form.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Rate {
     records_per_second: f64,
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_checksum_is_the_sum_that_all_peers_agree_on() {
+    fn the_checksum_follows_the_formula_of_the_other_clients() {
         let mut tally = Tally::default();
         tally.count(7, 3, 2);
         tally.count(8, 0, 0);

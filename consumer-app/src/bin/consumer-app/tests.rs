@@ -1,4 +1,4 @@
-//! What can be said on the command line.
+//! Tests of the argument parser.
 
 use clap::CommandFactory;
 use clap::error::ErrorKind;
@@ -18,7 +18,7 @@ fn is_wrong(line: &str) -> ErrorKind {
 }
 
 #[test]
-fn the_definition_holds_together() {
+fn the_clap_definition_is_consistent() {
     Arguments::command().debug_assert();
 }
 
@@ -36,7 +36,7 @@ fn consume_is_implied_after_the_log_format() {
 }
 
 #[test]
-fn f076_wrong_usage_has_an_exit_code_of_its_own() {
+fn f076_usage_errors_exit_with_code_2() {
     for line in [
         "consumer-app consum",
         "consumer-app consume -b a:1",
@@ -84,7 +84,7 @@ fn the_page_about_the_command_line_shows_commands_that_exist() {
         assert!(lines.iter().any(|line| line.contains(name)), "{name}");
     }
     for line in lines {
-        // what follows is the shell's
+        // The rest of the line is shell syntax.
         let words = line.split(['|', '>', '&']).next().unwrap_or_default();
         if let Err(error) = parse(words) {
             assert!(

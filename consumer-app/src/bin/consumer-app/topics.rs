@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::bail;
 use serde::Serialize;
 
-use super::connect::{Connection, Own};
+use super::connect::{CommandSettings, Connection};
 use super::stdout;
 use super::table::Align::{Left, Right};
 use super::table::{Table, or_dash};
@@ -35,7 +35,10 @@ struct Row<'a> {
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    let mut consumer = arguments.connection.open(&Own::default()).await?;
+    let mut consumer = arguments
+        .connection
+        .open(&CommandSettings::default())
+        .await?;
     let topics = consumer.list_topics().await;
     consumer.close(CLOSE_TIMEOUT).await?;
     let (mut topics, wanted) = (topics?, &arguments.topic);

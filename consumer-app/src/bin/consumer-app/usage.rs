@@ -1,6 +1,6 @@
-//! What is wrong with how the program was called, where only more than the arguments can tell.
+//! Usage errors that clap cannot detect from the arguments alone.
 
-/// Ends the program with exit code 2.
+/// A usage error, which ends the program with exit code 2.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct WrongUsage(pub(super) String);

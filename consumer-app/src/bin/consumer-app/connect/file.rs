@@ -29,12 +29,12 @@ fn properties(text: &str) -> Result<ConsumerConfig, String> {
     ConsumerConfig::from_properties(text).map_err(|errors| errors.to_string())
 }
 
-/// The error as the library shows it quotes the line, and there may be a password on it.
+/// Parses TOML. The library's error display is avoided, because it quotes the line, which may contain a password.
 fn toml(text: &str) -> Result<ConsumerConfig, String> {
     toml::from_str(text).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start));
         match before {
-            // of a syntax error; the others are about keys, and name them
+            // A syntax error gets its line number. The other errors already name their keys.
             Some(before) if !before.is_empty() => {
                 format!(
                     "line {}: {}",

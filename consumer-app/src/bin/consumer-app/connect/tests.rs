@@ -1,4 +1,4 @@
-//! Which setting wins, and what is said of wrong ones.
+//! Tests of the precedence of settings, and of the errors for invalid ones.
 
 use clap::Parser;
 use consumer_app::OffsetReset;
@@ -16,7 +16,7 @@ fn connection(words: &[&str]) -> Connection {
     Line::try_parse_from(words).unwrap().connection
 }
 
-/// A file of settings by this name; the folder goes with the value.
+/// Writes a settings file into a temporary folder, which is deleted when the first value is dropped.
 fn file(name: &str, text: impl AsRef<[u8]>) -> (tempfile::TempDir, String) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(name);
@@ -33,13 +33,13 @@ fn run<T>(future: impl Future<Output = T>) -> T {
         .block_on(future)
 }
 
-fn opened(words: &[&str], own: &Own) -> Consumer {
-    run(connection(words).open(own)).unwrap()
+fn opened(words: &[&str], settings: &CommandSettings) -> Consumer {
+    run(connection(words).open(settings)).unwrap()
 }
 
-/// The error of wrong usage.
-fn refused(words: &[&str]) -> String {
-    let error = run(connection(words).open(&Own::default())).unwrap_err();
+/// The message of the usage error that these arguments cause.
+fn usage_error(words: &[&str]) -> String {
+    let error = run(connection(words).open(&CommandSettings::default())).unwrap_err();
     assert!(error.is::<WrongUsage>(), "{error}");
     error.to_string()
 }
@@ -60,10 +60,10 @@ const SAME: [(&str, &str); 3] = [
 ];
 
 #[test]
-fn a_property_is_stronger_than_the_file_and_the_servers_of_the_command_line_than_both() {
+fn a_property_overrides_the_file_and_bootstrap_server_overrides_both() {
     for (name, text) in SAME {
         let (_folder, path) = file(name, text);
-        let from_file = opened(&["--config", &path], &Own::default());
+        let from_file = opened(&["--config", &path], &CommandSettings::default());
         let config = from_file.config();
         assert_eq!(config.bootstrap_servers().to_string(), "file:1", "{name}");
         assert_eq!(config.fetch_min_bytes(), 11, "{name}");
@@ -77,18 +77,18 @@ fn a_property_is_stronger_than_the_file_and_the_servers_of_the_command_line_than
             "bootstrap.servers=property:2",
         ];
         let words = [property.as_slice(), &["-F", &path]].concat();
-        let consumer = opened(&words, &Own::default());
+        let consumer = opened(&words, &CommandSettings::default());
         let config = consumer.config();
         assert_eq!(config.bootstrap_servers().to_string(), "property:2");
         assert_eq!(config.fetch_min_bytes(), 21);
         assert_eq!(config.fetch_max_wait().as_millis(), 12);
 
-        // in whatever order they are given
+        // `-b` wins whatever the order of the options.
         for words in [
             [&["-b", "line:3"], words.as_slice()].concat(),
             [words.as_slice(), &["-b", "line:3"]].concat(),
         ] {
-            let consumer = opened(&words, &Own::default());
+            let consumer = opened(&words, &CommandSettings::default());
             let config = consumer.config();
             assert_eq!(config.bootstrap_servers().to_string(), "line:3");
             assert_eq!(config.fetch_min_bytes(), 21);
@@ -97,38 +97,40 @@ fn a_property_is_stronger_than_the_file_and_the_servers_of_the_command_line_than
 }
 
 #[test]
-fn settings_of_the_command_are_below_or_above_those_that_are_given() {
+fn command_defaults_yield_to_user_settings_and_command_overrides_win() {
     let key = "auto.offset.reset";
-    let own = |weak, strong| Own {
-        weak,
-        strong,
-        ..Own::default()
+    let settings = |defaults, overrides| CommandSettings {
+        defaults,
+        overrides,
+        ..CommandSettings::default()
     };
-    let reset = |words: &[&str], own: &Own| opened(words, own).config().auto_offset_reset();
+    let reset = |words: &[&str], settings: &CommandSettings| {
+        opened(words, settings).config().auto_offset_reset()
+    };
     let given = ["-b", "a:1", "-X", "auto.offset.reset=latest"];
-    let weak = own(vec![(key, "earliest")], vec![]);
-    assert_eq!(reset(&given[..2], &weak), OffsetReset::Earliest);
-    assert_eq!(reset(&given, &weak), OffsetReset::Latest);
-    let strong = own(vec![], vec![(key, "earliest")]);
-    assert_eq!(reset(&given, &strong), OffsetReset::Earliest);
+    let defaults = settings(vec![(key, "earliest")], vec![]);
+    assert_eq!(reset(&given[..2], &defaults), OffsetReset::Earliest);
+    assert_eq!(reset(&given, &defaults), OffsetReset::Latest);
+    let overrides = settings(vec![], vec![(key, "earliest")]);
+    assert_eq!(reset(&given, &overrides), OffsetReset::Earliest);
 }
 
 #[test]
-fn a_mistyped_name_becomes_no_topic_unless_that_is_asked_for() {
-    let consumer = opened(&["-b", "a:1"], &Own::default());
+fn topic_auto_creation_is_off_unless_enabled() {
+    let consumer = opened(&["-b", "a:1"], &CommandSettings::default());
     assert!(!consumer.config().allow_auto_create_topics());
-    let asked = ["-b", "a:1", "-X", "allow.auto.create.topics=true"];
+    let enabled = ["-b", "a:1", "-X", "allow.auto.create.topics=true"];
     assert!(
-        opened(&asked, &Own::default())
+        opened(&enabled, &CommandSettings::default())
             .config()
             .allow_auto_create_topics()
     );
 }
 
 #[test]
-fn f078_the_list_of_servers_is_read_as_people_write_it() {
+fn f078_bootstrap_server_accepts_blanks_schemes_ipv6_and_duplicates() {
     let servers = |text: &str| {
-        let consumer = opened(&["--bootstrap-server", text], &Own::default());
+        let consumer = opened(&["--bootstrap-server", text], &CommandSettings::default());
         let servers = consumer.config().bootstrap_servers().iter();
         let servers = servers.map(|server| format!("{} {}", server.host(), server.port()));
         servers.collect::<Vec<_>>().join(", ")
@@ -137,18 +139,18 @@ fn f078_the_list_of_servers_is_read_as_people_write_it() {
     assert_eq!(servers("PLAINTEXT://a:9092"), "a 9092");
     assert_eq!(servers("[::1]:9092"), "::1 9092");
     assert_eq!(servers("a:1,a:1,b:2,"), "a 1, b 2");
-    // one bad name is a warning
+    // One invalid entry causes only a warning.
     assert_eq!(servers("a:1,b:port"), "a 1");
     for wrong in ["", ",", "b:port", "a:0", "http://"] {
-        let error = refused(&["--bootstrap-server", wrong]);
-        let told = error.matches("bootstrap.servers").count();
-        assert_eq!(told, 1, "{wrong}: {error}");
+        let error = usage_error(&["--bootstrap-server", wrong]);
+        let mentions = error.matches("bootstrap.servers").count();
+        assert_eq!(mentions, 1, "{wrong}: {error}");
     }
 }
 
 #[test]
-fn an_error_names_key_value_and_what_is_allowed() {
-    let error = refused(&[
+fn an_error_names_the_key_the_value_and_the_valid_values() {
+    let error = usage_error(&[
         "-b",
         "a:1",
         "-X",
@@ -167,7 +169,7 @@ fn an_error_names_key_value_and_what_is_allowed() {
     ] {
         assert!(error.contains(part), "{part} in {error}");
     }
-    let error = refused(&[]);
+    let error = usage_error(&[]);
     assert!(error.contains("bootstrap.servers: missing"), "{error}");
 }
 
@@ -188,10 +190,10 @@ fn an_error_in_a_file_names_the_file() {
         ("a.p12", "0\0\0", "not a text file"),
     ] {
         let (_folder, path) = file(name, text);
-        let error = refused(&["-b", "a:1", "--config", &path]);
+        let error = usage_error(&["-b", "a:1", "--config", &path]);
         assert!(error.starts_with(&path) && error.contains(part), "{error}");
     }
-    let error = refused(&["-b", "a:1", "--config", "/no/such.toml"]);
+    let error = usage_error(&["-b", "a:1", "--config", "/no/such.toml"]);
     assert!(
         error.starts_with("/no/such.toml: ") && error.contains("No such file"),
         "{error}"
@@ -225,7 +227,7 @@ fn no_secret_is_shown() {
     ] {
         let mut line = vec!["-b", "a:1"];
         line.extend(given.iter().flat_map(|property| ["-X", property]));
-        let error = refused(&line);
+        let error = usage_error(&line);
         assert!(error.contains(key) && !error.contains(SECRET), "{error}");
     }
     for (name, text) in [
@@ -258,7 +260,7 @@ fn no_secret_is_shown() {
         ),
     ] {
         let (_folder, path) = file(name, &text);
-        let error = refused(&["-b", "a:1", "--config", &path]);
+        let error = usage_error(&["-b", "a:1", "--config", &path]);
         assert!(!error.contains(SECRET), "{error}");
     }
     for word in [
@@ -267,7 +269,7 @@ fn no_secret_is_shown() {
         "=hunter2",
         "hunter2",
     ] {
-        let error = refused(&["-b", "a:1", "-X", word]);
+        let error = usage_error(&["-b", "a:1", "-X", word]);
         assert!(error.contains("expected KEY=VALUE"), "{error}");
         assert!(!error.contains(SECRET), "{error}");
     }
@@ -309,7 +311,7 @@ fn a_file_over_one_mebibyte_is_rejected() {
     let (_folder, path) = file("a.toml", "#".repeat(1 << 20));
     file::read(path.as_ref()).unwrap();
     let (_folder, path) = file("a.toml", "#".repeat((1 << 20) + 1));
-    assert!(refused(&["-F", &path]).contains("1 MiB"));
+    assert!(usage_error(&["-F", &path]).contains("1 MiB"));
 }
 
 #[test]
@@ -321,7 +323,7 @@ fn an_option_overrides_a_property_under_its_alias() {
             "-b",
             "127.0.0.1:2",
         ],
-        &Own::default(),
+        &CommandSettings::default(),
     );
     assert_eq!(
         consumer.config().bootstrap_servers().to_string(),

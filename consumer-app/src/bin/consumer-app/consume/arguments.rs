@@ -6,7 +6,7 @@ use consumer_app::ConsumerConfig;
 use regex::Regex;
 
 use super::format::Format;
-use crate::connect::{Connection, Own};
+use crate::connect::{CommandSettings, Connection};
 use crate::inspect::Inspect;
 use crate::output::Dialect;
 use crate::start_from::{Bound, StartFrom};
@@ -162,54 +162,54 @@ impl Arguments {
             }
     }
 
-    pub(super) fn own(&self) -> Result<Own<'_>, WrongUsage> {
+    pub(super) fn command_settings(&self) -> Result<CommandSettings<'_>, WrongUsage> {
         if self.group.is_some() && matches!(self.start(), Some(StartFrom::Offset(_))) {
             return Err(WrongUsage::new(
                 "--from: an offset cannot be used with --group; use beginning, latest or a time",
             ));
         }
-        let mut own = Own::default();
-        self.set_reset(&mut own);
-        self.set_group(&mut own);
+        let mut command = CommandSettings::default();
+        self.set_reset(&mut command);
+        self.set_group(&mut command);
         if let Some(group) = &self.share_group {
-            own.set_share_group(group);
+            command.set_share_group(group);
         }
         if self.dialect() == Dialect::Kcat {
             // Any key of librdkafka selects its defaults: read_committed, and port 9092 for a bare host.
-            own.weak.push(("fetch.wait.max.ms", "500"));
+            command.defaults.push(("fetch.wait.max.ms", "500"));
         }
         if let Some(url) = &self.format.registry {
-            own.strong.push(("schema.registry.url", url));
+            command.overrides.push(("schema.registry.url", url));
         }
         if let Some(level) = &self.isolation_level {
-            own.strong.push(("isolation.level", level));
+            command.overrides.push(("isolation.level", level));
         }
-        own.needs_partition_eof = self.exit_at_end;
-        Ok(own)
+        command.needs_partition_eof = self.exit_at_end;
+        Ok(command)
     }
 
-    fn set_reset(&self, own: &mut Own<'_>) {
+    fn set_reset(&self, command: &mut CommandSettings<'_>) {
         let is_native = self.dialect() == Dialect::Native;
         let (settings, reset) = match self.start() {
             Some(StartFrom::Beginning | StartFrom::BeforeEnd(_) | StartFrom::Time(_)) => {
-                (&mut own.strong, "earliest")
+                (&mut command.overrides, "earliest")
             }
-            Some(StartFrom::Latest) => (&mut own.strong, "latest"),
+            Some(StartFrom::Latest) => (&mut command.overrides, "latest"),
             // The resulting error moves an out-of-range offset to the nearest one, with a note.
-            Some(StartFrom::Offset(_)) if is_native => (&mut own.strong, "none"),
+            Some(StartFrom::Offset(_)) if is_native => (&mut command.overrides, "none"),
             None | Some(StartFrom::Stored) if is_native && self.exit_at_end => {
-                (&mut own.weak, "earliest")
+                (&mut command.defaults, "earliest")
             }
             None | Some(StartFrom::Stored | StartFrom::Offset(_)) => return,
         };
         settings.push(("auto.offset.reset", reset));
     }
 
-    fn set_group<'a>(&'a self, own: &mut Own<'a>) {
-        own.keeps_group = self.start() == Some(StartFrom::Stored);
+    fn set_group<'a>(&'a self, command: &mut CommandSettings<'a>) {
+        command.keeps_group = self.start() == Some(StartFrom::Stored);
         match self.group() {
-            Some(group) => own.strong.push(("group.id", group)),
-            None if own.keeps_group => {}
+            Some(group) => command.overrides.push(("group.id", group)),
+            None if command.keeps_group => {}
             None => return,
         }
         // Auto-commit covers whole polls, so a bounded run must not use it. Otherwise the offset store is on, even if the
@@ -217,11 +217,11 @@ impl Arguments {
         let store = match self.dialect() {
             Dialect::Kcat if self.is_bounded() => false,
             Dialect::Native if self.is_bounded() || self.group.is_none() => {
-                own.strong.push(("enable.auto.commit", "false"));
+                command.overrides.push(("enable.auto.commit", "false"));
                 true
             }
             Dialect::Kcat | Dialect::Native => true,
         };
-        own.auto_offset_store = Some(store);
+        command.auto_offset_store = Some(store);
     }
 }

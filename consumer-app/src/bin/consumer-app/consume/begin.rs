@@ -1,4 +1,4 @@
-//! What is done before the first record is printed: which partitions there are, where each is to begin, and to end.
+//! Finds the partitions and their start and end offsets, before the first record is printed.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ use crate::usage::WrongUsage;
 
 const NO_STARTS: &str = "cannot look up the start offsets";
 
-/// Assigns the partitions at the place to begin; where they end, if the program is to end there.
+/// Subscribes, or assigns the partitions at their start offsets. Returns the end offsets if the run is to stop at them.
 pub(super) async fn begin(
     consumer: &Consumer,
     arguments: &Arguments,
@@ -36,13 +36,14 @@ pub(super) async fn begin(
         Some(pattern) => Stage::Topics(vec![pattern.to_string()]),
         None => Stage::Topics(arguments.topics().cloned().collect()),
     };
-    let topics = patiently(
+    let topics = with_wait_notes(
         silence,
         stage,
         topics(consumer, arguments, pattern.as_ref()),
     )
     .await?;
-    let partitions = patiently(silence, stage, partitions(consumer, arguments, &topics)).await?;
+    let partitions =
+        with_wait_notes(silence, stage, partitions(consumer, arguments, &topics)).await?;
     // Without --exit-at-end, only a record at the stop time ends a partition.
     let endless = partitions
         .iter()
@@ -72,7 +73,7 @@ pub(super) async fn begin(
     } else if arguments.exit_at_end {
         consumer.assign(partitions.iter().cloned()).await?;
         let bounded = bounded(consumer, arguments, partitions);
-        ends = Some(patiently(silence, || Stage::of(consumer), bounded).await?);
+        ends = Some(with_wait_notes(silence, || Stage::of(consumer), bounded).await?);
     } else if let Some(
         from @ (StartFrom::Offset(_) | StartFrom::BeforeEnd(_) | StartFrom::Time(_)),
     ) = arguments.start()
@@ -85,8 +86,8 @@ pub(super) async fn begin(
     Ok(ends)
 }
 
-/// Waits, and says on stderr what for when it takes long.
-async fn patiently<T>(
+/// Awaits `waited_for`. If that takes long, a note on stderr explains the wait.
+async fn with_wait_notes<T>(
     silence: &mut Silence,
     stage: impl Fn() -> Stage,
     waited_for: impl Future<Output = T>,
@@ -96,8 +97,8 @@ async fn patiently<T>(
         tokio::select! {
             biased;
             done = &mut waited_for => return done,
-            () = tokio::time::sleep_until(silence.next_look().into()) => {
-                if let Some(why) = silence.look(now(), &stage) {
+            () = tokio::time::sleep_until(silence.next_check().into()) => {
+                if let Some(why) = silence.check(now(), &stage) {
                     log::note(why);
                 }
             }
@@ -129,12 +130,12 @@ async fn partitions(
     topics: &BTreeSet<String>,
 ) -> anyhow::Result<Vec<TopicPartition>> {
     // All requests start before the first is awaited.
-    let asked: Vec<_> = topics
+    let requests: Vec<_> = topics
         .iter()
         .map(|topic| (topic, consumer.partitions_for(topic)))
         .collect();
     let mut partitions = Vec::new();
-    for (topic, found) in asked {
+    for (topic, found) in requests {
         let all = found.await?;
         if arguments.partition.is_empty() {
             partitions.extend(all);
@@ -162,7 +163,7 @@ async fn partitions(
     Ok(partitions)
 }
 
-/// Finds the ends of assigned partitions and moves each to the place to begin.
+/// Looks up the end offsets of the assigned partitions, and seeks each partition to its start offset.
 async fn bounded(
     consumer: &Consumer,
     arguments: &Arguments,

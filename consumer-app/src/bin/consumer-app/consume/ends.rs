@@ -22,12 +22,13 @@ impl Ends {
         }
     }
 
-    /// The offset at which a partition ends; nothing is printed of one that has ended.
+    /// The offset at which printing stops; `i64::MIN` for a partition that is finished.
     pub(super) fn of(&self, partition: &TopicPartition) -> i64 {
         self.open.get(partition).copied().unwrap_or(i64::MIN)
     }
 
-    /// Takes in a poll whose records have been printed: the partitions that it moved, and those that it found at their end.
+    /// Updates the ends after a poll has been printed. `moved` has the new positions, and `eofs` the end-of-partition
+    /// signals.
     pub(super) async fn polled(
         &mut self,
         consumer: &Consumer,
@@ -49,7 +50,7 @@ impl Ends {
             self.gap = GapCheck::default();
             return Ok(());
         }
-        for (partition, position) in self.gap.look(consumer, self.open.keys()).await? {
+        for (partition, position) in self.gap.check(consumer, self.open.keys()).await? {
             let end = self.of(&partition);
             log::note(format_args!(
                 "{partition}: the broker has no records from offset {position} to the end, {end}"
@@ -59,7 +60,8 @@ impl Ends {
         Ok(())
     }
 
-    /// An early end is that of a truncated log or of a lagging replica. The leader knows which.
+    /// Whether the log has become shorter. An early end signal may also come from a lagging replica, so this queries
+    /// the leader.
     async fn has_shrunk(&self, consumer: &Consumer, eof: &PartitionEof) -> Result<bool> {
         let PartitionEof {
             partition, offset, ..
@@ -85,7 +87,7 @@ impl Ends {
         unless_revoked(consumer.pause([partition]).await)
     }
 
-    /// Whether everything that is this consumer's to read has been read.
+    /// Whether all of this consumer's partitions have been read to their ends.
     pub(super) async fn are_reached(&self, consumer: &Consumer) -> Result<bool> {
         if self.open.is_empty() || consumer.subscription().is_none() {
             return Ok(self.open.is_empty());

@@ -70,7 +70,7 @@ struct Selection {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Deserializer {
     Pack(Pack),
-    /// The registry knows the format of each schema.
+    /// Decodes through the schema registry, which knows the format of each schema.
     Registry,
 }
 

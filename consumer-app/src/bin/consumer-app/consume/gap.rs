@@ -32,7 +32,7 @@ pub(super) struct GapCheck {
 
 impl GapCheck {
     /// Called after a poll that moved no position. Returns the partitions that have no records left, with their positions.
-    pub(super) async fn look(
+    pub(super) async fn check(
         &mut self,
         consumer: &Consumer,
         open: impl Iterator<Item = &TopicPartition>,

@@ -23,8 +23,8 @@ pub(super) struct Decoder {
     fields: Vec<Field>,
     /// `-J` prints an error in place of a malformed field.
     prints_errors: bool,
-    /// How much backoff one record may take before the program fails.
-    patience: Duration,
+    /// The total backoff that one record may take before the program fails.
+    max_wait: Duration,
 }
 
 impl Decoder {
@@ -41,7 +41,7 @@ impl Decoder {
             registry,
             fields,
             prints_errors: format.envelope,
-            patience: config.default_api_timeout(),
+            max_wait: config.default_api_timeout(),
         }))
     }
 
@@ -81,7 +81,7 @@ impl Decoder {
         loop {
             match self.registry.decode(record, field, to_json).await {
                 Ok(decoded) => return Ok(decoded),
-                Err(error) if error.is_retriable() && waited < self.patience => {
+                Err(error) if error.is_retriable() && waited < self.max_wait => {
                     warn!(target: LOG, "{error}; retrying")
                 }
                 Err(error) if error.kind == ErrorKind::Malformed && self.prints_errors => {

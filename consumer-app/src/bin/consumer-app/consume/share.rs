@@ -28,7 +28,7 @@ pub(super) async fn run(
     let consumer = connect::build_share(
         arguments
             .connection
-            .builder(&arguments.own()?)?
+            .builder(&arguments.command_settings()?)?
             .renew_share_locks(),
     )
     .await?;

@@ -1,4 +1,4 @@
-//! When nothing is printed: whether to say why, and what. No I/O: the text is returned.
+//! Explains why no records are being printed. This module does no I/O: it returns the text of the note.
 
 #[cfg(test)]
 mod tests;
@@ -8,47 +8,47 @@ use std::time::{Duration, Instant};
 
 use consumer_app::{Consumer, TopicPartition};
 
-/// So long nothing is said: a broker may take its time.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// How often it is looked at after that.
-const LOOK: Duration = Duration::from_secs(1);
-/// So many partitions are named; more are counted.
+/// The time without records before the first note, which allows for a slow broker.
+const FIRST_NOTE_DELAY: Duration = Duration::from_secs(3);
+/// The interval between later checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A note names this many partitions, and counts the rest.
 const NAMED: usize = 3;
 
-/// Speaks once for each cause of a silence.
+/// Produces one note for each cause of a period without records.
 #[derive(Debug)]
 pub(super) struct Silence {
-    next_look: Instant,
-    said: Option<Cause>,
-    /// A topic that is read to its end and now and then gets a record would have it said each time.
-    has_said_at_end: bool,
+    next_check: Instant,
+    reported: Option<Cause>,
+    /// This note appears only once, or a topic with occasional records would repeat it after each of them.
+    has_reported_end: bool,
     is_throttled: bool,
-    /// A quota causes one silence after another.
-    has_said_throttled: bool,
+    /// This note appears only once, because a quota causes one delay after another.
+    has_reported_throttle: bool,
 }
 
-/// How far the program has come.
+/// The step that the program is waiting in.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It has asked for these topics.
+    /// It has requested the metadata of these topics.
     Topics(Vec<String>),
-    /// It has assigned these partitions.
+    /// It is reading these assigned partitions.
     Reading(Vec<View>),
 }
 
-/// What is known of an assigned partition.
+/// The progress of an assigned partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct View {
     pub(super) name: TopicPartition,
     /// The next offset to be printed.
     pub(super) position: Option<i64>,
-    /// The end that a broker last told.
+    /// The end offset in the latest Fetch response.
     pub(super) end: Option<i64>,
 }
 
 impl Stage {
     pub(super) fn of(consumer: &Consumer) -> Self {
-        // those that have been read to where they were to end
+        // The paused partitions are those that have been read to their end offsets.
         let paused = consumer.paused();
         let mut views: Vec<_> = consumer
             .assignment()
@@ -65,12 +65,12 @@ impl Stage {
     }
 }
 
-/// Why nothing comes, the worst first.
+/// The reasons why no records arrive, the most serious first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
     NoTopics,
     NoPosition,
-    NoAnswer,
+    NoResponse,
     Stuck,
     Throttled,
     AtEnd,
@@ -83,7 +83,7 @@ impl View {
             (Some(position), end) if is_throttled && end.is_none_or(|end| position < end) => {
                 Cause::Throttled
             }
-            (Some(_), None) => Cause::NoAnswer,
+            (Some(_), None) => Cause::NoResponse,
             (Some(position), Some(end)) if position < end => Cause::Stuck,
             (Some(_), Some(_)) => Cause::AtEnd,
         }
@@ -91,7 +91,7 @@ impl View {
 
     fn describe(&self, text: &mut String) {
         let name = &self.name;
-        // writing to a string does not fail
+        // Writing to a `String` cannot fail.
         let _ = match (self.position, self.end) {
             (Some(position), Some(end)) if position < end => {
                 write!(text, "{name} at offset {position} of {end}")
@@ -105,41 +105,41 @@ impl View {
 impl Silence {
     pub(super) fn new(now: Instant) -> Self {
         Self {
-            next_look: now + PATIENCE,
-            said: None,
-            has_said_at_end: false,
+            next_check: now + FIRST_NOTE_DELAY,
+            reported: None,
+            has_reported_end: false,
             is_throttled: false,
-            has_said_throttled: false,
+            has_reported_throttle: false,
         }
     }
 
-    /// Records have come.
-    pub(super) fn heard(&mut self, now: Instant) {
-        self.next_look = now + PATIENCE;
-        self.said = None;
+    /// Restarts the wait, because records have arrived.
+    pub(super) fn reset(&mut self, now: Instant) {
+        self.next_check = now + FIRST_NOTE_DELAY;
+        self.reported = None;
     }
 
-    /// Whether a broker throttles this client.
+    /// Records whether a broker throttles this client.
     pub(super) fn set_throttled(&mut self, is_throttled: bool) {
         self.is_throttled = is_throttled;
     }
 
-    /// When [`look`](Self::look) may next have something to say.
-    pub(super) fn next_look(&self) -> Instant {
-        self.next_look
+    /// The earliest time at which [`check`](Self::check) can return a note.
+    pub(super) fn next_check(&self) -> Instant {
+        self.next_check
     }
 
-    /// What to say now, if anything.
-    pub(super) fn look(&mut self, now: Instant, stage: impl FnOnce() -> Stage) -> Option<String> {
-        if now < self.next_look {
+    /// Returns the note that is due now, if any.
+    pub(super) fn check(&mut self, now: Instant, stage: impl FnOnce() -> Stage) -> Option<String> {
+        if now < self.next_check {
             return None;
         }
-        self.next_look = now + LOOK;
+        self.next_check = now + CHECK_INTERVAL;
         let (cause, text) = explain(&stage(), self.is_throttled)?;
-        let is_new = self.said.replace(cause) != Some(cause);
+        let is_new = self.reported.replace(cause) != Some(cause);
         let is_known = match cause {
-            Cause::AtEnd => std::mem::replace(&mut self.has_said_at_end, true),
-            Cause::Throttled => std::mem::replace(&mut self.has_said_throttled, true),
+            Cause::AtEnd => std::mem::replace(&mut self.has_reported_end, true),
+            Cause::Throttled => std::mem::replace(&mut self.has_reported_throttle, true),
             _ => false,
         };
         (is_new && !is_known).then_some(text)
@@ -157,7 +157,7 @@ fn explain(stage: &Stage, is_throttled: bool) -> Option<(Cause, String)> {
     let cause = views.iter().map(|view| view.cause(is_throttled)).min()?;
     let mut text = String::from(match cause {
         Cause::NoTopics | Cause::NoPosition => "waiting: no position yet for ",
-        Cause::NoAnswer => "waiting: no Fetch response for ",
+        Cause::NoResponse => "waiting: no Fetch response for ",
         Cause::Stuck => "waiting: records exist but are not arriving from ",
         Cause::Throttled => "waiting: the broker throttles this client (quota); reading ",
         Cause::AtEnd => "waiting at the end: no new records in ",

@@ -15,7 +15,7 @@ const LOG: &str = "consumer_app::cli::consume::starts";
 
 pub(super) type Starts = BTreeMap<TopicPartition, i64>;
 
-/// For [`StartFrom::Stored`], the partitions must be assigned.
+/// Looks up each partition's start offset. For [`StartFrom::Stored`], the partitions must be assigned.
 pub(super) async fn look_up(
     consumer: &Consumer,
     from: StartFrom,

@@ -1,5 +1,5 @@
-//! A record as a JSON object on a line of its own. Always UTF-8, and nothing of the record is lost: a text is a
-//! string, bytes that are no UTF-8 are `{"base64": "…"}`, null is null.
+//! Writes a record as one line of JSON, in UTF-8 and without loss: text becomes a string, other bytes become
+//! `{"base64": "…"}`, and a null stays null.
 
 use std::io::{self, Write};
 
@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::{Decoded, RecordView};
 
-/// The timestamp of a record that has none, as it is stored.
+/// The timestamp that Kafka stores for a record without one.
 const NO_TIMESTAMP: i64 = -1;
 
 pub(super) fn append<'a, H>(record: RecordView<'a, H>, line: &mut Vec<u8>) -> io::Result<()>

@@ -1,18 +1,17 @@
-//! Bytes on their way to an output: gathered, written in large pieces, and written out when they have waited long
-//! enough.
+//! An output buffer that is written in large blocks, and flushed when its oldest bytes have waited long enough.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
 
 use super::LONGEST_WAIT;
 
-/// Whether someone still reads what is written.
+/// Whether the other end of the output is still open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[must_use]
 pub(crate) enum Reader {
-    /// As far as known.
+    /// No write has found the pipe closed.
     Listening,
-    /// No: the pipe is closed at its other end. What is written now goes nowhere.
+    /// The pipe is closed, so further output is discarded.
     Gone,
 }
 
@@ -21,20 +20,20 @@ pub(super) struct Sink<W> {
     output: W,
     buffer: Vec<u8>,
     reader: Reader,
-    /// Whether something was written to the output and may still wait in it.
+    /// Whether the output has received bytes since its last flush.
     is_output_dirty: bool,
     has_grown_since_poll: bool,
     waiting_since: Option<Instant>,
 }
 
-/// Large enough that the calls to the system cost nothing beside the printing.
-const PIECE: usize = 64 * 1024;
+/// The size of a write. It makes the cost of system calls negligible beside that of formatting.
+const BLOCK_BYTES: usize = 64 * 1024;
 
 impl<W: Write> Sink<W> {
     pub(super) fn new(output: W) -> Self {
         Self {
             output,
-            buffer: Vec::with_capacity(2 * PIECE),
+            buffer: Vec::with_capacity(2 * BLOCK_BYTES),
             reader: Reader::Listening,
             is_output_dirty: false,
             has_grown_since_poll: false,
@@ -46,12 +45,12 @@ impl<W: Write> Sink<W> {
         self.reader
     }
 
-    /// Where to append what is to be written, followed by [`appended`](Self::appended).
+    /// The buffer to append to. Call [`appended`](Self::appended) afterwards.
     pub(super) fn buffer(&mut self) -> &mut Vec<u8> {
         &mut self.buffer
     }
 
-    /// How much longer what waits may do so; `None` when nothing does.
+    /// The time left until a flush is due; `None` if nothing is unflushed.
     pub(super) fn longest_wait_left(&self, now: Instant) -> Option<Duration> {
         let waited = self
             .waiting_since
@@ -64,11 +63,11 @@ impl<W: Write> Sink<W> {
         self.is_output_dirty || !self.buffer.is_empty()
     }
 
-    /// After the buffer has grown by a whole record.
+    /// Writes the buffer if it is full. Call it after appending a whole record.
     pub(super) fn appended(&mut self) -> io::Result<Reader> {
         self.has_grown_since_poll = true;
-        if self.buffer.len() >= PIECE || self.reader == Reader::Gone {
-            self.write_piece()
+        if self.buffer.len() >= BLOCK_BYTES || self.reader == Reader::Gone {
+            self.write_block()
         } else {
             Ok(self.reader)
         }
@@ -89,25 +88,25 @@ impl<W: Write> Sink<W> {
 
     pub(super) fn flush(&mut self) -> io::Result<Reader> {
         self.waiting_since = None;
-        if self.write_piece()? == Reader::Gone {
+        if self.write_block()? == Reader::Gone {
             return Ok(Reader::Gone);
         }
         self.is_output_dirty = false;
         let result = self.output.flush();
-        self.note(result)
+        self.detect_closed_pipe(result)
     }
 
-    fn write_piece(&mut self) -> io::Result<Reader> {
+    fn write_block(&mut self) -> io::Result<Reader> {
         let result = match self.reader {
             Reader::Listening => self.output.write_all(&self.buffer),
             Reader::Gone => Ok(()),
         };
         self.buffer.clear();
         self.is_output_dirty = true;
-        self.note(result)
+        self.detect_closed_pipe(result)
     }
 
-    fn note(&mut self, result: io::Result<()>) -> io::Result<Reader> {
+    fn detect_closed_pipe(&mut self, result: io::Result<()>) -> io::Result<Reader> {
         match result {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => self.reader = Reader::Gone,
             result => result?,

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-/// What stdout is connected to.
+/// The kind of file that stdout is connected to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Target {
     /// A pipe or file, which receives the exact bytes.

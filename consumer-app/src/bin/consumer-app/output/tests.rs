@@ -1,4 +1,4 @@
-//! What is printed, and when.
+//! Tests of the output formats and of the timing of flushes.
 
 use std::io::{self, Write};
 use std::time::{Duration, Instant};
@@ -61,7 +61,7 @@ fn json_lines(records: Vec<RecordView<'_, Vec<Header<'_>>>>) -> Vec<Value> {
         .collect()
 }
 
-/// What a reader of the JSON gets back for a key, a value, or a header's name or value.
+/// Decodes the JSON form of a key, a value, or a header's name or value.
 fn bytes_of(value: &Value) -> Option<Vec<u8>> {
     match value {
         Value::Null => None,
@@ -75,7 +75,7 @@ fn bytes_of(value: &Value) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn json_is_one_object_a_line_with_the_fields_in_order() {
+fn json_prints_one_object_per_line_with_the_fields_in_order() {
     let headers: [Header<'_>; 1] = [(b"h", Some(b"x"))];
     let printed = print(Layout::Json, vec![record(Some(b"k"), Some(b"v"), &headers)]);
     assert_eq!(
@@ -87,7 +87,7 @@ fn json_is_one_object_a_line_with_the_fields_in_order() {
 
 #[test]
 fn f053_headers_keep_order_repetition_null_and_empty() {
-    // the record of the vector HEADERS: key null, value empty
+    // The first record is that of the test vector HEADERS: its key is null and its value is empty.
     let headers: [Header<'_>; 3] = [(b"h", None), (b"h", Some(b"")), (b"h", Some(b"x"))];
     let lines = json_lines(vec![
         record(None, Some(b""), &headers),
@@ -101,7 +101,7 @@ fn f053_headers_keep_order_repetition_null_and_empty() {
         (&lines[0]["key"], &lines[0]["value"]),
         (&Value::Null, &json!(""))
     );
-    // and of TOMBSTONE
+    // The second record is that of the test vector TOMBSTONE.
     assert_eq!(
         (&lines[1]["value"], &lines[1]["headers"]),
         (&Value::Null, &json!([]))
@@ -109,7 +109,7 @@ fn f053_headers_keep_order_repetition_null_and_empty() {
 }
 
 #[test]
-fn f053_header_names_and_values_that_are_no_text_survive() {
+fn f053_binary_header_names_and_values_round_trip() {
     let headers: [Header<'_>; 2] = [(b"\xff", Some(b"\x80\x81")), (b"", Some(b"\x00"))];
     let lines = json_lines(vec![record(None, None, &headers)]);
     let read: Vec<_> = lines[0]["headers"]
@@ -187,7 +187,7 @@ fn f075_every_value_key_and_header_is_valid_json_and_reads_back() {
 }
 
 #[test]
-fn f075_text_has_separators_to_choose() {
+fn f075_text_uses_the_configured_separators() {
     let records = || {
         vec![
             record(Some(b"k"), Some(b"a\nb"), &[]),
@@ -207,7 +207,7 @@ fn f075_text_has_separators_to_choose() {
 }
 
 #[test]
-fn f076_text_is_the_values_and_nothing_else() {
+fn f076_text_prints_only_the_values() {
     let printed = print(
         separated(None, "\n"),
         vec![of_value(Some(b"\xff\x00")), of_value(Some(b"x"))],
@@ -240,12 +240,12 @@ fn separators_are_read_with_their_escapes() {
         "\n\r\t\0\\|,é".as_bytes()
     );
     assert_eq!(read("").unwrap(), b"");
-    for refused in ["\\", "\\q", "\\x", "\\x1", "\\xg0", "a\\", "\\x+1", "\\é"] {
-        assert_eq!(read(refused), Err(SeparatorError), "{refused}");
+    for invalid in ["\\", "\\q", "\\x", "\\x1", "\\xg0", "a\\", "\\x+1", "\\é"] {
+        assert_eq!(read(invalid), Err(SeparatorError), "{invalid}");
     }
 }
 
-/// An output that remembers what was written and when it was flushed, and can be closed at its other end or fail.
+/// An output that records its writes and flushes, and can simulate a closed pipe or another failure.
 #[derive(Default)]
 struct Probe {
     written: Vec<u8>,
@@ -274,13 +274,13 @@ impl Write for &mut Probe {
     }
 }
 
-/// Runs a writer of text over a probe.
+/// Runs `run` with a text writer whose output is `probe`.
 fn with_probe(probe: &mut Probe, run: impl FnOnce(&mut RecordWriter<&mut Probe>)) {
     let mut writer = RecordWriter::new(probe, separated(None, "\n"), Target::Pipe);
     run(&mut writer);
 }
 
-/// Some time; what counts is what passes after it.
+/// An arbitrary starting time.
 fn start() -> Instant {
     actor_kit::now()
 }
@@ -290,7 +290,7 @@ const fn ms(ms: u64) -> Duration {
 }
 
 #[test]
-fn f074_an_idle_poll_writes_out_what_waits() {
+fn f074_an_empty_poll_flushes_the_buffered_records() {
     let mut probe = Probe::default();
     let start = start();
     with_probe(&mut probe, |writer| {
@@ -308,7 +308,7 @@ fn f074_an_idle_poll_writes_out_what_waits() {
     assert_eq!(
         (probe.writes, probe.flushed),
         (0, 0),
-        "more may come at once"
+        "a poll with records does not flush before the longest wait"
     );
     with_probe(&mut probe, |writer| {
         let _ = writer.write(of_value(Some(b"one"))).unwrap();
@@ -323,7 +323,7 @@ fn f074_an_idle_poll_writes_out_what_waits() {
 }
 
 #[test]
-fn f074_a_steady_trickle_is_written_out_after_the_longest_wait() {
+fn f074_a_steady_trickle_is_flushed_after_the_longest_wait() {
     let mut probe = Probe::default();
     let start = start();
     with_probe(&mut probe, |writer| {
@@ -332,12 +332,12 @@ fn f074_a_steady_trickle_is_written_out_after_the_longest_wait() {
             let _ = writer.polled(start + ms(10) * step).unwrap();
         }
     });
-    // those up to 100 ms after the first; the next 100 ms begin with the one after these
+    // The flush covers the 11 records of the first 100 ms. The next period starts with the twelfth and has not ended.
     assert_eq!((probe.writes, probe.flushed), (1, 22));
 }
 
 #[test]
-fn f074_what_was_written_in_a_piece_does_not_stay_in_the_output() {
+fn f074_a_full_block_is_flushed_by_the_next_empty_poll() {
     let mut probe = Probe::default();
     let large = vec![b'x'; 100_000];
     with_probe(&mut probe, |writer| {
@@ -349,7 +349,7 @@ fn f074_what_was_written_in_a_piece_does_not_stay_in_the_output() {
 }
 
 #[test]
-fn f074_the_end_writes_out_everything() {
+fn f074_finish_flushes_all_records() {
     let mut probe = Probe::default();
     let mut writer = RecordWriter::new(&mut probe, separated(None, "\n"), Target::Pipe);
     let _ = writer.write(of_value(Some(b"last"))).unwrap();
@@ -361,7 +361,7 @@ fn f074_the_end_writes_out_everything() {
 }
 
 #[test]
-fn f074_many_records_are_written_in_large_pieces() {
+fn f074_many_records_are_written_in_large_blocks() {
     let mut probe = Probe::default();
     with_probe(&mut probe, |writer| {
         for _ in 0..100_000 {
@@ -376,7 +376,7 @@ fn f074_many_records_are_written_in_large_pieces() {
 }
 
 #[test]
-fn f074_a_closed_pipe_ends_quietly() {
+fn f074_a_closed_pipe_is_not_an_error() {
     for fails_flush_only in [false, true] {
         let mut probe = Probe {
             fails_with: Some(io::ErrorKind::BrokenPipe),
@@ -387,7 +387,7 @@ fn f074_a_closed_pipe_ends_quietly() {
         assert_eq!(
             writer.write(of_value(Some(b"x"))).unwrap(),
             Reader::Listening,
-            "not known yet"
+            "only a write to the output detects the closed pipe"
         );
         let now = start();
         let _ = writer.polled(now).unwrap();
@@ -409,7 +409,7 @@ fn f074_a_closed_pipe_ends_quietly() {
 }
 
 #[test]
-fn f074_a_pipe_of_the_system_that_nobody_reads_ends_quietly() {
+fn f074_a_closed_os_pipe_is_not_an_error() {
     let (reader, pipe) = io::pipe().unwrap();
     let mut writer = RecordWriter::new(pipe, Layout::Json, Target::Pipe);
     let _ = writer.write(of_value(Some(b"x"))).unwrap();
@@ -418,7 +418,7 @@ fn f074_a_pipe_of_the_system_that_nobody_reads_ends_quietly() {
 }
 
 #[test]
-fn another_failure_of_the_output_is_an_error() {
+fn a_full_disk_is_an_error() {
     let mut probe = Probe {
         fails_with: Some(io::ErrorKind::StorageFull),
         ..Probe::default()
@@ -444,7 +444,7 @@ fn memory_is_reused_from_record_to_record() {
 
 proptest! {
     #[test]
-    fn f075_whatever_is_in_a_record_reads_back(
+    fn f075_any_record_round_trips_through_json(
         topic in "[a-z\\PC]{1,20}", partition: i32, offset: i64, timestamp: i64,
         key: Option<Vec<u8>>, value: Option<Vec<u8>>, headers: Vec<(Vec<u8>, Option<Vec<u8>>)>,
     ) {

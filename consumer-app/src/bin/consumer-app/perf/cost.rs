@@ -1,22 +1,22 @@
-//! What this process has used.
+//! The CPU time and memory that this process has used.
 
 use std::time::Duration;
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Cost {
-    /// User and system time of all threads, those that ended included.
+    /// The user and system time of all threads, including those that have ended.
     pub(super) cpu: Duration,
-    /// The most memory that was resident at any time.
+    /// The peak resident memory.
     pub(super) max_rss_bytes: u64,
 }
 
 #[cfg(unix)]
 impl Cost {
-    /// Since the process began.
+    /// Measures the usage since the process started.
     pub(super) fn so_far() -> anyhow::Result<Self> {
         use nix::sys::resource::{UsageWho, getrusage};
 
-        /// The kernel counts in these: bytes on macOS, KiB elsewhere.
+        /// The unit of `ru_maxrss`: bytes on macOS, KiB elsewhere.
         const UNIT: u64 = if cfg!(target_vendor = "apple") {
             1
         } else {
@@ -40,7 +40,7 @@ fn duration(time: nix::sys::time::TimeVal) -> Duration {
 
 #[cfg(not(unix))]
 impl Cost {
-    /// Since the process began.
+    /// Fails, because this platform has no `getrusage`.
     pub(super) fn so_far() -> anyhow::Result<Self> {
         anyhow::bail!("measuring CPU time and memory requires a Unix system")
     }
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn work_and_memory_are_counted() {
+    fn cpu_time_and_peak_memory_are_measured() {
         let before = Cost::so_far().unwrap();
         let bytes = std::hint::black_box(vec![1_u8; 64 << 20]);
         let after = Cost::so_far().unwrap();

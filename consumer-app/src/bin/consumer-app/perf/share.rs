@@ -7,8 +7,8 @@ use consumer_app::ShareConsumer;
 use consumer_app::share::AcknowledgeType;
 use tokio::time::Instant;
 
-use super::{Arguments, CLOSE, Cost, PATIENCE, POLL, Pass, measure};
-use crate::connect::{self, Own};
+use super::{Arguments, CLOSE, Cost, POLL, Pass, STALL_TIMEOUT, measure};
+use crate::connect::{self, CommandSettings};
 use crate::interrupt::Interrupt;
 use crate::tally::Tally;
 
@@ -22,9 +22,9 @@ pub(super) async fn run_pass(
     group: &str,
     interrupt: &mut Interrupt,
 ) -> anyhow::Result<Pass> {
-    let mut own = Own::default();
-    own.set_share_group(group);
-    let mut consumer = connect::build_share(arguments.connection.builder(&own)?).await?;
+    let mut command = CommandSettings::default();
+    command.set_share_group(group);
+    let mut consumer = connect::build_share(arguments.connection.builder(&command)?).await?;
     let pass = tokio::select! {
         biased;
         () = interrupt.wait() => Err(anyhow!("interrupted")),
@@ -41,8 +41,8 @@ async fn pass(consumer: &mut ShareConsumer, arguments: &Arguments) -> anyhow::Re
     let mut idle_since = Instant::now();
     while handle.assignment().is_empty() {
         ensure!(
-            idle_since.elapsed() < PATIENCE,
-            "the share group assigned no partition within {PATIENCE:?}"
+            idle_since.elapsed() < STALL_TIMEOUT,
+            "the share group assigned no partition within {STALL_TIMEOUT:?}"
         );
         consumer.poll_at_most(0, JOIN_POLL).await?;
     }
@@ -59,8 +59,8 @@ async fn pass(consumer: &mut ShareConsumer, arguments: &Arguments) -> anyhow::Re
             idle_since = Instant::now();
         }
         ensure!(
-            idle_since.elapsed() < PATIENCE,
-            "received {} of {records} records, then none for {PATIENCE:?}; check that the group has that many left, and its share.auto.offset.reset",
+            idle_since.elapsed() < STALL_TIMEOUT,
+            "received {} of {records} records, then none for {STALL_TIMEOUT:?}; check that the group has that many left, and its share.auto.offset.reset",
             tally.records
         );
         for record in polled.iter().take(left) {

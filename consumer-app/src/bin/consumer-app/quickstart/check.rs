@@ -1,12 +1,12 @@
-//! Whether what was read is what was produced: every offset of every partition, once and in order, and all lengths by
-//! a checksum. No I/O.
+//! Verifies that the consumed records are the produced ones: every offset of every partition arrives once and in order,
+//! and a checksum covers the lengths. This module does no I/O.
 
 #[cfg(test)]
 mod tests;
 
 use crate::tally::Tally;
 
-/// What was produced, and how much of it has been read.
+/// The totals of the produced records and of those consumed so far.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Check {
     partitions: Vec<Partition>,
@@ -22,7 +22,7 @@ struct Partition {
     end: i64,
 }
 
-/// What was read is not what was produced.
+/// A difference between the consumed and the produced records.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Mismatch {
     #[error("partition {partition}: received offset {got}, expected {expected}")]
@@ -51,7 +51,7 @@ pub(super) enum Mismatch {
 }
 
 impl Check {
-    /// Nothing was produced yet.
+    /// Creates a check for empty partitions.
     pub(super) fn new(partitions: usize) -> Self {
         Self {
             partitions: vec![Partition::default(); partitions],
@@ -59,7 +59,7 @@ impl Check {
         }
     }
 
-    /// A record was produced, at the next offset of its partition.
+    /// Counts a produced record, at the next offset of its partition.
     pub(super) fn produced(&mut self, partition: usize, key: usize, value: usize) {
         let Some(partition) = self.partitions.get_mut(partition) else {
             return;
@@ -68,7 +68,7 @@ impl Check {
         partition.end += 1;
     }
 
-    /// A record was read.
+    /// Counts a consumed record, and checks its offset.
     pub(super) fn record(
         &mut self,
         partition: i32,
@@ -103,7 +103,7 @@ impl Check {
         Ok(())
     }
 
-    /// What has been read.
+    /// The totals of the consumed records.
     pub(super) fn seen(&self) -> Tally {
         self.seen
     }
@@ -113,7 +113,7 @@ impl Check {
         self.seen.records >= self.expected.records
     }
 
-    /// What was read in all, if it is what was produced.
+    /// Returns the totals of the consumed records, if they match the produced ones.
     pub(super) fn finish(&self) -> Result<Tally, Mismatch> {
         for (partition, &Partition { next, end }) in self.partitions.iter().enumerate() {
             if next != end {

@@ -1,4 +1,4 @@
-//! The embedded broker of the quickstart, and what is in it.
+//! The quickstart's embedded broker and its records.
 
 use std::thread;
 
@@ -11,10 +11,10 @@ use super::progress::Progress;
 pub(super) const TOPIC: &str = "quickstart";
 pub(super) const NODES: i32 = 2;
 pub(super) const PARTITIONS: i32 = 6;
-/// Records of one produced batch.
+/// The number of records per produced batch.
 const BATCH: u64 = 500;
 
-/// A broker on a thread of its own until this is dropped: it must not share the reader's.
+/// A broker that runs until this value is dropped. It has its own thread, so that it does not slow the polling one.
 #[derive(Debug)]
 pub(super) struct Embedded {
     bootstrap_servers: String,
@@ -22,7 +22,7 @@ pub(super) struct Embedded {
 }
 
 impl Embedded {
-    /// Starts the broker and produces to it; what a reader must find.
+    /// Starts the broker and produces the records. Returns it with the check for those records.
     pub(super) async fn filled(records: u64, progress: Progress) -> anyhow::Result<(Self, Check)> {
         let (ready, filled) = oneshot::channel();
         let (stop, stopped) = oneshot::channel::<()>();
@@ -45,7 +45,7 @@ impl Embedded {
                     match filled {
                         Ok((broker, check)) => {
                             let _ = ready.send(Ok((broker.bootstrap_servers(), check)));
-                            // ends when the sender is dropped
+                            // The wait ends when `Embedded` drops the sender.
                             let _ = stopped.await;
                             broker.shutdown().await;
                         }
@@ -96,7 +96,7 @@ async fn fill(records: u64, progress: &Progress) -> anyhow::Result<(TestBroker, 
             .collect();
         broker.produce(TOPIC, partition, batch)?;
         produced += count;
-        progress.is_at(produced);
+        progress.set_position(produced);
     }
     Ok((broker, check))
 }

@@ -2,13 +2,13 @@
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Disappears when dropped.
+/// A progress bar that disappears when it is dropped.
 #[derive(Debug)]
 pub(super) struct Progress(ProgressBar);
 
 impl Progress {
     pub(super) fn new(what: &'static str, of: u64) -> Self {
-        // hidden where stderr is no terminal
+        // This draw target hides the bar unless stderr is a terminal.
         let bar = ProgressBar::with_draw_target(Some(of), ProgressDrawTarget::stderr());
         if let Ok(style) = ProgressStyle::with_template("{msg:10} {bar:40} {human_pos}/{human_len}")
         {
@@ -18,7 +18,7 @@ impl Progress {
         Self(bar)
     }
 
-    pub(super) fn is_at(&self, count: u64) {
+    pub(super) fn set_position(&self, count: u64) {
         self.0.set_position(count);
     }
 }

@@ -1,4 +1,4 @@
-//! What `--from` takes.
+//! Tests of the values that `--from` accepts.
 
 use super::*;
 
@@ -7,7 +7,7 @@ fn read(text: &str) -> Result<StartFrom, StartFromError> {
 }
 
 #[test]
-fn words_and_offsets() {
+fn keywords_and_offsets_are_parsed() {
     assert_eq!(read("beginning"), Ok(StartFrom::Beginning));
     assert_eq!(read("latest"), Ok(StartFrom::Latest));
     assert_eq!(read("0"), Ok(StartFrom::Offset(0)));
@@ -42,7 +42,7 @@ fn words_and_offsets() {
 
 #[test]
 fn f072_times_are_milliseconds_in_utc() {
-    // the milliseconds are those of date(1), GNU coreutils
+    // The expected milliseconds come from date(1) of GNU coreutils.
     let cases = [
         ("1970-01-01T00:00:00Z", 0),
         ("2023-11-14T22:13:20Z", 1_700_000_000_000),
@@ -59,8 +59,8 @@ fn f072_times_are_milliseconds_in_utc() {
 }
 
 #[test]
-fn f072_a_time_within_a_millisecond_is_that_of_the_next() {
-    // the first record whose time is not before it, and records have whole milliseconds
+fn f072_a_fraction_of_a_millisecond_is_rounded_up() {
+    // Record timestamps are whole milliseconds, so rounding down would match an older record.
     assert_eq!(
         read("2023-11-14T22:13:20.123000001Z"),
         Ok(StartFrom::Time(1_700_000_000_124))
@@ -76,7 +76,7 @@ fn f072_a_time_within_a_millisecond_is_that_of_the_next() {
 }
 
 #[test]
-fn f072_a_time_without_a_zone_is_refused_with_what_to_write() {
+fn f072_a_time_without_a_zone_is_rejected_with_an_example() {
     for text in ["2023-11-14T22:13:20", "2023-11-14 22:13:20"] {
         assert_eq!(
             read(text).unwrap_err().to_string(),
@@ -88,8 +88,8 @@ fn f072_a_time_without_a_zone_is_refused_with_what_to_write() {
 }
 
 #[test]
-fn f072_what_no_broker_looks_up_is_refused() {
-    // -1 and -2 would be the end and the beginning
+fn f072_invalid_dates_and_times_before_1970_are_rejected() {
+    // In ListOffsets, the timestamps -1 and -2 mean the end and the beginning of the log.
     for text in [
         "1969-12-31T23:59:59.999Z",
         "1969-12-31T23:59:59.998Z",
@@ -108,7 +108,7 @@ fn f072_what_no_broker_looks_up_is_refused() {
 }
 
 #[test]
-fn f072_a_number_that_looks_like_a_time_says_how_it_was_read() {
+fn f072_an_offset_that_looks_like_a_unix_time_causes_a_note() {
     let seconds = StartFrom::Offset(1_700_000_000).note().unwrap();
     assert_eq!(
         seconds,
@@ -139,7 +139,7 @@ fn f072_a_number_that_looks_like_a_time_says_how_it_was_read() {
 }
 
 #[test]
-fn what_is_shown_reads_back() {
+fn start_positions_round_trip_through_display() {
     for text in [
         "beginning",
         "latest",

@@ -1,10 +1,10 @@
-//! When something is said about a silence, and what.
+//! Tests of the timing and the text of the notes.
 
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Some time; what counts is what passes after it.
+/// An arbitrary starting time.
 fn start() -> Instant {
     actor_kit::now()
 }
@@ -26,46 +26,48 @@ fn stuck() -> Stage {
 }
 
 #[test]
-fn f077_nothing_is_said_before_some_seconds_and_once_after() {
+fn f077_a_wait_causes_one_note_after_the_delay() {
     let start = start();
     let mut silence = Silence::new(start);
-    assert_eq!(silence.look(start, at_end), None);
-    let early = start + PATIENCE - Duration::from_millis(1);
+    assert_eq!(silence.check(start, at_end), None);
+    let early = start + FIRST_NOTE_DELAY - Duration::from_millis(1);
     assert_eq!(
-        silence.look(early, || unreachable!("no stage is looked at before")),
+        silence.check(early, || unreachable!(
+            "the stage is not read before the delay ends"
+        )),
         None
     );
-    assert_eq!(silence.next_look(), start + PATIENCE);
+    assert_eq!(silence.next_check(), start + FIRST_NOTE_DELAY);
     assert_eq!(
-        silence.look(start + PATIENCE, at_end).as_deref(),
+        silence.check(start + FIRST_NOTE_DELAY, at_end).as_deref(),
         Some("waiting at the end: no new records in orders-0 at offset 17")
     );
     for second in 1..100 {
         assert_eq!(
-            silence.look(start + PATIENCE + second * SECOND, at_end),
+            silence.check(start + FIRST_NOTE_DELAY + second * SECOND, at_end),
             None
         );
     }
 }
 
 #[test]
-fn f077_what_is_said_comes_within_five_seconds() {
+fn f077_the_first_note_comes_within_five_seconds() {
     let start = start();
     let mut silence = Silence::new(start);
-    let said = (0..)
+    let notes = (0..)
         .map(|step| start + step * Duration::from_millis(500))
-        .find(|&now| silence.look(now, at_end).is_some());
-    assert!(said.unwrap() <= start + 5 * SECOND);
+        .find(|&now| silence.check(now, at_end).is_some());
+    assert!(notes.unwrap() <= start + 5 * SECOND);
 }
 
 #[test]
-fn f077_each_cause_is_said_when_it_comes() {
+fn f077_each_new_cause_of_a_wait_gets_a_note() {
     let topics = || Stage::Topics(vec!["orders".to_owned(), "bills".to_owned()]);
     let unknown = || Stage::Reading(vec![view(0, None, None)]);
     let unanswered = || Stage::Reading(vec![view(0, Some(3), None)]);
     let mut now = start();
     let mut silence = Silence::new(now);
-    now += PATIENCE;
+    now += FIRST_NOTE_DELAY;
     let stages: [(&dyn Fn() -> Stage, &str); 5] = [
         (&topics, "waiting: no metadata for orders, bills"),
         (&unknown, "waiting: no position yet for orders-0"),
@@ -83,15 +85,15 @@ fn f077_each_cause_is_said_when_it_comes() {
         ),
     ];
     for (stage, text) in stages {
-        assert_eq!(silence.look(now, stage).as_deref(), Some(text));
+        assert_eq!(silence.check(now, stage).as_deref(), Some(text));
         now += SECOND;
-        assert_eq!(silence.look(now, stage), None);
+        assert_eq!(silence.check(now, stage), None);
         now += SECOND;
     }
 }
 
 #[test]
-fn f077_the_worst_is_said_with_a_few_names() {
+fn f077_a_note_names_the_worst_cause_and_at_most_three_partitions() {
     let start = start();
     let mut silence = Silence::new(start);
     let mut views: Vec<_> = (0..10)
@@ -100,13 +102,15 @@ fn f077_the_worst_is_said_with_a_few_names() {
     views[7].end = Some(9);
     let stage = || Stage::Reading(views.clone());
     assert_eq!(
-        silence.look(start + PATIENCE, stage).as_deref(),
+        silence.check(start + FIRST_NOTE_DELAY, stage).as_deref(),
         Some("waiting: records exist but are not arriving from orders-7 at offset 5 of 9")
     );
     views[7].end = Some(5);
     let stage = || Stage::Reading(views.clone());
     assert_eq!(
-        silence.look(start + PATIENCE + SECOND, stage).as_deref(),
+        silence
+            .check(start + FIRST_NOTE_DELAY + SECOND, stage)
+            .as_deref(),
         Some(
             "waiting at the end: no new records in orders-0 at offset 5, orders-1 at offset 5, orders-2 at offset 5 and 7 more"
         )
@@ -114,32 +118,32 @@ fn f077_the_worst_is_said_with_a_few_names() {
 }
 
 #[test]
-fn f077_a_topic_with_a_record_now_and_then_is_not_commented_each_time() {
+fn f077_occasional_records_do_not_repeat_the_end_of_log_note() {
     let mut now = start();
     let mut silence = Silence::new(now);
-    let mut said = 0;
+    let mut notes = 0;
     for _ in 0..10 {
-        now += 2 * PATIENCE;
-        said += usize::from(silence.look(now, at_end).is_some());
-        silence.heard(now);
-        assert_eq!(silence.look(now + SECOND, at_end), None);
+        now += 2 * FIRST_NOTE_DELAY;
+        notes += usize::from(silence.check(now, at_end).is_some());
+        silence.reset(now);
+        assert_eq!(silence.check(now + SECOND, at_end), None);
     }
-    assert_eq!(said, 1);
-    // what is not as it should be is said each time
+    assert_eq!(notes, 1);
+    // A note about a fault is repeated for each period without records.
     for _ in 0..10 {
-        now += 2 * PATIENCE;
-        said += usize::from(silence.look(now, stuck).is_some());
-        silence.heard(now);
+        now += 2 * FIRST_NOTE_DELAY;
+        notes += usize::from(silence.check(now, stuck).is_some());
+        silence.reset(now);
     }
-    assert_eq!(said, 11);
+    assert_eq!(notes, 11);
 }
 
 #[test]
-fn f077_without_partitions_there_is_nothing_to_say() {
+fn f077_an_empty_assignment_causes_no_note() {
     let start = start();
     let mut silence = Silence::new(start);
     assert_eq!(
-        silence.look(start + PATIENCE, || Stage::Reading(Vec::new())),
+        silence.check(start + FIRST_NOTE_DELAY, || Stage::Reading(Vec::new())),
         None
     );
 }

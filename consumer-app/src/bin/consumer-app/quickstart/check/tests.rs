@@ -1,4 +1,4 @@
-//! A fault of any kind is found.
+//! Tests that the check detects lost, duplicated, reordered and altered records.
 
 use super::*;
 
@@ -14,7 +14,7 @@ const PRODUCED: [Read; 5] = [
     (1, 1, 5, 40),
 ];
 
-/// What the quickstart does with what it reads.
+/// Checks the records of `read` against [`PRODUCED`], as the quickstart does.
 fn check(read: &[Read]) -> Result<Tally, Mismatch> {
     let mut check = Check::new(3);
     for (partition, _, key, value) in PRODUCED {
@@ -29,7 +29,7 @@ fn check(read: &[Read]) -> Result<Tally, Mismatch> {
 }
 
 #[test]
-fn what_was_produced_is_accepted_in_any_order_of_partitions() {
+fn the_produced_records_pass_in_any_order_of_partitions() {
     let mut expected = Tally::default();
     for (_, offset, key, value) in PRODUCED {
         expected.count(offset, key, value);
@@ -42,7 +42,7 @@ fn what_was_produced_is_accepted_in_any_order_of_partitions() {
 }
 
 #[test]
-fn a_record_that_is_lost_twice_or_at_a_wrong_place_is_found() {
+fn a_lost_duplicated_or_reordered_record_is_detected() {
     for lost in 0..PRODUCED.len() {
         let mut read = PRODUCED.to_vec();
         let (partition, offset, ..) = read.remove(lost);
@@ -74,8 +74,8 @@ fn a_record_that_is_lost_twice_or_at_a_wrong_place_is_found() {
 }
 
 #[test]
-fn a_record_that_nobody_produced_is_found() {
-    for stranger in [
+fn a_record_that_was_never_produced_is_detected() {
+    for extra in [
         (0, 3, 0, 0),
         (2, 0, 0, 0),
         (3, 0, 0, 0),
@@ -83,16 +83,16 @@ fn a_record_that_nobody_produced_is_found() {
         (i32::MAX, 0, 0, 0),
     ] {
         let mut read = PRODUCED.to_vec();
-        read.push(stranger);
+        read.push(extra);
         assert!(
             matches!(check(&read), Err(Mismatch::NeverProduced { .. })),
-            "{stranger:?}"
+            "{extra:?}"
         );
     }
 }
 
 #[test]
-fn a_length_that_changed_is_found() {
+fn a_changed_key_or_value_length_is_detected() {
     for changed in 0..PRODUCED.len() {
         for (key, value) in [(1, 0), (0, 1)] {
             let mut read = PRODUCED;
@@ -104,7 +104,7 @@ fn a_length_that_changed_is_found() {
             );
         }
     }
-    // the sum of bytes alone would not tell
+    // Swapping the key and value lengths keeps the byte count, so only the checksum detects it.
     let mut read = PRODUCED;
     (read[0].2, read[0].3) = (read[0].3, read[0].2);
     assert!(matches!(check(&read), Err(Mismatch::Checksum { .. })));
