@@ -1,4 +1,4 @@
-//! `bootstrap.servers`: the brokers to begin with.
+//! `bootstrap.servers`: the brokers through which the cluster is discovered.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -63,7 +63,7 @@ impl IgnoredServer {
         &self.entry
     }
 
-    /// What is wrong with it, and what to write instead.
+    /// The problem with the entry, and the remedy.
     #[must_use]
     pub fn reason(&self) -> &str {
         &self.reason
@@ -77,11 +77,10 @@ impl fmt::Display for IgnoredServer {
 }
 
 impl BootstrapServers {
-    /// Reads a list like `a:9092, [::1]:9092, PLAINTEXT://b:9092`. Blanks, empty entries and repeated brokers do no
-    /// harm.
+    /// Parses a list like `a:9092, [::1]:9092, PLAINTEXT://b:9092`. Blanks, empty entries and duplicates are ignored.
     ///
     /// # Errors
-    /// What is wrong with each entry, when not one can be used.
+    /// The problem with each entry, if none is valid.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut list = Self::default();
         let mut seen = HashSet::new();
@@ -119,7 +118,7 @@ impl BootstrapServers {
             return parse_address(entry);
         };
         let server = parse_address(address)?;
-        // other names are those of listeners, which say nothing about the connection
+        // Any other scheme is a listener name, which implies no security protocol.
         if let Some(protocol) = SecurityProtocol::ALL
             .iter()
             .find(|known| known.name().eq_ignore_ascii_case(scheme))
@@ -232,7 +231,7 @@ fn parse_address(address: &str) -> Result<HostPort, String> {
     })
 }
 
-/// RFC 1035, section 2.3.4, with the root's dot.
+/// The longest DNS name, including the final dot (RFC 1035, section 2.3.4).
 const LONGEST_NAME: usize = 254;
 
 fn parse_port(text: &str) -> Result<u16, String> {
@@ -243,7 +242,7 @@ fn parse_port(text: &str) -> Result<u16, String> {
     }
 }
 
-/// The entry for a message, without a user and password that were put into it.
+/// The entry as an error message may quote it, without any `user:password@`.
 fn shown(entry: &str) -> String {
     let entry = without_joined_entry(entry);
     excerpt(entry.rsplit_once('@').map_or(entry, |(_hidden, host)| host))

@@ -1,4 +1,4 @@
-//! Values that are one of a few names: each is an enum whose texts are those of the Java client.
+//! Enums for the keys that take one of a few names. The names are the Java client's.
 
 use std::fmt;
 
@@ -50,7 +50,7 @@ macro_rules! choice {
     };
 }
 
-/// `isolation.level` (KIP-98). The type is the one that requests carry.
+/// `isolation.level` (KIP-98), which uses the same type as the requests.
 impl Choice for IsolationLevel {
     const ALL: &'static [Self] = &[Self::ReadUncommitted, Self::ReadCommitted];
 
@@ -87,7 +87,7 @@ choice! {
 }
 
 choice! {
-    /// What happens when no known broker can be reached, `metadata.recovery.strategy` (KIP-899).
+    /// The action when no known broker can be reached, `metadata.recovery.strategy` (KIP-899).
     MetadataRecoveryStrategy {
         /// Reconnect through `bootstrap.servers`.
         Rebootstrap = "rebootstrap",
@@ -123,7 +123,7 @@ impl SecurityProtocol {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }
 
-    /// What the consumer must have for it.
+    /// The features that this protocol requires.
     pub(super) fn features(self) -> impl Iterator<Item = Feature> {
         let tls = self.uses_tls().then_some(Feature::Tls);
         let sasl = self.uses_sasl().then_some(Feature::Sasl);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::ConsumerConfig;
 use super::bootstrap::BootstrapServers;
 use super::choice::{MetadataRecoveryStrategy, SecurityProtocol};
-use super::key::{ConfigKey, Field, Nature, Slot};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{
     Kind, LibrdkafkaFlag, Number, OneOf, OrMinusOne, Protocol, Servers, Shown, Span, Text,
     shown_by_copy,
@@ -93,7 +93,8 @@ section! {
 impl ConsumerConfig {
     /// Generates a `client.id` if there is none: brokers do not apply default client quotas to an empty one.
     pub(crate) fn ensure_client_id(&mut self) {
-        /// A `group.id` may fill a protocol string by itself.
+        /// Limits the group's part of the id, because `group.id` alone may have the maximum length of a protocol
+        /// string.
         const GROUP_CHARS: usize = 1024;
         static SEQUENCE: AtomicU64 = AtomicU64::new(1);
 

@@ -13,7 +13,7 @@ pub(super) mod tls;
 use super::key::{ConfigKey, KeyStatus, Slot};
 
 const PRODUCER: &str = "applies only to producers";
-/// Only the empty value.
+/// A list of accepted values that has only the empty one.
 const NONE: &[&str] = &[""];
 
 pub(super) fn keys() -> impl Iterator<Item = &'static ConfigKey> {
@@ -64,7 +64,7 @@ const fn skipped(name: &'static str, reason: &'static str) -> ConfigKey {
 }
 
 /// A key that takes only the `accepted` values. The reason names the replacement.
-const fn refused(
+const fn rejected(
     name: &'static str,
     accepted: &'static [&'static str],
     reason: &'static str,

@@ -1,4 +1,4 @@
-//! Where librdkafka and the Java client read the same settings differently.
+//! The settings that librdkafka and the Java client interpret differently.
 
 use std::collections::HashSet;
 use std::sync::LazyLock;

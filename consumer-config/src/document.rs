@@ -1,4 +1,4 @@
-//! serde: a configuration as a table of TOML, JSON or the like, with flat dotted keys, nested tables, or both.
+//! Serde support: a configuration as a TOML, JSON or similar table, with flat dotted keys, nested tables, or both.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -36,13 +36,13 @@ impl<'de> Deserialize<'de> for ConsumerConfig {
     }
 }
 
-/// No key has more parts; deeper tables are refused before they fill the stack.
+/// The nesting limit. No key has more parts, and deeper tables could overflow the stack.
 const DEEPEST: usize = 16;
 
 /// Every entry of a table copies the table's path, so a long one would multiply the size of the document.
 const LONGEST_PATH: usize = 256;
 
-/// A table or value at a path of the document; what it holds is added to the pairs.
+/// A visitor for the table or value at `path`, which appends its entries to `pairs`.
 struct Level<'a> {
     path: &'a str,
     depth: usize,
@@ -150,7 +150,7 @@ struct Scalar(String);
 impl<'de> Deserialize<'de> for Scalar {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut pairs = Vec::new();
-        // one level below the deepest, so that neither a table nor a list fits
+        // Starting at the nesting limit makes a table or list within the list an error.
         Level {
             path: "a list item",
             depth: DEEPEST,

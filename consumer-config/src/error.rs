@@ -1,9 +1,9 @@
-//! What can be wrong with a configuration.
+//! Configuration errors and warnings.
 
 use std::fmt;
 
 use super::key::{ConfigKey, named};
-use super::kind::Refusal;
+use super::kind::ParseFailure;
 use super::secret::HIDDEN;
 
 /// A configuration error. Never contains the value of a secret or unknown key.
@@ -84,7 +84,7 @@ pub enum ConfigError {
     File {
         /// The file.
         path: std::path::PathBuf,
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// A syntax error in `.properties` text.
@@ -92,15 +92,15 @@ pub enum ConfigError {
     Syntax {
         /// The line, counted from 1, on which the entry begins.
         line: usize,
-        /// What is wrong.
+        /// The problem.
         problem: &'static str,
     },
 }
 
 impl ConfigError {
-    /// That a value is not one of the key.
-    pub(super) fn invalid(key: &ConfigKey, value: &str, detail: Refusal) -> Self {
-        // before an @ there may be a password, as in a URL
+    /// The error for an invalid value of `key`.
+    pub(super) fn invalid(key: &ConfigKey, value: &str, detail: ParseFailure) -> Self {
+        // A value with `@` may contain a password, as a URL does.
         let is_hidden = key.is_secret() || value.contains('@');
         Self::InvalidValue {
             key: key.name(),
@@ -181,10 +181,10 @@ impl ConfigErrors {
         &self.0
     }
 
-    /// `value` when there is no error.
+    /// Returns `value` if the list is empty.
     ///
     /// # Errors
-    /// Itself, when there are any.
+    /// The list itself, if it is not empty.
     pub fn into_result<T>(self, value: T) -> Result<T, Self> {
         if self.0.is_empty() {
             Ok(value)
@@ -193,10 +193,10 @@ impl ConfigErrors {
         }
     }
 
-    /// Whether the value that a key was given is one of them.
-    pub(crate) fn refuses(&self, key: &str) -> bool {
+    /// Whether one of the errors is an invalid value of `key`, under any of its aliases.
+    pub(crate) fn rejects_value_of(&self, key: &str) -> bool {
         self.0.iter().any(
-            |error| matches!(error, ConfigError::InvalidValue { key: refused, .. } if named(refused).is_some_and(|refused| refused.canonical().name == key)),
+            |error| matches!(error, ConfigError::InvalidValue { key: rejected, .. } if named(rejected).is_some_and(|rejected| rejected.canonical().name == key)),
         )
     }
 
@@ -326,7 +326,7 @@ pub(super) fn without_joined_entry(value: &str) -> &str {
     value.split_inclusive('=').next().unwrap_or_default()
 }
 
-/// A text from outside for a message: what is not printable escaped, and no longer than a line.
+/// Makes untrusted text safe for a message: escapes unprintable characters, and cuts it after 80 characters.
 pub(super) fn excerpt(text: &str) -> String {
     const LONGEST: usize = 80;
     let mut shown = String::new();

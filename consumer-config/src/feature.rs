@@ -1,6 +1,6 @@
-//! Parts of the consumer that have keys of their own and need not be there, or not be asked for.
+//! The optional parts of the consumer, which a build may omit and a configuration may leave unused.
 
-/// A part of the consumer that has keys of its own.
+/// An optional part of the consumer that has its own keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feature {
     Tls,
@@ -9,7 +9,7 @@ pub(super) enum Feature {
 }
 
 impl Feature {
-    /// Whether this build has it.
+    /// Whether this build includes the feature.
     pub(super) const fn is_built(self) -> bool {
         match self {
             Self::Tls => cfg!(feature = "tls"),
@@ -22,7 +22,7 @@ impl Feature {
         }
     }
 
-    /// What a user asks for who asks for it.
+    /// Describes the feature for an error message.
     pub(super) const fn describe(self) -> &'static str {
         match self {
             Self::Tls => "TLS, which requires the Cargo feature `tls`",

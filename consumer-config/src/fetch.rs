@@ -1,19 +1,19 @@
-//! Keys of fetching: how much, how long, from where, and what memory it may take.
+//! Keys of fetching: sizes, wait times, the offset reset, the isolation level and the memory budget.
 
 use std::time::Duration;
 
 use kafka_wire::fetch::IsolationLevel;
 
 use super::ConsumerConfig;
-use super::key::{ConfigKey, Field, Nature, Slot};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{Kind, LibrdkafkaFlag, Number, OneOf, Reset, Shown, Span, shown_by_copy};
 use super::offset_reset::OffsetReset;
 use super::section::{returned, section};
 
 shown_by_copy!(IsolationLevel);
 
-/// Below it a budget is smaller than one batch of a broker's default `message.max.bytes`, and every reply would
-/// overdraw it.
+/// The minimum `buffer.memory`. A smaller budget would not hold one batch of a broker's default `message.max.bytes`, so
+/// every response could overdraw it.
 const LEAST_BUFFER: u64 = 1_048_576;
 
 section! {

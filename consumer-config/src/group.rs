@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::ConsumerConfig;
 use super::choice::{Assignor, GroupProtocol, ShareAcknowledgementMode, ShareAcquireMode};
-use super::key::{ConfigKey, Field, Nature, Slot};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{
     Assignors, Flag, Kind, LibrdkafkaFlag, OneOf, Optional, Shown, Span, Text, shown_by_copy,
 };
@@ -45,7 +45,7 @@ section! {
     "max.poll.interval.ms" => pub max_poll_interval: Duration = Span::int_ms(1), Duration::from_secs(300);
 
     /// Whether offsets are committed periodically. Off without `group.id`.
-    "enable.auto.commit" => pub(super) auto_commit_asked: bool = LibrdkafkaFlag, true;
+    "enable.auto.commit" => pub(super) auto_commit_setting: bool = LibrdkafkaFlag, true;
 
     /// Whether delivered records count as processed without a call of `store_offset`. If `false`, automatic commits, `commit` and
     /// `close` commit only stored offsets, as in librdkafka.
@@ -70,7 +70,7 @@ impl ConsumerConfig {
     /// Turns off automatic commits, automatic offset storage and implicit acknowledgement.
     pub(crate) const fn commit_manually(&mut self) {
         self.group.share_acknowledgement_mode = ShareAcknowledgementMode::Explicit;
-        self.group.auto_commit_asked = false;
+        self.group.auto_commit_setting = false;
         self.group.enable_auto_offset_store = false;
     }
 
@@ -87,6 +87,6 @@ impl ConsumerConfig {
     /// Key: `enable.auto.commit`.
     #[must_use]
     pub fn enable_auto_commit(&self) -> bool {
-        self.auto_commit_asked() && self.group_id().is_some()
+        self.auto_commit_setting() && self.group_id().is_some()
     }
 }

@@ -115,7 +115,7 @@ impl ConfigExt for ConsumerConfig {
 /// missing.
 pub fn add_validation_errors(errors: &mut ConfigErrors, found: ConfigErrors) {
     for error in found {
-        if !matches!(&error, ConfigError::Missing { key, .. } if errors.refuses(key)) {
+        if !matches!(&error, ConfigError::Missing { key, .. } if errors.rejects_value_of(key)) {
             errors.push(error);
         }
     }

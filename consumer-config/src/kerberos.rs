@@ -1,8 +1,8 @@
 //! Keys of `sasl.mechanism=GSSAPI`. With another mechanism they are accepted and unused.
 
 use super::ConsumerConfig;
-use super::key::{ConfigKey, Field, Nature, Slot};
-use super::kind::{Kind, Optional, Refusal, Shown, Text};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
+use super::kind::{Kind, Optional, ParseFailure, Shown, Text};
 use super::section::{returned, section};
 
 section! {
@@ -36,7 +36,7 @@ impl Kind for Command {
         Text::ANY.allowed()
     }
 
-    fn parse(&self, text: &str) -> Result<String, Refusal> {
+    fn parse(&self, text: &str) -> Result<String, ParseFailure> {
         Ok(if text.contains(char::is_whitespace) {
             "[hidden command]"
         } else {

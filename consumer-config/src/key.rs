@@ -1,11 +1,11 @@
-//! The description of a key, and the search for one by its name.
+//! The description of a key, and the lookup of keys by name.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use super::error::{ConfigError, excerpt};
 use super::feature::Feature;
-use super::kind::{Kind, Refusal};
+use super::kind::{Kind, ParseFailure};
 use super::{ConsumerConfig, client, compat, fetch, group, kerberos, registry, sasl, tls, tokens};
 
 /// Describes a configuration key; [`ConsumerConfig::keys`] lists them all.
@@ -15,18 +15,18 @@ pub struct ConfigKey {
     pub(super) slot: Slot,
 }
 
-/// Where a key's value goes.
+/// The destination of a key's value.
 pub(super) enum Slot {
-    /// Into a field of the configuration.
+    /// The value is stored in a field of the configuration.
     Field(Field),
-    /// Into the field of the key with this name.
+    /// The value is stored in the field of the named key.
     Alias(&'static str),
-    /// Likewise, after converting the number.
+    /// The number is converted, and stored in the field of `target`.
     Translated {
         target: &'static str,
         convert: fn(i64) -> i64,
     },
-    /// Nowhere: the key is known, and can have no effect.
+    /// The value is not stored: the key is known, but has no effect.
     Nowhere {
         type_name: &'static str,
         accepted: &'static [&'static str],
@@ -36,20 +36,20 @@ pub(super) enum Slot {
 
 /// How a field is read and written.
 pub(super) struct Field {
-    pub(super) nature: fn() -> Nature,
-    pub(super) set: fn(&mut ConsumerConfig, &str) -> Result<(), Refusal>,
+    pub(super) kind_info: fn() -> KindInfo,
+    pub(super) set: fn(&mut ConsumerConfig, &str) -> Result<(), ParseFailure>,
     pub(super) write: fn(&ConsumerConfig) -> Option<String>,
     pub(super) copy: fn(&ConsumerConfig, &mut ConsumerConfig),
     pub(super) feature: Option<Feature>,
 }
 
-/// What a kind says of itself.
-pub(super) struct Nature {
+/// The type name and the valid values of a [`Kind`].
+pub(super) struct KindInfo {
     type_name: &'static str,
     allowed: String,
 }
 
-impl Nature {
+impl KindInfo {
     pub(super) fn of(kind: &impl Kind) -> Self {
         Self {
             type_name: kind.type_name(),
@@ -91,7 +91,7 @@ impl ConfigKey {
     #[must_use]
     pub fn type_name(&self) -> &'static str {
         match &self.slot {
-            Slot::Field(field) => (field.nature)().type_name,
+            Slot::Field(field) => (field.kind_info)().type_name,
             Slot::Alias(target) | Slot::Translated { target, .. } => {
                 named(target).map_or("string", Self::type_name)
             }
@@ -113,7 +113,7 @@ impl ConfigKey {
     #[must_use]
     pub fn allowed(&self) -> String {
         match &self.slot {
-            Slot::Field(field) => (field.nature)().allowed,
+            Slot::Field(field) => (field.kind_info)().allowed,
             Slot::Alias(target) => named(target).map(Self::allowed).unwrap_or_default(),
             Slot::Translated { .. } => "a positive number".to_owned(),
             Slot::Nowhere { accepted, .. } => {

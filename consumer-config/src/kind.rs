@@ -1,4 +1,4 @@
-//! The kinds of values that keys have: how each is read, checked, written back, and handed out by a getter.
+//! The kinds of values that keys have. A kind parses, validates and formats its values.
 
 mod combined;
 mod named;
@@ -16,28 +16,28 @@ pub(super) use named::{Assignors, Protocol, Reset, Servers};
 pub(super) use number::{Flag, LibrdkafkaFlag, Number, OrMinusOne, Span};
 pub(super) use text::{OneOf, Password, Text};
 
-/// Why a text was not read: nothing to add to what is allowed, or what exactly is wrong.
-pub(super) type Refusal = Option<String>;
+/// The specific reason why a value is invalid; `None` if the description of the valid values explains it.
+pub(super) type ParseFailure = Option<String>;
 
-/// A kind of value. Texts come trimmed.
+/// A kind of value. The caller trims the text before parsing.
 pub(super) trait Kind {
-    /// What is stored.
+    /// The stored type.
     type Value;
 
     /// The type's name in the Java client's documentation.
     fn type_name(&self) -> &'static str;
 
-    /// What is allowed, for people; empty when all values of the type are.
+    /// Describes the valid values; empty if all values of the type are valid.
     fn allowed(&self) -> String;
 
-    /// Reads a value.
-    fn parse(&self, text: &str) -> Result<Self::Value, Refusal>;
+    /// Parses and validates a value.
+    fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure>;
 
-    /// Writes a value so that `parse` reads the same; `None` when it is not set. Secrets are not written but hidden.
+    /// Formats a value as text that `parse` accepts; `None` if it is not set. A secret is replaced by a placeholder.
     fn write(&self, value: &Self::Value) -> Option<String>;
 }
 
-/// How a getter hands out what is stored.
+/// Converts a stored value to the type that its getter returns.
 pub(super) trait Shown<'a> {
     type As;
     fn shown(&'a self) -> Self::As;

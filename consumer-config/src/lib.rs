@@ -89,7 +89,7 @@ pub struct ConsumerConfig {
     kerberos: kerberos::Kerberos,
     tokens: tokens::Tokens,
     registry: registry::Registry,
-    /// The keys that were given, whatever their values: some must not be given at all beside others.
+    /// The keys that were set, even to their defaults. Some keys must not be set together with others.
     given: BTreeSet<&'static str>,
     skipped: BTreeSet<String>,
     findings: BTreeMap<&'static str, source::Finding>,
@@ -155,7 +155,7 @@ impl ConsumerConfig {
         self.given.contains(key)
     }
 
-    /// What was given, as texts that read back as the same; secrets hidden.
+    /// The keys that were set, with their values as text that parses to the same value. Secrets are hidden.
     fn given_values(&self) -> impl Iterator<Item = (&'static ConfigKey, String)> {
         key::all()
             .filter(|key| self.is_given(key.name) || self.has_librdkafka_default(key.name))
@@ -166,7 +166,7 @@ impl ConsumerConfig {
     }
 }
 
-/// The keys that were given and their values, secrets hidden.
+/// Shows the keys that were set and their values, with secrets hidden.
 impl fmt::Debug for ConsumerConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map()

@@ -20,9 +20,9 @@ pub enum OffsetReset {
 const BY_DURATION: &str = "by_duration:";
 
 impl OffsetReset {
-    /// Reads the value of the key; `None` when it is none.
+    /// Parses a value of the key; `None` if it is invalid.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        // All but the first name of each, and the indifference to case, are librdkafka's.
+        // The first name in each arm is Java's. The others, and the case insensitivity, are librdkafka's.
         match text.to_ascii_lowercase().as_str() {
             "latest" | "largest" | "end" => Some(Self::Latest),
             "earliest" | "smallest" | "beginning" => Some(Self::Earliest),
@@ -50,8 +50,9 @@ impl fmt::Display for OffsetReset {
     }
 }
 
-/// Reads an ISO 8601 duration as `java.time.Duration` does: `PnDTnHnMn.nS`, a day being 24 hours, letters of either
-/// case, a sign before the whole and before each number. Negative ones, which Kafka refuses, are none.
+/// Parses an ISO 8601 duration as `java.time.Duration` does: `PnDTnHnMn.nS`, with 24-hour days, letters of either case,
+/// and an optional sign before the whole and before each number. Returns `None` for a negative duration, which Kafka
+/// rejects.
 pub(super) fn parse_duration(text: &str) -> Option<Duration> {
     let (negated, unsigned) = match text.strip_prefix('-') {
         Some(rest) => (true, rest),
@@ -86,13 +87,13 @@ pub(super) fn parse_duration(text: &str) -> Option<Duration> {
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
-/// Nanoseconds of a whole number of units, each `unit` seconds long.
+/// Converts a whole number of units, each `unit` seconds long, to nanoseconds.
 fn whole_seconds(number: &str, unit: i64) -> Option<i128> {
     let seconds = number.parse::<i64>().ok()?.checked_mul(unit)?;
     Some(i128::from(seconds) * NANOS_PER_SECOND)
 }
 
-/// Nanoseconds of seconds with at most nine decimals.
+/// Converts seconds with at most nine decimals to nanoseconds.
 fn decimal_seconds(number: &str) -> Option<i128> {
     let Some((whole, decimals)) = number.split_once(['.', ',']) else {
         return whole_seconds(number, 1);
@@ -101,7 +102,7 @@ fn decimal_seconds(number: &str) -> Option<i128> {
         return None;
     }
     let fraction = format!("{decimals:0<9}").parse::<i128>().ok()?;
-    // the sign of "-0.5" is that of its fraction too
+    // The sign applies to the fraction too, even in "-0.5", whose whole part is zero.
     let signed = if whole.starts_with('-') {
         -fraction
     } else {

@@ -16,7 +16,7 @@ const CLASS: &str = "class";
 const ALLOWED_PATHS: &str = "param.allowed.paths";
 const ALLOWED_VARIABLES: &str = "param.allowlist.pattern";
 
-/// Each placeholder of a value may read a file.
+/// The limit per value, because each placeholder may read a file.
 const MOST_PLACEHOLDERS: usize = 32;
 
 #[derive(Clone, Copy)]

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::ConsumerConfig;
-use super::key::{ConfigKey, Field, Nature, Slot};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{Kind, Optional, Password, Shown, Span, Text};
 use super::secret::Secret;
 use super::section::{returned, section};

@@ -1,5 +1,4 @@
-//! What does not concern one key alone: what must be given, what excludes each other, what is asked for and not
-//! there.
+//! Rules that involve several keys or the build: required keys, conflicts and missing features.
 
 use super::compat::kerberos::NO_KERBEROS;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
@@ -38,8 +37,8 @@ fn check_servers(config: &ConsumerConfig, errors: &mut ConfigErrors) {
 }
 
 fn check_commits(config: &ConsumerConfig, errors: &mut ConfigErrors) {
-    let asked = config.is_given("enable.auto.commit") && config.auto_commit_asked();
-    if asked && config.group_id().is_none() {
+    let is_explicit = config.is_given("enable.auto.commit") && config.auto_commit_setting();
+    if is_explicit && config.group_id().is_none() {
         errors.push(ConfigError::Conflict {
             key: "enable.auto.commit",
             other: "group.id",
@@ -51,7 +50,7 @@ fn check_commits(config: &ConsumerConfig, errors: &mut ConfigErrors) {
 fn check_group_protocol(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     let excluded: &[&'static str] = match config.group_protocol() {
         GroupProtocol::Classic => &["group.remote.assignor"],
-        // with KIP-848 these are settings of the coordinator
+        // With KIP-848, these are settings of the coordinator.
         GroupProtocol::Consumer => &[
             "partition.assignment.strategy",
             "heartbeat.interval.ms",
@@ -109,7 +108,7 @@ fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
     }
 }
 
-/// The keys for TLS and SASL that were given, other than with their defaults.
+/// The TLS and SASL keys that were set to a value other than the default.
 fn given_for_security(config: &ConsumerConfig) -> impl Iterator<Item = (&'static str, Feature)> {
     let defaults = ConsumerConfig::default();
     key::all().filter_map(move |key| match &key.slot {
@@ -131,7 +130,7 @@ fn warnings(config: &ConsumerConfig) -> Vec<ConfigWarning> {
         .iter()
         .cloned()
         .map(ConfigWarning::IgnoredServer);
-    let pauses = [
+    let backoffs = [
         (
             "retry.backoff.ms",
             config.retry_backoff(),
@@ -151,19 +150,19 @@ fn warnings(config: &ConsumerConfig) -> Vec<ConfigWarning> {
             config.socket_connection_setup_timeout_max(),
         ),
     ];
-    let above = pauses
+    let above = backoffs
         .into_iter()
         .filter(|(_, first, _, longest)| first > longest)
         .map(|(key, _, maximum, _)| ConfigWarning::AboveMaximum { key, maximum });
-    // who gives a certificate or a password expects it to be used, and may have forgotten security.protocol
+    // A user who sets a certificate or a password expects it to be used, and may have forgotten `security.protocol`.
     let protocol = config.security_protocol();
     let idle = given_for_security(config).filter(|(_, feature)| match feature {
         Feature::Tls => !protocol.uses_tls(),
         Feature::Sasl | Feature::Tokens => !protocol.uses_sasl(),
     });
     let idle = idle.map(|(key, _)| ConfigWarning::WithoutEffect { key, protocol });
-    let told = (protocol == SecurityProtocol::SaslPlaintext
+    let cleartext = (protocol == SecurityProtocol::SaslPlaintext
         && config.sasl_mechanism() == SaslMechanism::Plain)
         .then_some(ConfigWarning::PasswordInTheOpen);
-    ignored.chain(above).chain(idle).chain(told).collect()
+    ignored.chain(above).chain(idle).chain(cleartext).collect()
 }

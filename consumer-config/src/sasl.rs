@@ -6,7 +6,7 @@ use self::kinds::{CLIENT_HANDLERS, Handler, LOGIN_HANDLERS, METHODS};
 use super::ConsumerConfig;
 use super::choice::SaslMechanism;
 use super::feature::Feature;
-use super::key::{ConfigKey, Field, Nature, Slot};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{Kind, OneOf, Optional, OrEmpty, Password, Shown, Text, shown_by_copy};
 use super::secret::Secret;
 use super::section::{returned, section};

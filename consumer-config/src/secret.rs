@@ -1,4 +1,4 @@
-//! Texts that are shown to nobody.
+//! Strings that must not appear in logs or errors.
 
 use std::fmt;
 
@@ -25,5 +25,5 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// What stands in place of a secret.
+/// The text that is displayed in place of a secret.
 pub(super) const HIDDEN: &str = "[hidden]";

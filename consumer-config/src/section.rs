@@ -1,5 +1,5 @@
-//! The notation in which the keys are declared: one entry a key, from which come the field, its default, the getter,
-//! its documentation, and the row of the table that reads, writes and documents it.
+//! The macro that declares keys. One entry per key generates the field, its default, its documented getter, and the
+//! table row that parses, formats and describes it.
 
 /// Declares the keys of one subject. An entry is
 ///
@@ -30,13 +30,13 @@ macro_rules! section {
             }
         }
 
-        /// The keys, as they are documented.
+        /// The descriptions of this section's keys.
         pub(super) static KEYS: &[ConfigKey] = &[
             $(ConfigKey {
                 name: $key,
                 meaning: concat!($($meaning),+),
                 slot: Slot::Field(Field {
-                    nature: || Nature::of(&$kind),
+                    kind_info: || KindInfo::of(&$kind),
                     set: |config, text| {
                         config.$slot.$getter = $kind.parse(text)?;
                         Ok(())

@@ -1,4 +1,4 @@
-//! What connections go through before a broker is asked anything, as the configuration has it (`security.protocol`).
+//! Wraps the connector in the TLS and SASL layers that `security.protocol` selects.
 
 mod jaas;
 #[cfg(feature = "kerberos")]
@@ -18,7 +18,8 @@ use kafka_wire::sasl::TokenSource;
 
 use crate::{ConfigError, ConfigErrors, ConsumerConfig};
 
-/// The connections of `connector`, encrypted and authenticated within the setup timeout. Reads the files that the configuration names.
+/// Returns a connector that encrypts and authenticates the connections of `connector` within the setup timeout. Reads
+/// the files that the configuration names.
 pub fn secured(
     mut connector: Arc<dyn Connect>,
     config: &ConsumerConfig,

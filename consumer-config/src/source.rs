@@ -32,7 +32,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// What concerns the dialect and the providers carries over to the next source.
+    /// Ends the source. The state of the dialect and of the providers carries over to the next one.
     fn end(&mut self) {
         self.names.clear();
         self.templates.clear();
@@ -150,7 +150,7 @@ impl ConsumerConfig {
             }
             BYTES_ONLY => self.warn(key, ConfigWarning::NotDeserialized { key: key.name }),
             KeyStatus::Skipped(_) => {
-                // What follows a prefix is arbitrary text, which stays out of the log.
+                // The text after a prefix is arbitrary, so it stays out of the log.
                 let shown = if key.name.ends_with('*') {
                     key.name
                 } else {

@@ -1,4 +1,5 @@
-//! Tests of the configuration. What Java makes of the same input is in `tests/java`, written by the program there.
+//! Tests of the configuration. `tests/java` has the Java client's results for the same input, and the program that
+//! wrote them.
 
 mod bootstrap;
 mod clients;
@@ -16,7 +17,7 @@ mod tls;
 
 use super::{ConfigError, ConfigErrors, ConsumerConfig};
 
-/// A configuration with one key given.
+/// A configuration with one key set.
 fn with(key: &str, value: &str) -> Result<ConsumerConfig, ConfigError> {
     let mut config = ConsumerConfig::default();
     config.set(key, value).map(|()| config)
@@ -43,7 +44,7 @@ fn warnings(config: &ConsumerConfig) -> Vec<String> {
         .collect()
 }
 
-/// The value of a key as text; `None` when it is not given.
+/// The value of a key as text; `None` if it is not set.
 fn given(config: &ConsumerConfig, key: &str) -> Option<String> {
     config
         .given_values()

@@ -6,7 +6,7 @@ use self::kinds::{CONTEXT, IDENTIFICATION, VersionList, Versions};
 use super::ConsumerConfig;
 use super::choice::{EndpointIdentification, StoreType, TlsVersion};
 use super::feature::Feature;
-use super::key::{ConfigKey, Field, Nature, Slot};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{Kind, ListOf, OneOf, Optional, OrEmpty, Password, Shown, Text, shown_by_copy};
 use super::secret::Secret;
 use super::section::{returned, section};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::ConsumerConfig;
 use super::feature::Feature;
-use super::key::{ConfigKey, Field, Nature, Slot};
+use super::key::{ConfigKey, Field, KindInfo, Slot};
 use super::kind::{
     Flag, Kind, LibrdkafkaFlag, Number, Optional, OrEmpty, Password, Shown, Span, Text,
 };

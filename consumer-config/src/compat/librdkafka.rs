@@ -1,6 +1,6 @@
 //! Keys that only librdkafka and its bindings have, other than those for TLS and SASL.
 
-use super::{NONE, PRODUCER, alias, refused, skipped};
+use super::{NONE, PRODUCER, alias, rejected, skipped};
 use crate::key::{ConfigKey, Slot};
 
 const CALLBACK: &str = "set through librdkafka's C API; remove it";
@@ -88,71 +88,71 @@ pub(crate) static KEYS: &[ConfigKey] = &[
             }
         },
     ),
-    refused(
+    rejected(
         "topic.blacklist",
         NONE,
         "exclude the topics in the subscription instead",
     ),
-    refused(
+    rejected(
         "offset.store.method",
         &["broker"],
         "offsets are committed to the broker; to keep them elsewhere, set enable.auto.commit=false and call `seek`",
     ),
-    refused(
+    rejected(
         "offset.store.path",
         &["."],
         "offsets are not stored in files; set group.id to commit them to the broker",
     ),
-    refused(
+    rejected(
         "offset.store.sync.interval.ms",
         &["-1"],
         "offsets are not stored in files; use auto.commit.interval.ms",
     ),
-    refused(
+    rejected(
         "group.protocol.type",
         &["consumer"],
         "only consumer groups can be joined",
     ),
-    refused(
+    rejected(
         "test.mock.num.brokers",
         &["0"],
         "use the `testing` module or `consumer-app broker`",
     ),
-    refused(
+    rejected(
         "rebalance_cb",
         NONE,
         "use `ConsumerBuilder::rebalance_listener`",
     ),
-    refused(
+    rejected(
         "oauthbearer_token_refresh_cb",
         NONE,
         "use `ConsumerBuilder::token_source`",
     ),
-    refused("socket_cb", NONE, "use `ConsumerBuilder::connector`"),
-    refused("connect_cb", NONE, "use `ConsumerBuilder::connector`"),
-    refused("closesocket_cb", NONE, "use `ConsumerBuilder::connector`"),
-    refused("resolve_cb", NONE, "use `ConsumerBuilder::connector`"),
-    refused("plugin.library.paths", NONE, PLUGIN),
-    refused("interceptors", NONE, PLUGIN),
-    refused("ssl_ca", NONE, CERTIFICATE),
-    refused("ssl_certificate", NONE, CERTIFICATE),
-    refused("ssl_key", NONE, CERTIFICATE),
-    refused("ssl_engine_callback_data", NONE, CERTIFICATE),
-    refused("ssl.certificate.verify_cb", NONE, CERTIFICATE),
-    refused("background_event_cb", NONE, CALLBACK),
-    refused("consume_cb", NONE, CALLBACK),
-    refused("default_topic_conf", NONE, CALLBACK),
-    refused("dr_cb", NONE, CALLBACK),
-    refused("dr_msg_cb", NONE, CALLBACK),
-    refused("error_cb", NONE, CALLBACK),
-    refused("log_cb", NONE, CALLBACK),
-    refused("msg_order_cmp", NONE, CALLBACK),
-    refused("offset_commit_cb", NONE, CALLBACK),
-    refused("opaque", NONE, CALLBACK),
-    refused("open_cb", NONE, CALLBACK),
-    refused("partitioner_cb", NONE, CALLBACK),
-    refused("stats_cb", NONE, CALLBACK),
-    refused("throttle_cb", NONE, CALLBACK),
+    rejected("socket_cb", NONE, "use `ConsumerBuilder::connector`"),
+    rejected("connect_cb", NONE, "use `ConsumerBuilder::connector`"),
+    rejected("closesocket_cb", NONE, "use `ConsumerBuilder::connector`"),
+    rejected("resolve_cb", NONE, "use `ConsumerBuilder::connector`"),
+    rejected("plugin.library.paths", NONE, PLUGIN),
+    rejected("interceptors", NONE, PLUGIN),
+    rejected("ssl_ca", NONE, CERTIFICATE),
+    rejected("ssl_certificate", NONE, CERTIFICATE),
+    rejected("ssl_key", NONE, CERTIFICATE),
+    rejected("ssl_engine_callback_data", NONE, CERTIFICATE),
+    rejected("ssl.certificate.verify_cb", NONE, CERTIFICATE),
+    rejected("background_event_cb", NONE, CALLBACK),
+    rejected("consume_cb", NONE, CALLBACK),
+    rejected("default_topic_conf", NONE, CALLBACK),
+    rejected("dr_cb", NONE, CALLBACK),
+    rejected("dr_msg_cb", NONE, CALLBACK),
+    rejected("error_cb", NONE, CALLBACK),
+    rejected("log_cb", NONE, CALLBACK),
+    rejected("msg_order_cmp", NONE, CALLBACK),
+    rejected("offset_commit_cb", NONE, CALLBACK),
+    rejected("opaque", NONE, CALLBACK),
+    rejected("open_cb", NONE, CALLBACK),
+    rejected("partitioner_cb", NONE, CALLBACK),
+    rejected("stats_cb", NONE, CALLBACK),
+    rejected("throttle_cb", NONE, CALLBACK),
     skipped("statistics.interval.ms", "read `Consumer::metrics` instead"),
     skipped("debug", LOGGING),
     skipped("log_level", LOGGING),

@@ -1,22 +1,22 @@
 //! Keys of Java's producer and admin client, of older consumers and of plug-ins.
 
-use super::{NONE, PRODUCER, refused, skipped};
+use super::{NONE, PRODUCER, rejected, skipped};
 use crate::key::ConfigKey;
 
 const REMOVED: &str = "removed from the Java client";
 
 pub(crate) static KEYS: &[ConfigKey] = &[
-    refused(
+    rejected(
         "bootstrap.controllers",
         NONE,
         "consumers connect to brokers; use bootstrap.servers",
     ),
-    refused(
+    rejected(
         "internal.leave.group.on.close",
         &["true"],
         "set group.instance.id to stay in the group after closing",
     ),
-    refused(
+    rejected(
         "oauth.*",
         NONE,
         "Strimzi's options belong inside sasl.jaas.config",

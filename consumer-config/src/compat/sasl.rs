@@ -1,6 +1,6 @@
 //! SASL and OAuth keys that have no field of their own.
 
-use super::{NONE, alias, refused, row};
+use super::{NONE, alias, rejected, row};
 use crate::key::{ConfigKey, KeyStatus};
 
 const BROKER_CHECK: &str = "only brokers validate tokens; set it on the broker";
@@ -17,25 +17,25 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         "sasl.oauthbearer.client.secret",
         "sasl.oauthbearer.client.credentials.client.secret",
     ),
-    refused(
+    rejected(
         "sasl.login.class",
         NONE,
         "JVM classes cannot be loaded; use ConsumerBuilder::token_source",
     )
     .typed("class"),
-    refused("sasl.oauthbearer.config", NONE, UNSIGNED).typed("password"),
-    refused(
+    rejected("sasl.oauthbearer.config", NONE, UNSIGNED).typed("password"),
+    rejected(
         "enable.sasl.oauthbearer.unsecure.jwt",
         &["false", "f", "0"],
         UNSIGNED,
     )
     .typed("boolean"),
-    refused(
+    rejected(
         "sasl.oauthbearer.metadata.authentication.type",
         &["none"],
         "instance metadata is not queried; use sasl.oauthbearer.assertion.file for workload identity, or ConsumerBuilder::token_source",
     ),
-    refused(
+    rejected(
         "sasl.oauthbearer.jwt.validator.class",
         &[
             "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
@@ -58,19 +58,19 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         BROKER_ONLY,
         "",
     ),
-    refused(
+    rejected(
         "sasl.oauthbearer.allow.unverified.audience",
         &["false"],
         BROKER_CHECK,
     )
     .typed("boolean"),
-    refused(
+    rejected(
         "sasl.oauthbearer.allow.unverified.issuer",
         &["false"],
         BROKER_CHECK,
     )
     .typed("boolean"),
-    refused("sasl.oauthbearer.clock.skew.seconds", &["30"], BROKER_CHECK).typed("int"),
+    rejected("sasl.oauthbearer.clock.skew.seconds", &["30"], BROKER_CHECK).typed("int"),
     row(
         "sasl.oauthbearer.jwks.endpoint.url",
         "string",

@@ -1,6 +1,6 @@
 //! TLS keys that have no field of their own. Each accepts only the values that describe what this client does.
 
-use super::{NONE, refused};
+use super::{NONE, rejected};
 use crate::key::ConfigKey;
 
 const PROVIDER: &str =
@@ -8,26 +8,26 @@ const PROVIDER: &str =
 
 pub(crate) static KEYS: &[ConfigKey] = &[
     // Java
-    refused("ssl.provider", &["", "SunJSSE"], PROVIDER),
-    refused(
+    rejected("ssl.provider", &["", "SunJSSE"], PROVIDER),
+    rejected(
         "ssl.engine.factory.class",
         &["", "org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"],
         "JVM classes cannot be loaded; renewed stores are reloaded by default, and `ConsumerBuilder::connector` takes a custom transport",
     )
     .typed("class"),
-    refused("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"], "key managers cannot be loaded; use ssl.keystore.location"),
-    refused("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"], "trust managers cannot be loaded; use ssl.truststore.location"),
-    refused("ssl.secure.random.implementation", &["", "DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking", "SHA1PRNG"], PROVIDER),
+    rejected("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"], "key managers cannot be loaded; use ssl.keystore.location"),
+    rejected("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"], "trust managers cannot be loaded; use ssl.truststore.location"),
+    rejected("ssl.secure.random.implementation", &["", "DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking", "SHA1PRNG"], PROVIDER),
     // librdkafka
-    refused(
+    rejected(
         "enable.ssl.certificate.verification",
         &["true", "t", "1"],
         "certificates are always verified; put the broker's certificate or its CA in ssl.ca.location, and set \
          ssl.endpoint.identification.algorithm=none if it names another host",
     ),
-    refused("ssl.ca.certificate.stores", &["", "Root"], "only the system's root store is read; export the certificates to ssl.ca.location"),
-    refused("ssl.sigalgs.list", NONE, PROVIDER),
-    refused("ssl.providers", &["", "default", "default,legacy", "legacy,default"], PROVIDER),
-    refused("ssl.engine.location", NONE, PROVIDER),
-    refused("ssl.engine.id", &["", "dynamic"], PROVIDER),
+    rejected("ssl.ca.certificate.stores", &["", "Root"], "only the system's root store is read; export the certificates to ssl.ca.location"),
+    rejected("ssl.sigalgs.list", NONE, PROVIDER),
+    rejected("ssl.providers", &["", "default", "default,legacy", "legacy,default"], PROVIDER),
+    rejected("ssl.engine.location", NONE, PROVIDER),
+    rejected("ssl.engine.id", &["", "dynamic"], PROVIDER),
 ];

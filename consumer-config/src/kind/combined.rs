@@ -1,8 +1,8 @@
 //! Kinds made of another kind.
 
-use super::{Kind, Refusal};
+use super::{Kind, ParseFailure};
 
-/// A value that is null in Java unless it is given.
+/// A value that is unset by default, like Java's null.
 pub(crate) struct Optional<K>(pub(crate) K);
 
 impl<K: Kind> Kind for Optional<K> {
@@ -16,7 +16,7 @@ impl<K: Kind> Kind for Optional<K> {
         self.0.allowed()
     }
 
-    fn parse(&self, text: &str) -> Result<Self::Value, Refusal> {
+    fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure> {
         self.0.parse(text).map(Some)
     }
 
@@ -25,7 +25,7 @@ impl<K: Kind> Kind for Optional<K> {
     }
 }
 
-/// Values with commas between them. None at all is a value too.
+/// A comma-separated list, which may be empty.
 pub(crate) struct ListOf<K>(pub(crate) K);
 
 impl<K: Kind> Kind for ListOf<K> {
@@ -42,7 +42,7 @@ impl<K: Kind> Kind for ListOf<K> {
         }
     }
 
-    fn parse(&self, text: &str) -> Result<Self::Value, Refusal> {
+    fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure> {
         if text.is_empty() {
             return Ok(Vec::new());
         }
@@ -71,7 +71,7 @@ impl<T, K: Kind<Value = Option<T>>> Kind for OrEmpty<K> {
         self.0.allowed()
     }
 
-    fn parse(&self, text: &str) -> Result<Option<T>, Refusal> {
+    fn parse(&self, text: &str) -> Result<Option<T>, ParseFailure> {
         if text.is_empty() {
             Ok(None)
         } else {

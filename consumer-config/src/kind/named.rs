@@ -1,6 +1,6 @@
 //! Kinds that serve one key.
 
-use super::{Kind, ListOf, OneOf, Refusal};
+use super::{Kind, ListOf, OneOf, ParseFailure};
 use crate::bootstrap::{BootstrapServers, HostPort};
 use crate::choice::{Assignor, Choice, SecurityProtocol};
 use crate::feature::Feature;
@@ -44,7 +44,7 @@ impl Kind for Assignors {
         format!("one or more of {names}, or their Java classes, no duplicates")
     }
 
-    fn parse(&self, text: &str) -> Result<Self::Value, Refusal> {
+    fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure> {
         let mut assignors = Vec::new();
         for item in text.split(',').map(str::trim) {
             let of_class = Self::CLASSES
@@ -79,7 +79,7 @@ impl Kind for Reset {
         "latest, earliest, none, by_duration:PnDTnHnMn.nS; librdkafka's largest, end, smallest, beginning, error".to_owned()
     }
 
-    fn parse(&self, text: &str) -> Result<OffsetReset, Refusal> {
+    fn parse(&self, text: &str) -> Result<OffsetReset, ParseFailure> {
         OffsetReset::parse(text).ok_or(None)
     }
 
@@ -106,7 +106,7 @@ impl Kind for Protocol {
         described.collect::<Vec<_>>().join(", ")
     }
 
-    fn parse(&self, text: &str) -> Result<SecurityProtocol, Refusal> {
+    fn parse(&self, text: &str) -> Result<SecurityProtocol, ParseFailure> {
         OneOf::in_any_case().parse(text)
     }
 
@@ -129,7 +129,7 @@ impl Kind for Servers {
         "host:port or [IPv6 address]:port, comma-separated".to_owned()
     }
 
-    fn parse(&self, text: &str) -> Result<BootstrapServers, Refusal> {
+    fn parse(&self, text: &str) -> Result<BootstrapServers, ParseFailure> {
         BootstrapServers::parse(text).map_err(Some)
     }
 

@@ -1,10 +1,10 @@
-//! Truth values, numbers and time spans.
+//! Booleans, numbers and durations.
 
 use std::fmt::Display;
 use std::str::FromStr;
 use std::time::Duration;
 
-use super::{Kind, Refusal};
+use super::{Kind, ParseFailure};
 
 /// `true` or `false`, in any case.
 pub(crate) struct Flag;
@@ -20,7 +20,7 @@ impl Kind for Flag {
         "true, false".to_owned()
     }
 
-    fn parse(&self, text: &str) -> Result<bool, Refusal> {
+    fn parse(&self, text: &str) -> Result<bool, ParseFailure> {
         match text {
             _ if text.eq_ignore_ascii_case("true") => Ok(true),
             _ if text.eq_ignore_ascii_case("false") => Ok(false),
@@ -47,7 +47,7 @@ impl Kind for LibrdkafkaFlag {
         Flag.allowed()
     }
 
-    fn parse(&self, text: &str) -> Result<bool, Refusal> {
+    fn parse(&self, text: &str) -> Result<bool, ParseFailure> {
         match text {
             "t" | "T" | "1" => Ok(true),
             "f" | "F" | "0" => Ok(false),
@@ -111,9 +111,9 @@ impl<T: Display + FromStr + PartialOrd + Copy> Kind for Number<T> {
         format!("{} to {}", self.least, self.most)
     }
 
-    fn parse(&self, text: &str) -> Result<T, Refusal> {
+    fn parse(&self, text: &str) -> Result<T, ParseFailure> {
         let value = text.parse().map_err(|_| None)?;
-        // not the other way round: NaN is neither below nor above
+        // The test is for being inside the range, so that NaN fails it.
         if value >= self.least && value <= self.most {
             Ok(value)
         } else {
@@ -191,7 +191,7 @@ impl Kind for Span {
         self.number().allowed()
     }
 
-    fn parse(&self, text: &str) -> Result<Duration, Refusal> {
+    fn parse(&self, text: &str) -> Result<Duration, ParseFailure> {
         let units = self.number().parse(text)?;
         Ok(if self.unit == Self::MILLISECOND {
             Duration::from_millis(units)
@@ -205,7 +205,7 @@ impl Kind for Span {
     }
 }
 
-/// A number of which -1 (any negative one, for a span) stands for no limit, or for a choice left to others.
+/// A number for which -1 means no limit or the operating system's default. For a duration, any negative number does.
 pub(crate) struct OrMinusOne<K> {
     kind: K,
     minus_one: &'static str,
@@ -228,7 +228,7 @@ impl Kind for OrMinusOne<Span> {
         format!("{}, or -1: {}", self.kind.allowed(), self.minus_one)
     }
 
-    fn parse(&self, text: &str) -> Result<Self::Value, Refusal> {
+    fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure> {
         if text.parse::<i64>().is_ok_and(i64::is_negative) {
             return Ok(None);
         }
@@ -253,7 +253,7 @@ impl Kind for OrMinusOne<Number<i32>> {
         format!("{}, or -1: {}", self.kind.allowed(), self.minus_one)
     }
 
-    fn parse(&self, text: &str) -> Result<Self::Value, Refusal> {
+    fn parse(&self, text: &str) -> Result<Self::Value, ParseFailure> {
         if text == "-1" {
             return Ok(None);
         }

@@ -1,12 +1,12 @@
-//! Texts.
+//! Strings, passwords and enumerated names.
 
-use super::{Kind, Refusal};
+use super::{Kind, ParseFailure};
 use crate::choice::Choice;
 use crate::secret::{HIDDEN, Secret};
 
 const LONGEST_SENT: usize = i16::MAX as usize;
 
-/// A text.
+/// A string with a validity rule.
 pub(crate) struct Text {
     is_allowed: fn(&str) -> bool,
     allowed: &'static str,
@@ -23,19 +23,19 @@ impl Text {
         allowed: "not empty",
     };
 
-    /// What is sent in fields that some version of the protocol gives two bytes for the length.
+    /// A string that is sent in requests, where some versions encode the length in two bytes.
     pub(crate) const SENT: Self = Self {
         is_allowed: |text| text.len() <= LONGEST_SENT,
         allowed: "at most 32767 bytes",
     };
 
-    /// The same, and something.
+    /// Like [`SENT`](Self::SENT), but not empty.
     pub(crate) const SENT_NOT_EMPTY: Self = Self {
         is_allowed: |text| (1..=LONGEST_SENT).contains(&text.len()),
         allowed: "1 to 32767 bytes",
     };
 
-    /// As brokers limit the names of topics and of static members.
+    /// A name that follows the brokers' rule for topics and static members.
     pub(crate) const LEGAL_NAME: Self = Self {
         is_allowed: is_legal_name,
         allowed: "1 to 249 of ASCII letters, digits, '.', '_', '-', and neither . nor ..",
@@ -58,7 +58,7 @@ impl Kind for Text {
         self.allowed.to_owned()
     }
 
-    fn parse(&self, text: &str) -> Result<String, Refusal> {
+    fn parse(&self, text: &str) -> Result<String, ParseFailure> {
         if (self.is_allowed)(text) {
             Ok(text.to_owned())
         } else {
@@ -71,7 +71,7 @@ impl Kind for Text {
     }
 }
 
-/// A text that is never shown.
+/// A string that is never displayed.
 pub(crate) struct Password;
 
 impl Kind for Password {
@@ -85,7 +85,7 @@ impl Kind for Password {
         String::new()
     }
 
-    fn parse(&self, text: &str) -> Result<Option<Secret>, Refusal> {
+    fn parse(&self, text: &str) -> Result<Option<Secret>, ParseFailure> {
         Ok(Some(Secret::new(text)))
     }
 
@@ -134,7 +134,7 @@ impl<T: Choice> Kind for OneOf<T> {
         names.collect::<Vec<_>>().join(", ")
     }
 
-    fn parse(&self, text: &str) -> Result<T, Refusal> {
+    fn parse(&self, text: &str) -> Result<T, ParseFailure> {
         let is_it = |choice: &&T| {
             choice.name() == text || (self.ignores_case && choice.name().eq_ignore_ascii_case(text))
         };

@@ -2,7 +2,7 @@
 
 use crate::ConfigError;
 
-/// What Java takes for blank here; others, like the no-break space, are letters.
+/// The characters that Java treats as white space here. Others, like the no-break space, are ordinary text.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
 pub(super) struct Entry {
@@ -56,7 +56,7 @@ fn escaped_entry(line: usize, logical: &str) -> Result<Entry, &'static str> {
     })
 }
 
-/// Lines that end with `\n`, `\r` or both, without the blanks that they begin with.
+/// Splits the text at `\n`, `\r` or `\r\n`, and strips each line's leading blanks.
 fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut rest = Some(text);
     std::iter::from_fn(move || {
@@ -70,7 +70,7 @@ fn natural_lines(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// What is before the backslash at the end of a line that goes on in the next one; `None` when it does not.
+/// Returns the line without its continuation backslash; `None` if it does not continue on the next line.
 fn continued(line: &str) -> Option<&str> {
     let backslashes = line.len() - line.trim_end_matches('\\').len();
     line.strip_suffix('\\').filter(|_| backslashes % 2 == 1)
@@ -94,7 +94,7 @@ fn split(line: &str) -> (&str, &str) {
     (key, value)
 }
 
-/// Resolves escapes. They name UTF-16 units, so a letter outside the basic plane takes two.
+/// Resolves the escapes. A `\u` escape is a UTF-16 unit, so a character outside the basic plane takes two.
 fn unescape(text: &str) -> Result<String, &'static str> {
     if !text.contains('\\') {
         return Ok(text.to_owned());

@@ -1,6 +1,6 @@
 //! The values of SASL keys. Java's well-known class names select built-in providers.
 
-use crate::kind::{Kind, Refusal, Shown, shown_by_copy};
+use crate::kind::{Kind, ParseFailure, Shown, shown_by_copy};
 
 /// The provider that a callback handler class stands for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,7 +132,7 @@ impl<T: Copy + PartialEq> Kind for Names<T> {
         names.collect::<Vec<_>>().join(", ")
     }
 
-    fn parse(&self, text: &str) -> Result<T, Refusal> {
+    fn parse(&self, text: &str) -> Result<T, ParseFailure> {
         let found = self
             .entries()
             .find(|(name, _)| name.eq_ignore_ascii_case(text));

@@ -1,4 +1,4 @@
-//! The notation of `sasl.jaas.config`, as the Java client reads it: a login module, a flag, options, a semicolon.
+//! Parses `sasl.jaas.config` as the Java client does: a login module, a flag, options and a semicolon.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -10,7 +10,7 @@ pub(super) struct LoginModule {
 }
 
 impl LoginModule {
-    /// What is wrong with the text is said without any word of it: it may be a password alone.
+    /// Parses an entry. An error quotes no word of the text, which could be a bare password.
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = Tokens(text.chars().peekable());
         let Some(Token::Text(name)) = tokens.next()? else {
@@ -49,7 +49,7 @@ impl LoginModule {
         }
     }
 
-    /// Its name without the package.
+    /// The module's class name without its package.
     pub(super) fn class(&self) -> &str {
         self.name
             .rsplit_once('.')
@@ -62,7 +62,7 @@ impl LoginModule {
             .map(|(name, value)| (name.as_str(), value.as_str()))
     }
 
-    /// The value of an option; the last if it is given twice.
+    /// The value of an option. If the option appears twice, the last value applies.
     pub(super) fn option(&self, name: &str) -> Option<&str> {
         let mut from_last = self.options.iter().rev();
         let found = from_last.find(|(option, _)| option == name);
@@ -70,7 +70,7 @@ impl LoginModule {
     }
 }
 
-/// They differ only where there are several login modules.
+/// Whether the word is a control flag. The flags differ only if there are several login modules.
 fn is_flag(word: &str) -> bool {
     ["required", "requisite", "sufficient", "optional"]
         .iter()
@@ -126,7 +126,7 @@ impl Tokens<'_> {
         }
     }
 
-    /// What follows a quotation mark, up to the next.
+    /// Reads the rest of a quoted string, up to the closing `mark`.
     fn quoted(&mut self, mark: char) -> Result<String, String> {
         let mut text = String::new();
         while let Some(next) = self.0.next_if(|next| !matches!(next, '\n' | '\r')) {
@@ -139,7 +139,7 @@ impl Tokens<'_> {
         Err("a quotation mark is not closed on its line".to_owned())
     }
 
-    /// The escapes are those of C; a character that has no meaning of its own stands for itself.
+    /// Reads the rest of an escape sequence, as in C. A character without a special meaning stands for itself.
     fn escaped(&mut self) -> Option<char> {
         let first = self.0.next()?;
         let Some(mut code) = first.to_digit(8) else {
@@ -154,7 +154,7 @@ impl Tokens<'_> {
                 other => other,
             });
         };
-        // up to 377
+        // An octal escape is at most `\377`.
         let more = if code <= 3 { 2 } else { 1 };
         for _ in 0..more {
             let Some(digit) = self.0.peek().and_then(|next| next.to_digit(8)) else {
@@ -181,9 +181,9 @@ mod tests {
         LoginModule::parse(text).map(|module| (module.name, module.options))
     }
 
-    /// What `JaasContext` of kafka-clients 4.4.0 makes of each.
+    /// The expected values are the results of `JaasContext` in kafka-clients 4.4.0.
     #[test]
-    fn what_java_reads_is_read_alike() {
+    fn valid_entries_are_parsed_as_in_java() {
         type Options<'a> = &'a [(&'a str, &'a str)];
         let cases: [(&str, &str, Options<'_>); 17] = [
             (
@@ -230,7 +230,7 @@ mod tests {
             ("M required u=\"v\"w=\"x\";", "M", &[("u", "v"), ("w", "x")]),
             ("M required \"u\"=\"v\";", "M", &[("u", "v")]),
             ("M required u=a1;", "M", &[("u", "a1")]),
-            // Java takes it for a number, and refuses it
+            // Java parses this value as a number and rejects it.
             ("M required u=123;", "M", &[("u", "123")]),
         ];
         for (text, name, options) in cases {
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn what_java_refuses_is_refused_with_the_reason() {
+    fn entries_that_java_rejects_are_rejected_with_a_reason() {
         for (text, reason) in [
             ("", "name of a login module"),
             (";", "name of a login module"),
@@ -274,7 +274,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_is_given_is_read_or_refused_and_nothing_quoted_is_told(text in r#"[ M;="'/*\\a-c0-9\n]{0,40}"#) {
+        fn no_input_panics_or_leaks_a_quoted_password(text in r#"[ M;="'/*\\a-c0-9\n]{0,40}"#) {
             let with_secret = format!("M required password=\"hunter2\" {text}");
             if let Err(error) = read(&with_secret) {
                 prop_assert!(!error.contains("hunter2"));
@@ -283,7 +283,7 @@ mod tests {
         }
 
         #[test]
-        fn a_text_that_is_nothing_but_a_password_is_not_told(quote in "[\"']?", rest in "[ ;=a]{0,5}") {
+        fn a_bare_password_does_not_appear_in_the_error(quote in "[\"']?", rest in "[ ;=a]{0,5}") {
             let error = read(&format!("{quote}hunter2{quote}{rest}")).unwrap_err();
             prop_assert!(!error.contains("hunter2"));
         }

@@ -70,11 +70,12 @@ pub(super) fn pem_text(store: &[u8]) -> Result<String, String> {
     {
         return Err("invalid PEM: the text ends inside a BEGIN line".to_owned());
     }
-    Ok(in_lines(&text.replace('\u{feff}', "")))
+    Ok(restore_line_breaks(&text.replace('\u{feff}', "")))
 }
 
-/// A PEM text that was put into one line, as happens to those in environment variables, in lines again: Java reads it either way.
-fn in_lines(text: &str) -> String {
+/// Restores the line breaks of PEM text that was joined into one line, as in an environment variable. Java reads both
+/// forms.
+fn restore_line_breaks(text: &str) -> String {
     let text = text
         .replace("----- ", "-----\n")
         .replace(" -----", "\n-----");
@@ -88,7 +89,7 @@ fn in_lines(text: &str) -> String {
     lines.collect::<Vec<_>>().join("\n") + "\n"
 }
 
-/// The certificates of a store that are there to be trusted.
+/// The trusted certificates of a store.
 pub(super) fn trusted(
     store: &[u8],
     passwords: Passwords<'_>,
@@ -97,11 +98,12 @@ pub(super) fn trusted(
         Form::Pem(text) => certificates(&text)?,
         Form::Pkcs12 => {
             let store = Pkcs12Archive::from_pkcs12(store, pkcs12_password(passwords));
-            let store = store.map_err(no_pkcs12)?;
+            let store = store.map_err(pkcs12_error)?;
             let has_key = !store.keys.is_empty();
             let certificates = store.certs.iter().filter(|entry| {
-                // Also those without Java's mark of trust, which OpenSSL does not make. But beside a key stand those who vouch for it, and not
-                // for brokers: of them Java, too, trusts the key's own certificate alone.
+                // OpenSSL does not set Java's trust attribute, so a store without a key is trusted as a whole. In a
+                // store with a key, the other certificates are the key's issuers and not CAs for brokers. As in Java,
+                // only the key's own certificate and those with the attribute are then trusted.
                 !has_key || entry.trusted || entry.local_key_id.is_some()
             });
             certificates.map(|entry| der(&entry.cert)).collect()
@@ -122,7 +124,7 @@ pub(super) fn identities(store: &[u8], passwords: Passwords<'_>) -> Result<Vec<I
         Form::Pkcs12 => {
             let password = pkcs12_password(passwords);
             let store = KeyStore::from_pkcs12(store, password, Pkcs12ImportPolicy::Strict);
-            let store = store.map_err(no_pkcs12)?;
+            let store = store.map_err(pkcs12_error)?;
             let found = store.entries().filter_map(|(_, entry)| match entry {
                 KeyStoreEntry::PrivateKeyChain(entry) => Some(Identity {
                     chain: entry.certs().iter().map(der).collect(),
@@ -159,12 +161,12 @@ fn der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
     CertificateDer::from(certificate.as_der().to_vec())
 }
 
-/// A key has the store's password there, as `keytool` has it.
+/// The password of a PKCS12 store. As in `keytool`, its key has the same one.
 fn pkcs12_password(passwords: Passwords<'_>) -> &str {
     passwords.store.or(passwords.key).unwrap_or_default()
 }
 
-fn no_pkcs12(error: p12_keystore::error::Error) -> String {
+fn pkcs12_error(error: p12_keystore::error::Error) -> String {
     format!("the store cannot be read as PKCS12 with the configured password ({error})")
 }
 
@@ -183,7 +185,7 @@ fn sections<T: PemObject>(text: &str) -> Result<Vec<T>, String> {
     all.collect::<Result<_, _>>().map_err(unreadable)
 }
 
-/// No part of the text is told: it may be one of a key.
+/// Describes a PEM error without quoting the text, which may be part of a private key.
 fn unreadable(error: pem::Error) -> String {
     let what = match error {
         pem::Error::MissingSectionEnd { .. } => "a section has no END line",

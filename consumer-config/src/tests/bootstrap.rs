@@ -4,7 +4,7 @@ use super::{errors_of, with};
 use crate::bootstrap::BootstrapServers;
 use crate::{ConfigError, ConfigWarning, ConsumerConfig};
 
-/// The brokers that a list gives, and how many of its entries are left out.
+/// The brokers of a list, and the number of its ignored entries.
 fn read(list: &str) -> (Vec<String>, usize) {
     let servers = BootstrapServers::parse(list).unwrap();
     (
@@ -14,7 +14,7 @@ fn read(list: &str) -> (Vec<String>, usize) {
 }
 
 #[test]
-fn f078_blanks_schemes_ipv6_duplicates_and_a_trailing_comma_are_understood() {
+fn f078_blanks_schemes_ipv6_duplicates_and_a_trailing_comma_are_accepted() {
     let cases: [(&str, &[&str]); 12] = [
         ("a:9092, b:9092", &["a:9092", "b:9092"]),
         ("  a:9092 ,\tb:9093\n", &["a:9092", "b:9093"]),
@@ -76,7 +76,7 @@ fn f078_one_bad_name_is_a_warning_and_the_others_are_used() {
 }
 
 #[test]
-fn f078_all_bad_is_an_error_that_says_what_is_wrong_with_each() {
+fn f078_a_list_without_a_valid_entry_reports_each_problem() {
     let cases = [
         ("a", "the port is missing, write host:port"),
         ("a:", "the port must be a number from 1 to 65535"),
@@ -125,7 +125,7 @@ fn f078_all_bad_is_an_error_that_says_what_is_wrong_with_each() {
 }
 
 #[test]
-fn f078_the_port_and_host_are_what_a_socket_takes() {
+fn f078_hosts_are_returned_without_scheme_or_brackets() {
     let servers = BootstrapServers::parse("SSL://[::1]:9093,b.example:9092").unwrap();
     let pairs: Vec<_> = servers
         .iter()
@@ -167,7 +167,7 @@ fn a_password_in_the_list_is_not_shown() {
 }
 
 #[test]
-fn what_was_understood_is_written_and_read_back() {
+fn bootstrap_servers_round_trip_through_display() {
     for list in ["a:9092,b:9092", "SSL://a:9093,SSL://[::1]:9093", "b:1,a:2"] {
         let servers = BootstrapServers::parse(list).unwrap();
         assert_eq!(servers.to_string(), list);

@@ -41,7 +41,7 @@ fn expected() -> ConsumerConfig {
 }
 
 #[test]
-fn flat_keys_and_nested_tables_are_the_same() {
+fn flat_keys_and_nested_tables_are_equivalent() {
     assert_eq!(toml::from_str::<ConsumerConfig>(FLAT).unwrap(), expected());
     assert_eq!(
         toml::from_str::<ConsumerConfig>(NESTED).unwrap(),
@@ -94,7 +94,7 @@ fn every_key_survives_toml_and_json() {
 }
 
 #[test]
-fn only_what_was_given_is_written() {
+fn only_keys_that_were_set_are_serialized() {
     let config =
         ConsumerConfig::from_pairs([("fetch.min.bytes", " +7 "), ("ssl.key.password", "x")])
             .unwrap();
@@ -109,7 +109,7 @@ fn only_what_was_given_is_written() {
 }
 
 #[test]
-fn the_error_tells_all_that_is_wrong() {
+fn a_deserialization_error_lists_every_problem() {
     let error = |json: &str| {
         serde_json::from_str::<ConsumerConfig>(json)
             .unwrap_err()
@@ -138,7 +138,7 @@ fn the_error_tells_all_that_is_wrong() {
 }
 
 #[test]
-fn a_deep_document_is_refused() {
+fn a_deeply_nested_document_is_rejected() {
     let nested = |depth: usize| "{\"a\":".repeat(depth) + "1" + &"}".repeat(depth);
     let error = serde_json::from_str::<ConsumerConfig>(&nested(17)).unwrap_err();
     assert!(error.to_string().contains("nested too deeply"), "{error}");

@@ -1,4 +1,4 @@
-//! `docs/configuration.md` is written from the keys; with `UPDATE_DOCS=1` in the environment this test writes it.
+//! Generates `docs/configuration.md` from the keys. The test compares the page, or rewrites it with `UPDATE_DOCS=1`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

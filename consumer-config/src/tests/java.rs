@@ -1,4 +1,5 @@
-//! The same input given to the Java client, version 4.4.0, and to the JDK. `java/ConfigOracle.java` wrote the files.
+//! Comparisons with the Java client 4.4.0 and the JDK. `java/ConfigOracle.java` recorded their results for the same
+//! input.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +18,7 @@ struct JavaKey {
     name: &'static str,
     type_name: String,
     default: &'static str,
-    takes: Vec<bool>,
+    accepts: Vec<bool>,
 }
 
 fn java_keys() -> impl Iterator<Item = JavaKey> {
@@ -33,7 +34,7 @@ fn java_keys() -> impl Iterator<Item = JavaKey> {
                 name,
                 type_name: type_name.to_lowercase(),
                 default,
-                takes: marks.chars().map(|mark| mark == 'y').collect(),
+                accepts: marks.chars().map(|mark| mark == 'y').collect(),
             }
         })
 }
@@ -60,12 +61,12 @@ fn every_key_of_the_java_consumer_is_known() {
 
 #[test]
 fn types_and_defaults_are_those_of_java() {
-    // default here, and why it differs
+    // These keys have a different default here.
     let different = BTreeMap::from([
-        ("receive.buffer.bytes", "-1"),   // 64 KiB throttle a distant broker
-        ("enable.metrics.push", "false"), // not there yet
-        ("metadata.cluster.check.enable", "false"), // not there yet
-        ("metric.reporters", ""),         // there is no JMX
+        ("receive.buffer.bytes", "-1"), // 64 KiB limit throughput at high latency
+        ("enable.metrics.push", "false"), // not implemented
+        ("metadata.cluster.check.enable", "false"), // not implemented
+        ("metric.reporters", ""),       // there is no JMX
         (
             "key.deserializer",
             "org.apache.kafka.common.serialization.ByteArrayDeserializer",
@@ -100,35 +101,35 @@ fn types_and_defaults_are_those_of_java() {
 }
 
 #[test]
-fn values_are_taken_or_refused_as_java_does() {
-    // keys that Java leaves open and that must be one of a few things here
+fn values_are_accepted_or_rejected_as_in_java() {
+    // Java's `ConfigDef` accepts values for these keys that this client rejects.
     let mut stricter = BTreeMap::from([
         (
             "bootstrap.servers",
-            "Java splits the list here and looks at its items later, as strictly",
+            "Java validates the entries later, just as strictly",
         ),
-        ("group.id", "Java refuses an empty one later"),
-        ("group.instance.id", "Java checks the letters later"),
-        ("group.remote.assignor", "an empty one asks for nothing"),
+        ("group.id", "Java rejects an empty one later"),
+        ("group.instance.id", "Java checks the characters later"),
+        ("group.remote.assignor", "an empty name selects no assignor"),
         (
             "partition.assignment.strategy",
             "Java looks for the class later",
         ),
         (
             "heartbeat.interval.ms",
-            "Java refuses negative ones later, and 0 would be a busy loop",
+            "Java rejects negative ones later, and 0 would be a busy loop",
         ),
         (
             "session.timeout.ms",
-            "Java refuses it later, by comparison with the heartbeat",
+            "Java rejects it later, by comparison with the heartbeat",
         ),
         (
             "socket.connection.setup.timeout.ms",
-            "nothing connects in no time",
+            "with 0, every connection would time out",
         ),
         (
             "socket.connection.setup.timeout.max.ms",
-            "nothing connects in no time",
+            "with 0, every connection would time out",
         ),
         ("send.buffer.bytes", "0 fails in Java when it connects"),
         ("receive.buffer.bytes", "0 fails in Java when it connects"),
@@ -146,24 +147,24 @@ fn values_are_taken_or_refused_as_java_does() {
     let mut seen_stricter = BTreeSet::new();
     let values = java_values();
     for java in java_keys().filter(|java| matches!(find(java.name).unwrap().slot, Slot::Field(_))) {
-        for (value, java_takes) in values.iter().zip(&java.takes) {
-            let takes = with(java.name, value).is_ok();
+        for (value, java_accepts) in values.iter().zip(&java.accepts) {
+            let accepts = with(java.name, value).is_ok();
             compared += 1;
-            if takes == *java_takes {
+            if accepts == *java_accepts {
                 continue;
             }
-            if takes {
+            if accepts {
                 let mut laxer = laxer.iter().chain(tls::LAXER).chain(sasl::LAXER);
                 assert!(
                     laxer.any(|(key, _)| *key == java.name),
-                    "{}={value} is taken, not so by Java",
+                    "{}={value} is accepted, but Java rejects it",
                     java.name
                 );
                 continue;
             }
             assert!(
                 stricter.contains_key(java.name),
-                "{}={value} is refused, not so by Java",
+                "{}={value} is rejected, but Java accepts it",
                 java.name
             );
             seen_stricter.insert(java.name);
@@ -179,7 +180,7 @@ fn values_are_taken_or_refused_as_java_does() {
 #[derive(serde::Deserialize)]
 struct JavaProperties {
     text: String,
-    /// null where Java throws, and where its text is none elsewhere: half a surrogate pair.
+    /// Null if Java throws an exception, or returns half a surrogate pair, which a Rust string cannot hold.
     pairs: Option<Vec<(String, String)>>,
 }
 

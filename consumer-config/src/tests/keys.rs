@@ -1,4 +1,5 @@
-//! One row a key: its default, values that are taken (and as what, where that differs), values that are not.
+//! One table row per key: its default, its valid values (with their normalized form where that differs) and invalid
+//! ones.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,7 +8,8 @@ use super::{given, sasl, tls, with};
 use crate::key::{Slot, find};
 use crate::*;
 
-/// key | default | taken | refused; `~` between values, `->` before what a value becomes, `∅` for an empty one.
+/// The columns are key | default | accepted | rejected. `~` separates values, `->` precedes the normalized form, and
+/// `∅` is the empty value.
 const SUPPORTED: &str = "
 bootstrap.servers | | a:9092 ~ a:9092, b:9093 -> a:9092,b:9093 | a ~ ∅ ~ ,
 share.acknowledgement.mode | implicit | explicit ~ IMPLICIT -> implicit | auto ~ ∅
@@ -72,7 +74,7 @@ auto.commit.interval.ms | 5000 | 0 ~ 2147483647 | -1
 exclude.internal.topics | true | false | 0
 ";
 
-/// key | values that ask for nothing, hence are taken | others.
+/// The columns are key | accepted values, which request no behaviour | rejected values.
 const WITHOUT_EFFECT: &str = "
 key.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer |
 value.deserializer | org.apache.kafka.common.serialization.ByteArrayDeserializer |
@@ -109,9 +111,9 @@ fn values(cell: &'static str) -> impl Iterator<Item = &'static str> {
 }
 
 #[test]
-fn every_key_has_its_default_and_takes_what_is_allowed_and_nothing_else() {
+fn every_key_has_its_default_and_accepts_only_valid_values() {
     for row in rows(ALL_SUPPORTED) {
-        let [key, default, taken, refused] = row[..] else {
+        let [key, default, accepted, rejected] = row[..] else {
             panic!("{row:?}")
         };
         let description = find(key).unwrap();
@@ -120,7 +122,7 @@ fn every_key_has_its_default_and_takes_what_is_allowed_and_nothing_else() {
             values(default).next(),
             "{key}"
         );
-        for value in values(taken) {
+        for value in values(accepted) {
             let (value, becomes) = value.split_once("->").unwrap_or((value, value));
             let becomes = if becomes.trim() == "∅" {
                 ""
@@ -139,7 +141,7 @@ fn every_key_has_its_default_and_takes_what_is_allowed_and_nothing_else() {
                 "{key}={value}"
             );
         }
-        for value in values(refused) {
+        for value in values(rejected) {
             match with(key, value) {
                 Err(ConfigError::InvalidValue {
                     key: named,
@@ -157,26 +159,26 @@ fn every_key_has_its_default_and_takes_what_is_allowed_and_nothing_else() {
 }
 
 #[test]
-fn keys_without_effect_take_only_what_asks_for_nothing() {
+fn keys_without_effect_accept_only_their_neutral_values() {
     for row in rows(&[WITHOUT_EFFECT, tls::WITHOUT_EFFECT, sasl::WITHOUT_EFFECT]) {
-        let [key, taken, refused] = row[..] else {
+        let [key, accepted, rejected] = row[..] else {
             panic!("{row:?}")
         };
-        for value in values(taken) {
+        for value in values(accepted) {
             let config = with(key, value).unwrap_or_else(|error| panic!("{key}={value}: {error}"));
             let mut defaults = ConsumerConfig::default();
             defaults.source.is_librdkafka = crate::dialect::is_librdkafka_only(key);
             defaults.apply_dialect();
             assert_eq!(config, defaults, "{key}={value}");
         }
-        for value in values(refused) {
+        for value in values(rejected) {
             let error = with(key, value).unwrap_err();
-            let is_refused = matches!(
+            let is_rejected = matches!(
                 error,
                 ConfigError::NotSupported { .. } | ConfigError::NotYetSupported { .. }
             );
             assert!(
-                is_refused && error.to_string().starts_with(key),
+                is_rejected && error.to_string().starts_with(key),
                 "{key}={value}: {error}"
             );
         }
@@ -312,8 +314,8 @@ fn an_unknown_key_is_named_with_the_nearest_known_one_and_without_its_value() {
 }
 
 #[test]
-fn blanks_around_a_value_are_those_of_java() {
-    // String.trim: all up to U+0020, and no others
+fn values_are_trimmed_as_in_java() {
+    // Java's `String.trim` removes all characters up to U+0020, and no others.
     assert_eq!(
         with("fetch.min.bytes", "\t\r\n 7\u{1}\0")
             .unwrap()
@@ -329,7 +331,7 @@ fn blanks_around_a_value_are_those_of_java() {
 }
 
 #[test]
-fn a_refused_value_leaves_the_configuration_as_it_was() {
+fn a_rejected_value_leaves_the_configuration_unchanged() {
     let mut config = with("fetch.min.bytes", "7").unwrap();
     let before = config.clone();
     config.set("fetch.min.bytes", "-7").unwrap_err();
@@ -338,7 +340,7 @@ fn a_refused_value_leaves_the_configuration_as_it_was() {
 }
 
 #[test]
-fn the_message_names_key_value_what_is_allowed_and_the_default() {
+fn an_error_names_the_key_the_value_the_valid_values_and_the_default() {
     let message = |key, value| with(key, value).unwrap_err().to_string();
     assert_eq!(
         message("fetch.min.bytes", "-1"),
@@ -360,7 +362,7 @@ fn the_message_names_key_value_what_is_allowed_and_the_default() {
 }
 
 #[test]
-fn all_errors_of_a_configuration_are_told_at_once() {
+fn all_errors_of_a_configuration_are_reported_together() {
     let pairs = [
         ("fetch.min.bytes", "x"),
         ("no.such.key", "1"),
@@ -373,7 +375,7 @@ fn all_errors_of_a_configuration_are_told_at_once() {
 }
 
 #[test]
-fn later_layers_override_only_what_they_were_given() {
+fn a_later_source_overrides_only_the_keys_that_it_sets() {
     let file = ConsumerConfig::from_pairs([
         ("fetch.min.bytes", "7"),
         ("max.poll.records", "8"),
@@ -390,9 +392,9 @@ fn later_layers_override_only_what_they_were_given() {
     assert_eq!(config, ConsumerConfig::from_pairs(expected).unwrap());
 }
 
-/// Older versions of requests give the length of a text two bytes.
+/// Older request versions encode the length of a string in two bytes.
 #[test]
-fn texts_that_no_request_can_hold_are_refused() {
+fn strings_too_long_for_a_request_are_rejected() {
     for key in [
         "client.id",
         "client.rack",
@@ -402,7 +404,10 @@ fn texts_that_no_request_can_hold_are_refused() {
         let longest = "x".repeat(32_767);
         assert!(ConsumerConfig::from_pairs([(key, longest.as_str())]).is_ok());
         let error = ConsumerConfig::from_pairs([(key, format!("{longest}x").as_str())]);
-        let told = error.unwrap_err().to_string();
-        assert!(told.contains(key) && told.contains("32767 bytes"), "{key}");
+        let message = error.unwrap_err().to_string();
+        assert!(
+            message.contains(key) && message.contains("32767 bytes"),
+            "{key}"
+        );
     }
 }

@@ -1,12 +1,12 @@
-//! What does not concern one key alone. Where the Java client has the rule, it is as its version 4.4.0 was seen to
-//! apply it.
+//! Tests of the rules that involve several keys. Rules that the Java client shares follow the observed behaviour of
+//! 4.4.0.
 
 use super::errors_of;
 use crate::{ConfigError, ConfigWarning, ConsumerConfig};
 
 type Pairs<'a> = &'a [(&'a str, &'a str)];
 
-/// A configuration that is valid but for what is given.
+/// A configuration with bootstrap servers and these pairs.
 fn config(pairs: Pairs) -> ConsumerConfig {
     let servers = [("bootstrap.servers", "localhost:9092")];
     ConsumerConfig::from_pairs(servers.iter().chain(pairs).copied()).unwrap()
@@ -24,7 +24,7 @@ fn conflicts(pairs: Pairs) -> Vec<(&'static str, &'static str)> {
 }
 
 #[test]
-fn without_brokers_nothing_works() {
+fn bootstrap_servers_is_required() {
     let errors = errors_of(ConsumerConfig::default().validate());
     assert!(matches!(
         errors[..],
@@ -37,7 +37,7 @@ fn without_brokers_nothing_works() {
 }
 
 #[test]
-fn automatic_commits_asked_for_need_a_group() {
+fn explicit_auto_commit_requires_a_group_id() {
     assert_eq!(
         conflicts(&[("enable.auto.commit", "true")]),
         [("enable.auto.commit", "group.id")]
@@ -53,12 +53,12 @@ fn automatic_commits_asked_for_need_a_group() {
 }
 
 #[test]
-fn each_group_protocol_has_keys_that_the_other_must_not_be_given() {
+fn keys_of_the_other_group_protocol_are_conflicts() {
     let (consumer, classic) = (
         ("group.protocol", "consumer"),
         ("group.protocol", "classic"),
     );
-    // the defaults too, as in Java: who writes them expects them to matter
+    // As in Java, even the default value conflicts, because a user who sets it expects an effect.
     for given in [
         ("session.timeout.ms", "45000"),
         ("heartbeat.interval.ms", "3000"),
@@ -74,7 +74,7 @@ fn each_group_protocol_has_keys_that_the_other_must_not_be_given() {
 }
 
 #[test]
-fn the_heartbeat_of_a_classic_member_is_shorter_than_its_session() {
+fn a_classic_heartbeat_interval_must_be_below_the_session_timeout() {
     let group = ("group.id", "g");
     let pair = [("heartbeat.interval.ms", "session.timeout.ms")];
     assert_eq!(
@@ -91,22 +91,22 @@ fn the_heartbeat_of_a_classic_member_is_shorter_than_its_session() {
     assert_eq!(conflicts(&[group, ("group.protocol", "consumer")]), []);
 }
 
-/// The keys that are refused, and what is said of them.
-fn refused(pairs: Pairs) -> Vec<(String, String)> {
+/// The unsupported keys, each with the reason in its error.
+fn rejected(pairs: Pairs) -> Vec<(String, String)> {
     let errors = config(pairs).validate().err().into_iter().flatten();
-    let refused = errors.map(|error| match error {
+    let rejected = errors.map(|error| match error {
         ConfigError::NotYetSupported { key, what, .. } => (key.to_owned(), what.to_owned()),
         ConfigError::NotSupported { key, reason, .. } => (key, reason.to_owned()),
         other => panic!("{pairs:?}: {other}"),
     });
-    refused.collect()
+    rejected.collect()
 }
 
 #[test]
-fn what_is_not_there_is_refused_by_name() {
+fn a_mechanism_missing_from_the_build_is_rejected_by_name() {
     #[cfg(not(feature = "kerberos"))]
     for protocol in ["SASL_PLAINTEXT", "SASL_SSL"] {
-        let kerberos = refused(&[("security.protocol", protocol)]);
+        let kerberos = rejected(&[("security.protocol", protocol)]);
         assert_eq!(kerberos.len(), 1);
         assert_eq!(
             kerberos[0].0, "sasl.mechanism",
@@ -120,13 +120,13 @@ fn what_is_not_there_is_refused_by_name() {
         &[("security.protocol", "SASL_SSL"), scram],
         &[("group.id", "g")],
     ] {
-        assert_eq!(refused(pairs), []);
+        assert_eq!(rejected(pairs), []);
     }
 }
 
-/// Java takes them too; who copies a file from elsewhere should know.
+/// Java accepts these keys too. The warning helps a user who has copied a file from another environment.
 #[test]
-fn keys_of_another_way_to_secure_connections_are_a_warning() {
+fn keys_unused_by_the_security_protocol_cause_a_warning() {
     let without_effect = |pairs: Pairs| {
         let warnings = config(pairs).validate().unwrap().into_iter();
         let keys = warnings.map(|warning| match warning {
@@ -152,7 +152,7 @@ fn keys_of_another_way_to_secure_connections_are_a_warning() {
 }
 
 #[test]
-fn a_password_that_anyone_can_read_is_a_warning() {
+fn sasl_plain_without_tls_causes_a_warning() {
     let warnings = |protocol| {
         let pairs = [("security.protocol", protocol), ("sasl.mechanism", "PLAIN")];
         config(&pairs).validate().unwrap()
@@ -165,7 +165,7 @@ fn a_password_that_anyone_can_read_is_a_warning() {
 }
 
 #[test]
-fn what_is_the_default_or_has_no_effect_without_a_group_asks_for_nothing() {
+fn defaults_and_unused_group_keys_cause_no_warning() {
     let defaults = [
         ("security.protocol", "PLAINTEXT"),
         ("sasl.mechanism", "GSSAPI"),
@@ -191,7 +191,7 @@ fn several_rules_report_together() {
 }
 
 #[test]
-fn a_pause_above_its_maximum_is_a_warning() {
+fn a_backoff_or_timeout_above_its_maximum_causes_a_warning() {
     let warnings = |pairs: Pairs| config(pairs).validate().unwrap();
     for (key, value, maximum) in [
         ("retry.backoff.ms", "1001", "retry.backoff.max.ms"),
@@ -211,8 +211,8 @@ fn a_pause_above_its_maximum_is_a_warning() {
 }
 
 #[test]
-fn limits_that_contradict_each_other_stop_nothing() {
-    // KIP-74: a batch larger than a limit is sent all the same; a broker waits for no more than the limit
+fn contradictory_fetch_limits_are_accepted() {
+    // A broker returns a batch that exceeds a limit anyway (KIP-74), and waits for no more bytes than the limit.
     let pairs = [
         ("fetch.max.bytes", "0"),
         ("max.partition.fetch.bytes", "0"),

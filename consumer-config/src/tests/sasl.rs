@@ -66,11 +66,23 @@ sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms | 10000 |
 
 /// Keys that reject a value which Java's `ConfigDef` accepts, and why.
 pub(super) const STRICTER: &[(&str, &str)] = &[
-    ("sasl.mechanism", "one of those that there are"),
-    ("sasl.login.connect.timeout.ms", "a negative time is none"),
-    ("sasl.login.read.timeout.ms", "a negative time is none"),
-    ("sasl.login.retry.backoff.ms", "a negative time is none"),
-    ("sasl.login.retry.backoff.max.ms", "a negative time is none"),
+    ("sasl.mechanism", "only the known names are accepted"),
+    (
+        "sasl.login.connect.timeout.ms",
+        "a duration cannot be negative",
+    ),
+    (
+        "sasl.login.read.timeout.ms",
+        "a duration cannot be negative",
+    ),
+    (
+        "sasl.login.retry.backoff.ms",
+        "a duration cannot be negative",
+    ),
+    (
+        "sasl.login.retry.backoff.max.ms",
+        "a duration cannot be negative",
+    ),
 ];
 
 /// Keys that accept a value which it rejects, and why.

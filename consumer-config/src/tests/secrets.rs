@@ -1,4 +1,4 @@
-//! Secrets are shown nowhere.
+//! Tests that no output contains a secret.
 
 use crate::key::{Slot, find};
 use crate::{ConfigError, ConfigKey, ConsumerConfig};
@@ -48,7 +48,7 @@ fn a_secret_is_in_no_debug_output_error_warning_or_document() {
             !matches!(find(key).unwrap().slot, Slot::Field(_))
                 || set.is_err()
                 || format!("{config:?}").contains(key),
-            "that it was given is shown"
+            "the debug output names the key"
         );
     }
 }
@@ -62,7 +62,7 @@ fn no_kind_of_error_shows_the_value_of_a_secret_key() {
 }
 
 #[test]
-fn a_secret_reaches_the_one_who_asks_for_it() {
+fn expose_returns_the_secret_and_debug_hides_it() {
     let jaas = format!(
         "org.apache.kafka.common.security.plain.PlainLoginModule required password=\"{MARK}\";"
     );
@@ -72,9 +72,9 @@ fn a_secret_reaches_the_one_who_asks_for_it() {
     assert_eq!(format!("{secret:?}"), "[hidden]");
 }
 
-/// Whoever pastes a key and forgets the backslashes must not find it in a log.
+/// A private key that is pasted without continuation backslashes must not reach a log.
 #[test]
-fn a_private_key_whose_lines_are_taken_for_keys_is_not_shown() {
+fn a_private_key_without_line_continuations_is_not_shown() {
     let text = format!(
         "client.id=c\nssl.keystore.key=-----BEGIN PRIVATE KEY-----\nMIIE{MARK}\nAB{MARK}==\n-----END PRIVATE KEY-----\nno.such.key=1"
     );

@@ -1,4 +1,4 @@
-//! `.properties` texts and environment variables. What Java makes of the syntax is compared in `java`.
+//! Tests of `.properties` text and environment variables. The module `java` compares the syntax with Java's.
 
 use std::ffi::OsString;
 
@@ -28,7 +28,7 @@ fn a_properties_file_of_a_java_client_is_read() {
 }
 
 #[test]
-fn all_that_is_wrong_with_a_properties_file_is_told() {
+fn all_errors_of_a_properties_file_are_reported() {
     let text = "fetch.min.bytes=x\n# fine\n\nclient.id=\\u12\nmax.poll.records=\\\n  0\ngroup.id=\\\\ok\nno.such=1";
     let errors = errors_of(ConsumerConfig::from_properties(text));
     assert!(
@@ -52,7 +52,7 @@ fn all_that_is_wrong_with_a_properties_file_is_told() {
 }
 
 #[test]
-fn the_later_of_two_lines_counts() {
+fn the_last_line_for_a_key_wins() {
     let config = ConsumerConfig::from_properties("fetch.min.bytes=1\nfetch.min.bytes=2").unwrap();
     assert_eq!(config.fetch_min_bytes(), 2);
 }
@@ -95,7 +95,7 @@ fn every_key_has_a_variable() {
 }
 
 #[test]
-fn variables_of_others_are_left_alone_and_misspelt_ones_are_not() {
+fn unrelated_variables_are_ignored_and_misspelt_keys_are_errors() {
     let others = [
         "HOME",
         "OPTS",
@@ -135,7 +135,7 @@ fn variables_of_others_are_left_alone_and_misspelt_ones_are_not() {
 
 #[cfg(unix)]
 #[test]
-fn a_variable_that_is_no_text_is_an_error_only_if_it_is_a_key() {
+fn a_non_utf8_variable_is_an_error_only_if_it_names_a_key() {
     use std::os::unix::ffi::OsStringExt;
 
     let bytes = || OsString::from_vec(vec![0xff]);
@@ -162,8 +162,8 @@ fn a_variable_that_is_no_text_is_an_error_only_if_it_is_a_key() {
 
 proptest! {
     #[test]
-    fn no_properties_text_is_read_twice_or_lost(keys in proptest::collection::vec("[a-z.=: \\\\#!\u{e9}\t]{1,12}", 0..8), value in "\\PC{0,20}") {
-        // what is written with every special letter escaped is read back as it was
+    fn escaped_properties_round_trip(keys in proptest::collection::vec("[a-z.=: \\\\#!\u{e9}\t]{1,12}", 0..8), value in "\\PC{0,20}") {
+        // Text that is written with every special character escaped parses back unchanged.
         let escape = |text: &str| text.chars().map(|letter| match letter {
             '\t' => "\\t".to_owned(),
             '\\' | '=' | ':' | ' ' | '#' | '!' => format!("\\{letter}"),
@@ -176,7 +176,7 @@ proptest! {
     }
 
     #[test]
-    fn no_text_makes_a_source_fail_badly(text in any::<String>()) {
+    fn no_input_makes_a_source_panic(text in any::<String>()) {
         let _ = ConsumerConfig::from_properties(&text);
         let _ = ConsumerConfig::from_env("", [(text.as_str(), text.as_str())]);
         let _ = ConsumerConfig::from_pairs(ConsumerConfig::keys().map(|key| (key.name(), text.as_str())));

@@ -41,14 +41,14 @@ ssl.engine.id | dynamic | pkcs11
 
 /// Keys that reject a value which Java's `ConfigDef` accepts, and why.
 pub(super) const STRICTER: &[(&str, &str)] = &[
-    ("ssl.protocol", "one of those that there are"),
-    ("ssl.enabled.protocols", "one of those that there are"),
+    ("ssl.protocol", "only the known names are accepted"),
+    ("ssl.enabled.protocols", "only the known names are accepted"),
     (
         "ssl.endpoint.identification.algorithm",
-        "one of those that there are",
+        "only the known names are accepted",
     ),
-    ("ssl.keystore.type", "one of those that there are"),
-    ("ssl.truststore.type", "one of those that there are"),
+    ("ssl.keystore.type", "only the known names are accepted"),
+    ("ssl.truststore.type", "only the known names are accepted"),
 ];
 
 /// Keys that accept a value which it rejects, and why.

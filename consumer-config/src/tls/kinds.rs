@@ -1,7 +1,7 @@
 //! Values of TLS keys, as Java and librdkafka spell them.
 
 use crate::choice::{Choice, EndpointIdentification, TlsVersion};
-use crate::kind::{Kind, OneOf, Refusal, Shown};
+use crate::kind::{Kind, OneOf, ParseFailure, Shown};
 
 /// Versions that Java knows and disables by default.
 const OBSOLETE: [&str; 4] = ["TLSv1.1", "TLSv1", "SSLv3", "SSLv2Hello"];
@@ -30,7 +30,7 @@ impl<T: Choice> Kind for Aliased<T> {
         )
     }
 
-    fn parse(&self, text: &str) -> Result<T, Refusal> {
+    fn parse(&self, text: &str) -> Result<T, ParseFailure> {
         if self.1.iter().any(|alias| alias.eq_ignore_ascii_case(text)) {
             return Ok(self.0);
         }
@@ -79,7 +79,7 @@ impl Kind for VersionList {
         format!("any of: {}", OneOf::<TlsVersion>::exactly().allowed())
     }
 
-    fn parse(&self, text: &str) -> Result<Versions, Refusal> {
+    fn parse(&self, text: &str) -> Result<Versions, ParseFailure> {
         let mut versions = Versions::of(&[]);
         if text.is_empty() {
             return Ok(versions);

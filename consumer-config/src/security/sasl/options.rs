@@ -1,4 +1,4 @@
-//! What the built-in token providers share: JAAS options, refresh settings and SASL extensions.
+//! The settings that the built-in token providers share: JAAS options, the refresh policy and SASL extensions.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,6 @@
-//! JKS, which was Java's own form of store before Java 9 and is still about: entries behind each other, each with an alias, and at the end a
-//! hash of the password and all of it. Keys are hidden by a stream that SHA-1 makes of their password.
+//! Parses JKS, Java's default store format before Java 9, which is still common. A store is a sequence of entries, each
+//! with an alias, followed by a hash of the password and the content. Keys are encrypted with a SHA-1 key stream
+//! derived from their password.
 
 use bytes::Buf;
 use kafka_wire::connect::tls::{CertificateDer, Identity, PrivateKeyDer};
@@ -10,15 +11,15 @@ use sha1::{Digest, Sha1};
 
 /// The first bytes of a store.
 pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-/// Those of JCEKS, which Kafka's users hardly have.
+/// The first bytes of a JCEKS store, which is rare with Kafka and not supported.
 pub(super) const JCEKS: [u8; 4] = [0xce, 0xce, 0xce, 0xce];
 
 const HASH: usize = 20;
-/// The name of the key's protection among algorithms.
+/// The object identifier of the JKS key protection algorithm.
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
 const DAMAGED: &str = "the JKS store is damaged";
 
-/// What is in a store.
+/// The entries of a store.
 #[derive(Default)]
 pub(super) struct Jks {
     pub(super) trusted: Vec<CertificateDer<'static>>,
@@ -31,7 +32,7 @@ struct Protected {
 }
 
 impl Jks {
-    /// Without a password it is not looked at whether the store is as it was, as in Java.
+    /// Parses a store. As in Java, its integrity is verified only if there is a password.
     pub(super) fn read(store: &[u8], password: Option<&str>) -> Result<Self, String> {
         let (content, hash) = store.split_last_chunk::<HASH>().ok_or(DAMAGED)?;
         if let Some(password) = password {
@@ -54,17 +55,17 @@ impl Jks {
         for _ in 0..content.try_get_u32().ok()? {
             let kind = content.try_get_u32().ok()?;
             let alias = content.try_get_u16().ok()?;
-            taken(&mut content, alias.into())?;
+            take_bytes(&mut content, alias.into())?;
             let _created = content.try_get_u64().ok()?;
             match kind {
                 1 => {
                     let length = content.try_get_u32().ok()?;
-                    let key = taken(&mut content, length)?.to_vec();
+                    let key = take_bytes(&mut content, length)?.to_vec();
                     let mut chain = Vec::new();
                     for _ in 0..content.try_get_u32().ok()? {
                         chain.push(certificate(&mut content, version)?);
                     }
-                    // as in Java, of a key its own certificate
+                    // As in Java, a key's own certificate is trusted.
                     found.trusted.extend(chain.first().cloned());
                     found.keys.push(Protected { key, chain });
                 }
@@ -95,8 +96,8 @@ impl Jks {
 impl Protected {
     fn decrypt(self, password: &str) -> Result<Identity, &'static str> {
         let Self { key, chain } = self;
-        let hidden = protected(&key).ok_or("the key uses an unknown protection algorithm")?;
-        let key = revealed(hidden, password).ok_or(
+        let encrypted = protected(&key).ok_or("the key uses an unknown protection algorithm")?;
+        let key = decrypt_key(encrypted, password).ok_or(
             "the key cannot be decrypted; set ssl.key.password if it differs from the store password",
         )?;
         Ok(Identity {
@@ -106,21 +107,21 @@ impl Protected {
     }
 }
 
-fn taken<'a>(content: &mut &'a [u8], length: u32) -> Option<&'a [u8]> {
+fn take_bytes<'a>(content: &mut &'a [u8], length: u32) -> Option<&'a [u8]> {
     content.split_off(..usize::try_from(length).ok()?)
 }
 
 fn certificate(content: &mut &[u8], version: u32) -> Option<CertificateDer<'static>> {
-    // the first version had no other kind than X.509, and did not say so
+    // Version 1 stores only X.509 certificates, and has no type field.
     if version > 1 {
         let kind = content.try_get_u16().ok()?;
-        taken(content, kind.into())?;
+        take_bytes(content, kind.into())?;
     }
     let length = content.try_get_u32().ok()?;
-    Some(CertificateDer::from(taken(content, length)?.to_vec()))
+    Some(CertificateDer::from(take_bytes(content, length)?.to_vec()))
 }
 
-/// What is in an `EncryptedPrivateKeyInfo` (RFC 5208) of this protection.
+/// The encrypted data of an `EncryptedPrivateKeyInfo` (RFC 5208); `None` unless it uses the JKS algorithm.
 fn protected(key: &[u8]) -> Option<&[u8]> {
     let mut reader = SliceReader::new(key).ok()?;
     let parts = reader.sequence(|reader| {
@@ -132,12 +133,12 @@ fn protected(key: &[u8]) -> Option<&[u8]> {
     (algorithm.to_string() == KEY_PROTECTOR).then_some(content)
 }
 
-/// The key behind salt, hidden key and hash; `None` if the password is another one.
-fn revealed(hidden: &[u8], password: &str) -> Option<Vec<u8>> {
+/// Decrypts a salt, an encrypted key and a hash to the key; `None` if the password is wrong.
+fn decrypt_key(encrypted: &[u8], password: &str) -> Option<Vec<u8>> {
     let password = utf_16(password);
-    let (salt, hidden) = hidden.split_first_chunk::<HASH>()?;
-    let (hidden, hash) = hidden.split_last_chunk::<HASH>()?;
-    let mut key = hidden.to_vec();
+    let (salt, encrypted) = encrypted.split_first_chunk::<HASH>()?;
+    let (encrypted, hash) = encrypted.split_last_chunk::<HASH>()?;
+    let mut key = encrypted.to_vec();
     let mut stream = salt.to_vec();
     for block in key.chunks_mut(HASH) {
         stream = hash_of(&password, &stream);
@@ -153,7 +154,7 @@ fn hash_of(password: &[u8], text: &[u8]) -> Vec<u8> {
     hashed.finalize().to_vec()
 }
 
-/// As Java has characters, the upper byte first.
+/// Encodes the password as Java's characters, in big-endian UTF-16.
 fn utf_16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }

@@ -24,32 +24,32 @@ fn identity(store: &[u8], passwords: Passwords<'_>) -> Result<Identity, String> 
     identities(store, passwords).map(|mut all| all.remove(0))
 }
 
-fn authority() -> CertificateDer<'static> {
+fn ca_certificate() -> CertificateDer<'static> {
     CertificateDer::from_pem_slice(fixture!("ca.pem")).unwrap()
 }
 
-/// PKCS#8, whatever it was in.
+/// The DER bytes of the private key.
 fn key(identity: &Identity) -> &[u8] {
     identity.key.secret_der()
 }
 
 #[test]
-fn certificates_to_trust_are_found_whatever_made_the_store() {
+fn trusted_certificates_are_read_from_every_store_format() {
     for (store, passwords) in [
         (fixture!("ca.pem"), NONE),
         (fixture!("keytool-trust.p12"), RIGHT),
         (fixture!("openssl-trust.p12"), RIGHT),
         (fixture!("keytool-trust.jks"), RIGHT),
-        // Java does not ask for the password then either
+        // Java also reads a JKS trust store without its password.
         (fixture!("keytool-trust.jks"), NONE),
     ] {
-        assert_eq!(trusted(store, passwords).unwrap(), [authority()]);
+        assert_eq!(trusted(store, passwords).unwrap(), [ca_certificate()]);
     }
 }
 
-/// As Java's `TrustManagerFactory` has it: who signed our own certificate does not vouch for brokers by that.
+/// As in Java's `TrustManagerFactory`, the issuer of the client's certificate is not trusted for brokers.
 #[test]
-fn of_a_key_only_its_own_certificate_is_trusted() {
+fn a_key_store_used_for_trust_trusts_only_the_leaf_certificate() {
     let own = identity(fixture!("plain.pem"), NONE)
         .unwrap()
         .chain
@@ -64,10 +64,10 @@ fn of_a_key_only_its_own_certificate_is_trusted() {
 }
 
 #[test]
-fn a_key_is_found_with_its_chain_whatever_made_the_store() {
+fn a_key_and_its_chain_are_read_from_every_store_format() {
     let plain = identity(fixture!("plain.pem"), NONE).unwrap();
     assert_eq!(plain.chain.len(), 2);
-    assert_eq!(plain.chain[1], authority());
+    assert_eq!(plain.chain[1], ca_certificate());
     for store in [
         fixture!("encrypted.pem"),
         fixture!("openssl.p12"),
@@ -101,9 +101,9 @@ fn a_key_in_a_jks_store_may_have_a_password_of_its_own() {
     }
 }
 
-/// `DefaultSslEngineFactory` of the Java client takes it, and shells and orchestrators make it.
+/// The Java client's `DefaultSslEngineFactory` accepts such text, which shells and orchestrators produce.
 #[test]
-fn a_text_that_lost_its_line_ends_is_read() {
+fn pem_text_without_line_breaks_is_read() {
     let text = str::from_utf8(fixture!("encrypted.pem")).unwrap();
     let line = text.replace('\n', " ");
     let found = identity(line.as_bytes(), RIGHT).unwrap();
@@ -113,7 +113,7 @@ fn a_text_that_lost_its_line_ends_is_read() {
 }
 
 #[test]
-fn what_cannot_be_used_says_why_and_what_to_do() {
+fn an_unusable_store_reports_the_cause_and_the_remedy() {
     let wrong = Passwords {
         store: Some("hunter2"),
         key: Some("hunter2"),
@@ -182,9 +182,9 @@ fn what_cannot_be_used_says_why_and_what_to_do() {
     );
 }
 
-/// Where the iterations of PBKDF2 stand in the key that `openssl` encrypts.
+/// The test raises the PBKDF2 iteration count in a key that `openssl` encrypted.
 #[test]
-fn a_key_that_would_take_hours_to_decrypt_is_refused() {
+fn an_excessive_key_derivation_cost_is_rejected() {
     let text = str::from_utf8(fixture!("encrypted.pem")).unwrap();
     let encrypted: String = encrypted::body_after(text, "ENCRYPTED PRIVATE KEY-----")
         .unwrap()
@@ -197,7 +197,7 @@ fn a_key_that_would_take_hours_to_decrypt_is_refused() {
         .position(|window| window == iterations)
         .unwrap();
     encrypted.splice(at..at + 4, [0x02, 0x04, 0x05, 0xf5, 0xe1, 0x00]); // 100,000,000
-    // the sequences around it are two bytes longer
+    // The enclosing DER sequences grow by two bytes.
     for (position, byte) in encrypted.clone().iter().enumerate().take(at) {
         let length = usize::from(encrypted[position + 1]);
         let ends = position + 2 + length;
@@ -230,9 +230,9 @@ fn a_truncated_store_is_rejected_at_every_length() {
 }
 
 proptest! {
-    /// Whatever is in a file: an error or an answer, and neither a panic nor memory that its size does not warrant.
+    /// Any content yields a result or an error, without a panic or an allocation out of proportion to its size.
     #[test]
-    fn damaged_stores_are_read_or_refused(which in 0_usize..5, at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
+    fn a_damaged_store_causes_no_panic(which in 0_usize..5, at: prop::sample::Index, byte: u8, cut: prop::sample::Index) {
         let stores = [fixture!("keytool.jks"), fixture!("keytool.p12"), fixture!("openssl.p12"), fixture!("encrypted.pem"), fixture!("plain.pem")];
         let mut store = stores[which].to_vec();
         let at = at.index(store.len());

@@ -15,7 +15,7 @@ enum Origin {
     Inline,
     /// A file or directory. Symbolic links are resolved at each read, since Kubernetes renews a secret by replacing one.
     File(PathBuf),
-    /// Can be read only once.
+    /// A pipe, which can be read only once.
     Pipe,
 }
 
