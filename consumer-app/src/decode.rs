@@ -30,6 +30,7 @@ impl fmt::Display for Field {
 /// the application seeks.)
 #[derive(Debug, thiserror::Error)]
 #[error("{partition} at offset {offset}: cannot decode the {field}: {source}")]
+#[doc(alias("RecordDeserializationException", "DeserializationError"))]
 pub struct NotDecodable {
     /// The record's partition.
     pub partition: TopicPartition,

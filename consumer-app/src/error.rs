@@ -32,6 +32,7 @@ pub enum Error {
     /// have failed for most of `default.api.timeout.ms`. Only the partitions that it leads are affected. The consumer keeps
     /// retrying, and repeats the error while the failure lasts.
     #[error("a broker is unavailable, so the partitions it leads cannot be read: {source}")]
+    #[doc(alias("BrokerNotAvailable", "UnsupportedVersionException"))]
     BrokerUnusable {
         /// The last failure.
         source: WireError,
@@ -112,6 +113,7 @@ pub enum Error {
     },
     /// An offset lookup (ListOffsets) failed. The consumer's state is unchanged.
     #[error("{}: ListOffsets failed: {error}{}", abridged(partitions, 3), offsets_advice(*error))]
+    #[doc(alias("ListOffsets", "OffsetLookupFailed"))]
     OffsetsUnknown {
         /// The partitions that are missing.
         partitions: Vec<TopicPartition>,
@@ -153,6 +155,7 @@ pub enum Error {
     Unconfirmed(#[from] Unconfirmed),
     /// A subscription was combined with manual assignment.
     #[error("subscribe and manual assignment are mutually exclusive; call unsubscribe first")]
+    #[doc(alias("IllegalStateException", "SubscriptionConflict"))]
     MixedUse,
     /// `poll` was called without a subscription or an assignment.
     #[error("nothing is assigned; call subscribe or assign first")]
