@@ -61,6 +61,8 @@ impl<'a> Record<'a> {
 
     /// The key as JSON; `None` is null. `T` may borrow from the record.
     ///
+    /// Requires the feature `json`.
+    ///
     /// # Errors
     /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
@@ -69,6 +71,8 @@ impl<'a> Record<'a> {
     }
 
     /// The value as JSON; `None` is null. `T` may borrow from the record.
+    ///
+    /// Requires the feature `json`.
     ///
     /// ```
     /// # use consumer_app::{NotDecodable, Records};

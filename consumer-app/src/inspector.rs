@@ -1,4 +1,4 @@
-//! A read-only web page, health routes and Prometheus metrics for one consumer (feature `inspector`).
+//! A read-only web page, health routes and Prometheus metrics for one consumer. Requires the feature `inspector`.
 //!
 //! | route | response |
 //! |---|---|

@@ -64,6 +64,8 @@
 //! | `opentelemetry` | off | links from the processor's spans to `traceparent` |
 //! | `test-util` | off | the module `testing` |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 pub mod auth;
 pub mod check;
 pub mod config;

@@ -1,5 +1,7 @@
-//! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Enable the features `avro`, `protobuf` or
-//! `json-schema`; `docs/guide/schema-registry.md` has the type mappings and limits.
+//! Decodes Avro, Protobuf and JSON Schema records through a schema registry. Requires the feature `schema-registry`.
+//!
+//! Each of the features `avro`, `protobuf` and `json-schema` enables this module and adds that format's decoder.
+//! `docs/guide/schema-registry.md` has the type mappings and limits.
 //!
 //! ```
 //! # use consumer_app::{Records, schema::{DecodeError, SchemaRegistry}};
@@ -23,8 +25,10 @@ mod error;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use consumer_config::internal;
+/// Requires the feature `avro`.
 #[cfg(feature = "avro")]
 pub use schema_registry::avro;
+/// Requires the feature `protobuf`.
 #[cfg(feature = "protobuf")]
 pub use schema_registry::prost;
 pub use schema_registry::{Client, ClientBuilder, Error, ErrorKind, Format, Payload, SchemaId};
@@ -89,6 +93,8 @@ impl SchemaRegistry {
 
     /// Decodes an Avro value through a reader schema.
     ///
+    /// Requires the feature `avro`.
+    ///
     /// # Errors
     /// See [`DecodeError`].
     #[cfg(feature = "avro")]
@@ -102,6 +108,8 @@ impl SchemaRegistry {
     }
 
     /// Decodes a Protobuf value into a prost type, whose name must match the writer's.
+    ///
+    /// Requires the feature `protobuf`.
     ///
     /// # Errors
     /// See [`DecodeError`].

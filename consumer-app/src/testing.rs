@@ -1,4 +1,4 @@
-//! Test support (feature `test-util`): an in-memory broker, a paused clock and a [`Harness`] for each actor.
+//! Test support: an in-memory broker, a paused clock and a [`Harness`] for each actor. Requires the feature `test-util`.
 //!
 //! Invalid set-up panics, which fails the test. See `docs/guide/testing.md` for examples.
 

@@ -28,6 +28,8 @@ impl ConsumerBuilder {
 
     /// Authenticates with tokens from an OIDC provider, using the client credentials grant. Set `sasl.oauthbearer.scope` if the
     /// provider requires a scope.
+    ///
+    /// Requires the feature `oidc`.
     #[cfg(feature = "oidc")]
     #[must_use]
     pub fn sasl_oidc(self, token_endpoint: &str, client_id: &str, client_secret: &str) -> Self {
@@ -39,6 +41,8 @@ impl ConsumerBuilder {
     }
 
     /// Authenticates to Amazon MSK with the AWS SDK's default credentials.
+    ///
+    /// Requires the feature `aws-msk-iam`.
     #[cfg(feature = "aws-msk-iam")]
     #[must_use]
     pub fn sasl_aws_msk_iam(self) -> Self {
@@ -46,6 +50,8 @@ impl ConsumerBuilder {
     }
 
     /// Authenticates to Google Cloud Managed Service for Apache Kafka with Application Default Credentials.
+    ///
+    /// Requires the feature `google`.
     #[cfg(feature = "google")]
     #[must_use]
     pub fn sasl_google(self) -> Self {

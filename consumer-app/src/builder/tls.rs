@@ -25,6 +25,8 @@ use crate::config::ConfigError;
 /// ```
 impl ConsumerBuilder {
     /// Sets `security.protocol` to `SSL`, or to `SASL_SSL` if it uses SASL. The system trust store is the default.
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls(self) -> Self {
         let uses_sasl = self.config.security_protocol().uses_sasl();
@@ -35,6 +37,8 @@ impl ConsumerBuilder {
     }
 
     /// Trusts the certificates in a PEM, PKCS12 or JKS file, or in a directory of PEM files.
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls_trust_store(mut self, path: impl AsRef<Path>, password: Option<&str>) -> Self {
         self.config.reset_trust_store(password);
@@ -42,6 +46,8 @@ impl ConsumerBuilder {
     }
 
     /// Trusts the certificates in a PEM text.
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls_ca_pem(mut self, certificates: &str) -> Self {
         self.config.reset_trust_store(None);
@@ -49,6 +55,8 @@ impl ConsumerBuilder {
     }
 
     /// Authenticates with a key and certificate chain from one PEM, PKCS12 or JKS file (mTLS).
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls_key_store(mut self, path: impl AsRef<Path>, password: Option<&str>) -> Self {
         self.config.reset_key_store(password);
@@ -56,6 +64,8 @@ impl ConsumerBuilder {
     }
 
     /// Authenticates with a certificate chain and a key from two PEM files (mTLS).
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls_client_certificate(
         mut self,
@@ -68,6 +78,8 @@ impl ConsumerBuilder {
     }
 
     /// Authenticates with a certificate chain and a key given as PEM texts (mTLS).
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls_client_certificate_pem(mut self, chain: &str, key: &str) -> Self {
         self.config.reset_key_store(None);
@@ -77,6 +89,8 @@ impl ConsumerBuilder {
     }
 
     /// The password of an encrypted PEM key, or of a JKS key if it differs from the store's.
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls_key_password(mut self, password: &str) -> Self {
         self.config.set_key_password(password);
@@ -84,6 +98,8 @@ impl ConsumerBuilder {
     }
 
     /// Checks brokers' certificates against the certificate revocation lists in a PEM or DER file.
+    ///
+    /// Requires the feature `tls`.
     #[must_use]
     pub fn tls_revocation_list(self, path: impl AsRef<Path>) -> Self {
         self.tls_path("ssl.crl.location", path.as_ref())

@@ -13,6 +13,8 @@ const METADATA: Metadata<'static> =
 
 /// Exports snapshots to the recorder of the [`metrics`](https://docs.rs/metrics/0.24) crate, version 0.24.
 ///
+/// Requires the feature `metrics`.
+///
 /// The exporter must use the same version, as `metrics-exporter-prometheus` 0.18 does. A recorder of another version receives
 /// nothing.
 ///
@@ -102,6 +104,8 @@ impl Drop for MetricsExporter {
 impl ConsumerHandle {
     /// Exports a snapshot now and at the interval `every`, until the consumer closes. Spawn it on a tokio runtime with timers
     /// enabled. See [`MetricsExporter`].
+    ///
+    /// Requires the feature `metrics`.
     pub fn export_metrics(
         &self,
         every: Duration,

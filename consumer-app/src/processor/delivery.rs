@@ -131,6 +131,8 @@ impl Delivery {
 
     /// The key as JSON; `None` is null.
     ///
+    /// Requires the feature `json`.
+    ///
     /// # Errors
     /// It is not valid JSON for `T`.
     #[cfg(feature = "json")]
@@ -139,6 +141,8 @@ impl Delivery {
     }
 
     /// The value as JSON; `None` is null.
+    ///
+    /// Requires the feature `json`.
     ///
     /// # Errors
     /// It is not valid JSON for `T`.

@@ -72,6 +72,8 @@ impl<S: Future> Processor<S> {
     /// Like [`run`](Self::run), with a `tower::Service`. Each call waits for its readiness, and that wait counts towards the
     /// [`handler_timeout`](Self::handler_timeout).
     ///
+    /// Requires the feature `tower`.
+    ///
     /// # Errors
     /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if `poll_ready` fails.
     #[cfg(feature = "tower")]

@@ -9,6 +9,8 @@ use super::{ProcessorHandle, ProcessorMetrics};
 impl ProcessorHandle {
     /// Exports the processor's metrics as `kafka.processor-metrics.*`, and [the consumer's](crate::ConsumerHandle::export_metrics), at
     /// the interval `every` until the processor stops. Spawn it on a tokio runtime.
+    ///
+    /// Requires the feature `metrics`.
     pub fn export_metrics(
         &self,
         every: Duration,
