@@ -37,12 +37,31 @@ pub struct ConsumerBuilder {
 
 impl ConsumerBuilder {
     /// `bootstrap.servers`: a comma-separated list of `host:port`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// let builder = Consumer::builder().bootstrap_servers("kafka-1:9092,kafka-2:9092");
+    /// # }
+    /// ```
     #[must_use]
     pub fn bootstrap_servers(self, servers: &str) -> Self {
         self.set("bootstrap.servers", servers)
     }
 
     /// `group.id`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # async fn example() -> consumer_app::Result<()> {
+    /// let consumer = Consumer::builder()
+    ///     .bootstrap_servers("localhost:9092")
+    ///     .group_id("billing")
+    ///     .build()
+    ///     .await?;
+    /// consumer.subscribe(["orders"]).await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn group_id(self, group: &str) -> Self {
         self.set("group.id", group)
@@ -50,6 +69,16 @@ impl ConsumerBuilder {
 
     /// Removes `group.id` and the other group settings made so far. A tool can then read with a service's configuration without
     /// using or overwriting that service's committed offsets.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// use consumer_app::ConsumerConfig;
+    ///
+    /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let service = ConsumerConfig::from_properties_file("billing.properties")?;
+    /// let reader = Consumer::builder().config(&service).without_group();
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn without_group(mut self) -> Self {
         self.config.clear_group();
@@ -57,12 +86,31 @@ impl ConsumerBuilder {
     }
 
     /// `client.id`: the name that brokers use in logs and quotas. Generated if unset.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// let builder = Consumer::builder().client_id("billing-eu-1");
+    /// # }
+    /// ```
     #[must_use]
     pub fn client_id(self, id: &str) -> Self {
         self.set("client.id", id)
     }
 
     /// `auto.offset.reset`: where a partition without a valid position starts.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use consumer_app::Consumer;
+    /// use consumer_app::OffsetReset;
+    ///
+    /// # fn example() {
+    /// let from_start = Consumer::builder().auto_offset_reset(OffsetReset::Earliest);
+    /// let last_hour = OffsetReset::ByDuration(Duration::from_secs(3600));
+    /// let recent = Consumer::builder().auto_offset_reset(last_hour);
+    /// # }
+    /// ```
     #[must_use]
     pub fn auto_offset_reset(self, reset: OffsetReset) -> Self {
         self.set("auto.offset.reset", &reset.to_string())
@@ -70,6 +118,16 @@ impl ConsumerBuilder {
 
     /// `enable.auto.offset.store`: whether delivered records count as processed without a call of `store_offset`. Unlike the key,
     /// which suggests settings written for librdkafka, this method causes no warning about the default `isolation.level`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// // Commits then cover only the records that are passed to `store_offset`.
+    /// let builder = Consumer::builder()
+    ///     .group_id("billing")
+    ///     .enable_auto_offset_store(false);
+    /// # }
+    /// ```
     #[must_use]
     pub fn enable_auto_offset_store(self, is_enabled: bool) -> Self {
         self.set_flag("enable.auto.offset.store", is_enabled)
@@ -77,6 +135,14 @@ impl ConsumerBuilder {
 
     /// `enable.partition.eof`: whether polls report the partitions that have reached their end. Like
     /// [`enable_auto_offset_store`](Self::enable_auto_offset_store), it causes no warning.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// // Each poll's `Records::partition_eofs` then lists the partitions that have caught up.
+    /// let builder = Consumer::builder().enable_partition_eof(true);
+    /// # }
+    /// ```
     #[must_use]
     pub fn enable_partition_eof(self, is_enabled: bool) -> Self {
         self.set_flag("enable.partition.eof", is_enabled)
@@ -89,6 +155,15 @@ impl ConsumerBuilder {
     }
 
     /// Sets a key by its Java client name; see [`config`](crate::config).
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// let builder = Consumer::builder()
+    ///     .set("isolation.level", "read_committed")
+    ///     .set("max.poll.records", "100");
+    /// # }
+    /// ```
     #[must_use]
     pub fn set(mut self, key: &str, value: &str) -> Self {
         self.errors.extend(self.config.set(key, value).err());
@@ -96,6 +171,18 @@ impl ConsumerBuilder {
     }
 
     /// Applies the keys set in `config`, from a file or the environment. Other keys keep their values.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// use consumer_app::ConsumerConfig;
+    ///
+    /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let file = ConsumerConfig::from_properties_file("consumer.properties")?;
+    /// let env = ConsumerConfig::from_env("KAFKA_", std::env::vars_os())?;
+    /// // The environment overrides the file.
+    /// let builder = Consumer::builder().config(&file).config(&env);
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn config(mut self, config: &ConsumerConfig) -> Self {
         self.config = self.config.overridden_by(config);
@@ -110,6 +197,26 @@ impl ConsumerBuilder {
     }
 
     /// Supplies tokens for `sasl.mechanism=OAUTHBEARER`, like Java's `sasl.login.callback.handler.class`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// use consumer_app::sasl::{Token, TokenFuture, TokenSource};
+    ///
+    /// struct FixedToken(Token);
+    ///
+    /// impl TokenSource for FixedToken {
+    ///     fn token(&self) -> TokenFuture<'_> {
+    ///         Box::pin(async { Ok(self.0.clone()) })
+    ///     }
+    /// }
+    ///
+    /// # fn example(token: Token) {
+    /// let builder = Consumer::builder()
+    ///     .set("security.protocol", "SASL_SSL")
+    ///     .set("sasl.mechanism", "OAUTHBEARER")
+    ///     .token_source(FixedToken(token));
+    /// # }
+    /// ```
     #[must_use]
     pub fn token_source(mut self, source: impl TokenSource + 'static) -> Self {
         self.tokens = Some(Arc::new(source));
@@ -117,6 +224,25 @@ impl ConsumerBuilder {
     }
 
     /// Sets the listener for assigned, revoked and lost partitions.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// use consumer_app::{RebalanceContext, RebalanceListener, TopicPartition};
+    ///
+    /// struct LogAssignments;
+    ///
+    /// impl RebalanceListener for LogAssignments {
+    ///     async fn assigned(&self, _: &RebalanceContext, partitions: &[TopicPartition]) {
+    ///         println!("now reading {partitions:?}");
+    ///     }
+    /// }
+    ///
+    /// # fn example() {
+    /// let builder = Consumer::builder()
+    ///     .group_id("billing")
+    ///     .rebalance_listener(LogAssignments);
+    /// # }
+    /// ```
     #[must_use]
     pub fn rebalance_listener(mut self, listener: impl RebalanceListener) -> Self {
         self.membership.listener = Some(Arc::new(listener));
@@ -125,6 +251,17 @@ impl ConsumerBuilder {
 
     /// Replaces `partition.assignment.strategy` with custom assignors, in order of preference. All members must have one in
     /// common.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// use std::sync::Arc;
+    /// use consumer_app::assign::{Assignor, Range};
+    ///
+    /// # fn example(custom: Arc<dyn Assignor>) {
+    /// // `Range` keeps the group working until all members have the custom assignor.
+    /// let builder = Consumer::builder().assignors([custom, Arc::new(Range)]);
+    /// # }
+    /// ```
     #[must_use]
     pub fn assignors(mut self, assignors: impl IntoIterator<Item = Arc<dyn Assignor>>) -> Self {
         self.membership.assignors = assignors.into_iter().collect();
@@ -141,6 +278,18 @@ impl ConsumerBuilder {
 
     /// Validates the configuration and starts the actors on a dedicated thread. Does not connect: `poll` reports unreachable
     /// brokers.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # async fn example() -> consumer_app::Result<()> {
+    /// let consumer = Consumer::builder()
+    ///     .bootstrap_servers("localhost:9092")
+    ///     .group_id("billing")
+    ///     .set("enable.auto.commit", "false")
+    ///     .build()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Config`] with every problem found; [`Error::Start`].
@@ -174,6 +323,17 @@ impl ConsumerBuilder {
 
     /// Like [`build`](Self::build), but runs the actors in an actix service's arbiter.
     ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # async fn example() -> consumer_app::Result<()> {
+    /// let arbiter = actix::Arbiter::new();
+    /// let consumer = Consumer::builder()
+    ///     .bootstrap_servers("localhost:9092")
+    ///     .spawn_in(&arbiter.handle())
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`build`](Self::build); [`Error::Start`] if the arbiter has stopped.
     pub async fn spawn_in(self, arbiter: &ArbiterHandle) -> Result<Consumer> {
@@ -192,6 +352,22 @@ impl ConsumerBuilder {
 
     /// Like [`build`](Self::build), but runs the actors in the current tokio `LocalSet`. Use it for paused-clock tests, or
     /// to save a thread wake-up per response. Code that blocks the thread then delays fetches and heartbeats.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use consumer_app::Consumer;
+    /// # async fn example() -> consumer_app::Result<()> {
+    /// let local = tokio::task::LocalSet::new();
+    /// let task = local.run_until(async {
+    ///     let mut consumer = Consumer::builder()
+    ///         .bootstrap_servers("localhost:9092")
+    ///         .spawn_local()?;
+    ///     println!("{:?}", consumer.partitions_for("orders").await?);
+    ///     consumer.close(Duration::from_secs(5)).await
+    /// });
+    /// task.await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Config`]; [`Error::Start`] outside a `LocalSet`.

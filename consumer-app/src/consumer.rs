@@ -81,6 +81,18 @@ impl Consumer {
     }
 
     /// A handle for other tasks.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let handle = consumer.handle();
+    /// tokio::spawn(async move {
+    ///     let _ = tokio::signal::ctrl_c().await;
+    ///     // The polling task then receives `Error::Closed`.
+    ///     handle.close(Duration::from_secs(10)).await
+    /// });
+    /// # Ok(()) }
+    /// ```
     pub fn handle(&self) -> ConsumerHandle {
         self.handle.clone()
     }
@@ -94,6 +106,23 @@ impl Consumer {
     /// `enable.auto.offset.store=false`. Polls also apply rebalances and call the
     /// [`RebalanceListener`](crate::RebalanceListener). A member that does not poll for `max.poll.interval.ms` loses its
     /// partitions and rejoins at the next poll.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// loop {
+    ///     match consumer.poll(Duration::from_secs(1)).await {
+    ///         Ok(records) => {
+    ///             for record in &records {
+    ///                 println!("{} at {}", record.topic_partition(), record.offset());
+    ///             }
+    ///         }
+    ///         Err(error) if error.needs_operator() => return Err(error),
+    ///         Err(error) => eprintln!("retrying: {error}"),
+    ///     }
+    /// }
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Closed`] after a close. [`Error::NothingAssigned`], [`Error::Failed`] and a fatal [`Error::Group`] (a fenced
@@ -115,6 +144,22 @@ impl Consumer {
     /// Like [`poll`](Self::poll), but returns whole batches, still compressed, for decoding on other threads. `max.poll.records`
     /// does not apply. The position advances past them; if [`PartitionBatches::decode`](crate::PartitionBatches::decode) fails,
     /// it returns to that batch and the next poll reports the error.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// let batches = consumer.poll_batches(Duration::from_secs(1)).await?;
+    /// let workers: Vec<_> = batches
+    ///     .into_partitions()
+    ///     .map(|batches| tokio::task::spawn_blocking(move || batches.decode()))
+    ///     .collect();
+    /// // Finish all partitions before the next poll, which marks them as processed.
+    /// for worker in workers {
+    ///     let records = worker.await??;
+    ///     println!("{}: {} records", records.topic_partition(), records.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`poll`](Self::poll).
@@ -195,6 +240,14 @@ impl Consumer {
     ///
     /// `enable.auto.commit` commits **all delivered records, processed or not**, unless `enable.auto.offset.store=false`.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// consumer.commit().await?;
+    /// consumer.close(Duration::from_secs(10)).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// None: failures are logged. To check the final commit, call [`commit`](ConsumerHandle::commit) first.
     pub async fn close(&mut self, timeout: Duration) -> Result<()> {
@@ -202,6 +255,16 @@ impl Consumer {
     }
 
     /// Like [`close`](Self::close), but `option` decides whether to leave the group (KIP-1092).
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// use consumer_app::LeaveOption;
+    ///
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // This static member will not return, so its partitions should move at once.
+    /// consumer.close_with(Duration::from_secs(10), LeaveOption::LeaveGroup).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// None.

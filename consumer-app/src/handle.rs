@@ -44,6 +44,12 @@ impl std::fmt::Debug for ConsumerHandle {
 
 impl ConsumerHandle {
     /// The effective configuration.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// println!("client id: {}", consumer.config().client_id());
+    /// # Ok(()) }
+    /// ```
     pub fn config(&self) -> &ConsumerConfig {
         &self.config
     }
@@ -66,6 +72,16 @@ impl ConsumerHandle {
     }
 
     /// Returns a snapshot of the metrics. Its only cost is at most one message per actor.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let metrics = consumer.metrics().await?;
+    /// println!("{} records consumed", metrics.records_consumed());
+    /// for (partition, progress) in &metrics.partitions {
+    ///     println!("{partition}: lag {:?}", progress.lag);
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Closed`].
@@ -101,6 +117,13 @@ impl ConsumerHandle {
 
     /// Like [`Consumer::close`], from any task, but does not mark the last poll's records as processed: they may still be in use.
     /// A poll in progress calls the rebalance listener.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(handle: consumer_app::ConsumerHandle) -> consumer_app::Result<()> {
+    /// handle.close(Duration::from_secs(10)).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// None.

@@ -44,6 +44,16 @@ impl ConsumerHandle {
     /// Returns the state of each partition and broker, the memory budget and the group. It costs one message per actor, and time
     /// proportional to the number of assigned partitions.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for partition in consumer.snapshot().await?.partitions {
+    ///     if partition.status.is_stalled() {
+    ///         eprintln!("{}-{}: {}", partition.topic, partition.partition, partition.status);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Closed`](crate::Error::Closed), [`Error::Failed`](crate::Error::Failed).
     pub fn snapshot(&self) -> impl Future<Output = Result<Snapshot>> + Send + 'static + use<> {

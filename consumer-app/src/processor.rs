@@ -72,6 +72,17 @@ use crate::ConsumerBuilder;
 impl ConsumerBuilder {
     /// Continues with a [`Processor`] for these topics, which requires `group.id`. The processor makes all commits, whatever
     /// `enable.auto.commit` and `enable.auto.offset.store` say.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// let processor = Consumer::builder()
+    ///     .bootstrap_servers("localhost:9092")
+    ///     .group_id("billing")
+    ///     .processor(["orders", "refunds"])
+    ///     .concurrency(64);
+    /// # }
+    /// ```
     pub fn processor(self, topics: impl IntoIterator<Item: AsRef<str>>) -> Processor {
         let topics = topics.into_iter().map(|topic| topic.as_ref().to_owned());
         Processor {
@@ -96,6 +107,15 @@ pub struct Processor<S = Pending<()>> {
 
 impl<S> Processor<S> {
     /// Which records are handled one after another. The default is [`Order::Key`].
+    ///
+    /// ```
+    /// use consumer_app::processor::Order;
+    ///
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// // The orders of one partition are handled one at a time.
+    /// let processor = builder.processor(["orders"]).order(Order::Partition);
+    /// # }
+    /// ```
     pub fn order(mut self, order: Order) -> Self {
         self.settings.order = Some(order);
         self
@@ -104,12 +124,25 @@ impl<S> Processor<S> {
     /// Joins `group.id` as a [share group](crate::share), which implies [`Order::Unordered`]. The processor acquires records only
     /// for free slots, renews their locks until they are finished, and then accepts them; skipped records are rejected. A record
     /// in backoff counts against the [`concurrency`](Self::concurrency). `enable.auto.commit` must not be set.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.group_id("thumbnails").processor(["uploads"]).share_group();
+    /// # }
+    /// ```
     pub fn share_group(mut self) -> Self {
         self.settings.is_share_group = true;
         self
     }
 
     /// The maximum number of simultaneous handler calls, from 1 to 100,000. The default is 16.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// // Each handler needs one of the database pool's 32 connections.
+    /// let processor = builder.processor(["orders"]).concurrency(32);
+    /// # }
+    /// ```
     pub fn concurrency(mut self, calls: usize) -> Self {
         self.settings.concurrency = calls;
         self
@@ -117,6 +150,15 @@ impl<S> Processor<S> {
 
     /// The attempts per record, including the first. The default is 5. When the last one fails, the processor stops with
     /// [`ProcessorError::RecordFailed`], unless it is set to skip the record or to write a dead letter.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder
+    ///     .processor(["orders"])
+    ///     .max_attempts(3)
+    ///     .dead_letter_topic("orders.dlq");
+    /// # }
+    /// ```
     pub fn max_attempts(mut self, attempts: u32) -> Self {
         self.settings.max_attempts = attempts;
         self
@@ -124,6 +166,17 @@ impl<S> Processor<S> {
 
     /// The delay before the first retry, which doubles up to `max`, with 20 % jitter. The defaults are 200 ms and 30 s. A record in
     /// backoff occupies no handler, and delays only the records that are ordered after it.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// // The delays are about 1, 2, 4, 8 and 10 s.
+    /// let processor = builder
+    ///     .processor(["orders"])
+    ///     .max_attempts(6)
+    ///     .retry_backoff(Duration::from_secs(1), Duration::from_secs(10));
+    /// # }
+    /// ```
     pub fn retry_backoff(mut self, initial: Duration, max: Duration) -> Self {
         self.settings.backoff.base = initial.min(FOREVER);
         self.settings.backoff.max = max.min(FOREVER);
@@ -131,12 +184,26 @@ impl<S> Processor<S> {
     }
 
     /// Cancels a handler call after `timeout`, as a failed attempt. There is no timeout by default.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]).handler_timeout(Duration::from_secs(30));
+    /// # }
+    /// ```
     pub fn handler_timeout(mut self, timeout: Duration) -> Self {
         self.settings.handler_timeout = Some(timeout);
         self
     }
 
     /// Logs and commits a record that fails its last attempt. **The record is not delivered again.** Replaces a dead-letter setting.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// // Losing a page view is better than stopping.
+    /// let processor = builder.processor(["page-views"]).max_attempts(2).skip_failed();
+    /// # }
+    /// ```
     pub fn skip_failed(self) -> Self {
         self.last_resort(LastResort::Skip)
     }
@@ -146,12 +213,35 @@ impl<S> Processor<S> {
     /// processor. Replaces [`skip_failed`](Self::skip_failed) or a sink.
     ///
     /// A missing topic causes a warning at the start. With `allow.auto.create.topics`, the broker may create it at the first letter.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]).dead_letter_topic("orders.dlq");
+    /// # }
+    /// ```
     pub fn dead_letter_topic(mut self, topic: &str) -> Self {
         self.settings.dead_letter_topic = Some(topic.to_owned());
         self
     }
 
     /// Like [`dead_letter_topic`](Self::dead_letter_topic), for any other destination.
+    ///
+    /// ```
+    /// use consumer_app::processor::{BoxError, DeadLetter, DeadLetterSink};
+    /// # async fn insert_failure(_: Option<&[u8]>, _: String) -> Result<(), BoxError> { Ok(()) }
+    ///
+    /// struct FailureTable;
+    ///
+    /// impl DeadLetterSink for FailureTable {
+    ///     async fn write(&self, letter: DeadLetter) -> Result<(), BoxError> {
+    ///         insert_failure(letter.record.value(), letter.failure.to_string()).await
+    ///     }
+    /// }
+    ///
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]).dead_letter_sink(FailureTable);
+    /// # }
+    /// ```
     pub fn dead_letter_sink(self, sink: impl DeadLetterSink) -> Self {
         self.last_resort(LastResort::DeadLetter(Arc::new(sink)))
     }
@@ -163,6 +253,14 @@ impl<S> Processor<S> {
     }
 
     /// The time between commits. The default is 1 s. The processor also commits on revocation and at shutdown.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// // A shorter interval redelivers fewer records after a crash.
+    /// let processor = builder.processor(["orders"]).commit_interval(Duration::from_millis(250));
+    /// # }
+    /// ```
     pub fn commit_interval(mut self, interval: Duration) -> Self {
         self.settings.commit_interval = interval.min(FOREVER);
         self
@@ -170,6 +268,14 @@ impl<S> Processor<S> {
 
     /// How long a revocation or shutdown waits for running handlers before it cancels them. The default is 15 s. A revocation waits
     /// at most half of `max.poll.interval.ms`.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// // With up to 10 s to close, the shutdown fits a grace period of 30 s.
+    /// let processor = builder.processor(["orders"]).drain_timeout(Duration::from_secs(18));
+    /// # }
+    /// ```
     pub fn drain_timeout(mut self, timeout: Duration) -> Self {
         self.settings.drain_timeout = timeout.min(FOREVER);
         self
@@ -177,6 +283,12 @@ impl<S> Processor<S> {
 
     /// Shuts down when `signal` completes: drains, commits and leaves the group, within the
     /// [`drain_timeout`](Self::drain_timeout) plus 10 s.
+    ///
+    /// ```
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]).shutdown_on(tokio::signal::ctrl_c());
+    /// # }
+    /// ```
     pub fn shutdown_on<T: IntoFuture>(self, signal: T) -> Processor<T::IntoFuture> {
         Processor {
             builder: self.builder,
@@ -195,6 +307,20 @@ impl<S> Processor<S> {
     }
 
     /// A handle for metrics. Take it before running the processor.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(builder: consumer_app::ConsumerBuilder) {
+    /// let processor = builder.processor(["orders"]);
+    /// let handle = processor.handle();
+    /// tokio::spawn(async move {
+    ///     loop {
+    ///         tokio::time::sleep(Duration::from_secs(60)).await;
+    ///         println!("{} records handled", handle.metrics().succeeded);
+    ///     }
+    /// });
+    /// # }
+    /// ```
     pub fn handle(&self) -> ProcessorHandle {
         ProcessorHandle(self.started.subscribe())
     }

@@ -12,6 +12,19 @@ use crate::{Result, ShareConsumer};
 impl ConsumerBuilder {
     /// Like [`build`](Self::build), for a member of the [share group](crate::share) `group.id`.
     ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # async fn example() -> consumer_app::Result<()> {
+    /// let mut consumer = Consumer::builder()
+    ///     .bootstrap_servers("localhost:9092")
+    ///     .group_id("thumbnails")
+    ///     .set("share.acknowledgement.mode", "explicit")
+    ///     .build_share()
+    ///     .await?;
+    /// consumer.subscribe(["uploads"]).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`build`](Self::build). `auto.offset.reset`, `isolation.level` and `enable.auto.commit` are configuration errors.
     pub async fn build_share(mut self) -> Result<ShareConsumer> {
@@ -39,6 +52,19 @@ impl ConsumerBuilder {
 
     /// Makes a share consumer renew its locks in the background, until the records are acknowledged or the application exceeds
     /// `max.poll.interval.ms`. A record that is never acknowledged then stays locked, and eventually stops its partition.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # async fn example() -> consumer_app::Result<()> {
+    /// // A job may take longer than the broker's lock duration.
+    /// let consumer = Consumer::builder()
+    ///     .bootstrap_servers("localhost:9092")
+    ///     .group_id("transcoding")
+    ///     .renew_share_locks()
+    ///     .build_share()
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub const fn renew_share_locks(mut self) -> Self {
         self.membership.renews_locks = true;

@@ -27,6 +27,15 @@ impl ConsumerBuilder {
     /// Sets `security.protocol` to `SSL`, or to `SASL_SSL` if it uses SASL. The system trust store is the default.
     ///
     /// Requires the feature `tls`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// let builder = Consumer::builder()
+    ///     .bootstrap_servers("kafka.example.com:9093")
+    ///     .tls();
+    /// # }
+    /// ```
     #[must_use]
     pub fn tls(self) -> Self {
         let uses_sasl = self.config.security_protocol().uses_sasl();
@@ -39,6 +48,14 @@ impl ConsumerBuilder {
     /// Trusts the certificates in a PEM, PKCS12 or JKS file, or in a directory of PEM files.
     ///
     /// Requires the feature `tls`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example(password: &str) {
+    /// let pem = Consumer::builder().tls_trust_store("/etc/kafka/ca.pem", None);
+    /// let jks = Consumer::builder().tls_trust_store("/etc/kafka/truststore.jks", Some(password));
+    /// # }
+    /// ```
     #[must_use]
     pub fn tls_trust_store(mut self, path: impl AsRef<Path>, password: Option<&str>) -> Self {
         self.config.reset_trust_store(password);
@@ -48,6 +65,13 @@ impl ConsumerBuilder {
     /// Trusts the certificates in a PEM text.
     ///
     /// Requires the feature `tls`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let builder = Consumer::builder().tls_ca_pem(&std::env::var("CLUSTER_CA_PEM")?);
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn tls_ca_pem(mut self, certificates: &str) -> Self {
         self.config.reset_trust_store(None);
@@ -57,6 +81,13 @@ impl ConsumerBuilder {
     /// Authenticates with a key and certificate chain from one PEM, PKCS12 or JKS file (mTLS).
     ///
     /// Requires the feature `tls`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example(password: &str) {
+    /// let builder = Consumer::builder().tls_key_store("/etc/kafka/billing.p12", Some(password));
+    /// # }
+    /// ```
     #[must_use]
     pub fn tls_key_store(mut self, path: impl AsRef<Path>, password: Option<&str>) -> Self {
         self.config.reset_key_store(password);
@@ -66,6 +97,15 @@ impl ConsumerBuilder {
     /// Authenticates with a certificate chain and a key from two PEM files (mTLS).
     ///
     /// Requires the feature `tls`.
+    ///
+    /// ```
+    /// # use consumer_app::Consumer;
+    /// # fn example() {
+    /// let builder = Consumer::builder()
+    ///     .tls_trust_store("/etc/kafka/ca.crt", None)
+    ///     .tls_client_certificate("/etc/kafka/tls.crt", "/etc/kafka/tls.key");
+    /// # }
+    /// ```
     #[must_use]
     pub fn tls_client_certificate(
         mut self,

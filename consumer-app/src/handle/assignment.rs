@@ -13,6 +13,13 @@ impl ConsumerHandle {
     /// records. Unless you [`seek`](Self::seek), new ones start at the committed offset of `group.id`, or else by
     /// `auto.offset.reset`.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let partitions = consumer.partitions_for("orders").await?;
+    /// consumer.assign(partitions).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::BlankTopic`], [`Error::Closed`], [`Error::MixedUse`] while there is a subscription.
     pub fn assign<I>(
@@ -32,6 +39,18 @@ impl ConsumerHandle {
     }
 
     /// Like [`assign`](Self::assign), with a start offset for each new partition, which saves the offset lookup.
+    ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// consumer
+    ///     .assign_at([
+    ///         (TopicPartition::new("orders", 0), 1200),
+    ///         (TopicPartition::new("orders", 1), 980),
+    ///     ])
+    ///     .await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`assign`](Self::assign), and [`Error::NegativeOffset`].
@@ -77,6 +96,14 @@ impl ConsumerHandle {
     }
 
     /// The assigned partitions, unordered.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for partition in consumer.assignment() {
+    ///     println!("{partition} is at {:?}", consumer.position(&partition));
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn assignment(&self) -> Vec<TopicPartition> {
         let states = self.ports.shared.all();
         states.iter().map(|state| state.name().clone()).collect()
@@ -84,6 +111,13 @@ impl ConsumerHandle {
 
     /// Stops fetching and delivering these partitions. Their buffered records are kept while memory allows, and delivered after
     /// [`resume`](Self::resume) without another fetch.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // Keep polling while paused, so that the member stays in its group.
+    /// consumer.pause(&consumer.assignment()).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::NoPosition`] if one of them is not assigned; then none is paused.
@@ -98,6 +132,12 @@ impl ConsumerHandle {
     }
 
     /// Reverses [`pause`](Self::pause). Ignores partitions that are not paused.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// consumer.resume(&consumer.paused()).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`pause`](Self::pause).

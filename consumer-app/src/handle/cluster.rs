@@ -10,6 +10,16 @@ impl ConsumerHandle {
     /// The id of the broker that serves an assigned partition: its read replica (KIP-392), or else its leader in the cached
     /// metadata. Sends no request.
     ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let orders = TopicPartition::new("orders", 0);
+    /// if let Some(broker) = consumer.current_broker(&orders).await? {
+    ///     println!("{orders} is read from broker {broker}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Closed`].
     pub fn current_broker(
@@ -23,6 +33,16 @@ impl ConsumerHandle {
 
     /// Requests the committed offsets of every group that the client may describe, by group id. Needs no `group.id`, and retries
     /// for `default.api.timeout.ms`.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for (group, offsets) in consumer.list_group_offsets().await? {
+    ///     for (partition, offset) in offsets {
+    ///         println!("{group} has committed {offset} in {partition}");
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Unreachable`]; [`Error::GroupsUnknown`] if any broker fails, since each knows only the groups it coordinates.

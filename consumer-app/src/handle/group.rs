@@ -30,6 +30,12 @@ impl ConsumerHandle {
     /// Subscribes to these topics as a group member, replacing any earlier subscription; an empty list unsubscribes. The
     /// rebalance proceeds as you poll. Each partition starts at its committed offset, or else by `auto.offset.reset`.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// consumer.subscribe(["orders", "refunds"]).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Group`] without `group.id`; [`Error::BlankTopic`]; [`Error::InvalidTopicName`]; [`Error::MixedUse`] if there is a
     /// manual assignment.
@@ -65,6 +71,12 @@ impl ConsumerHandle {
     /// `group.protocol=consumer` the broker evaluates the pattern (RE2 syntax); otherwise the client does, every
     /// `metadata.max.age.ms`.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// consumer.subscribe_pattern(r"orders\..*").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`subscribe`](Self::subscribe); [`Error::Group`] for an invalid pattern (from `poll`, if the broker evaluates it).
     pub fn subscribe_pattern(
@@ -96,6 +108,15 @@ impl ConsumerHandle {
     /// Clears the subscription or assignment. A member commits processed records if `enable.auto.commit` is on, then leaves the
     /// group. It waits up to 5 s for the next poll to call the [`RebalanceListener`](crate::RebalanceListener).
     ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // Switch from the group's assignment to a manual one.
+    /// consumer.unsubscribe().await?;
+    /// consumer.assign([TopicPartition::new("orders", 0)]).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Closed`].
     pub fn unsubscribe(&self) -> impl Future<Output = Result<()>> + Send + 'static + use<> {
@@ -125,6 +146,16 @@ impl ConsumerHandle {
     /// A position in a topic that has been deleted and recreated is left out. One partition's error does not keep the others from
     /// being committed.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for record in &consumer.poll(Duration::from_secs(1)).await? {
+    ///     println!("processing offset {}", record.offset());
+    /// }
+    /// consumer.commit().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Group`] with [`GroupError::PartitionsRevoked`] if partitions were released before their records were committed;
     /// [`GroupError::CommitFailed`] if the member has been removed from the group; [`GroupError::TimedOut`] after
@@ -135,6 +166,14 @@ impl ConsumerHandle {
     }
 
     /// Commits these offsets, each the next one to read, as an `i64` or anything else that converts to [`OffsetAndMetadata`].
+    ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // Offset 41 was the last one processed.
+    /// consumer.commit_offsets([(TopicPartition::new("orders", 0), 42)]).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`commit`](Self::commit); [`Error::NegativeOffset`]; [`GroupError::NotAssigned`] for a released partition;
@@ -214,6 +253,17 @@ impl ConsumerHandle {
 
     /// Returns the group's committed offset, if any, for each partition.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for (partition, committed) in consumer.committed(&consumer.assignment()).await? {
+    ///     match committed {
+    ///         Some(next) => println!("{partition} resumes at {}", next.offset),
+    ///         None => println!("{partition} has no commit"),
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Group`] without `group.id`, if the coordinator rejects the request, or after `default.api.timeout.ms`.
     pub fn committed<'a, I>(
@@ -230,6 +280,14 @@ impl ConsumerHandle {
     }
 
     /// Returns the committed offsets of all topics.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for (partition, committed) in consumer.all_committed().await? {
+    ///     println!("{partition}: {:?}", committed.map(|next| next.offset));
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`committed`](Self::committed).
@@ -260,6 +318,13 @@ impl ConsumerHandle {
     /// The member's identity, for transactional producers that commit its offsets (KIP-447). It dates from the last poll, so
     /// brokers reject commits for partitions reassigned since.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let member = consumer.group_metadata().await?;
+    /// println!("{} in generation {}", member.member_id, member.generation_id);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Group`] without `group.id`.
     pub fn group_metadata(
@@ -272,6 +337,12 @@ impl ConsumerHandle {
     }
 
     /// Triggers a rebalance; the broker logs `reason` (KIP-568, KIP-800). Has no effect with `group.protocol=consumer`.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// consumer.enforce_rebalance("the worker's capacity has changed")?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Group`] without `group.id`.

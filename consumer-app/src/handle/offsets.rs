@@ -57,6 +57,15 @@ impl ConsumerHandle {
 
     /// The first offset of each partition; Java's `beginningOffsets`.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let partitions = consumer.partitions_for("orders").await?;
+    /// for (partition, offset) in consumer.beginning_offsets(&partitions).await? {
+    ///     println!("{partition} starts at {offset}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`list_offsets`](Self::list_offsets).
     pub fn beginning_offsets<'a, I>(
@@ -70,6 +79,15 @@ impl ConsumerHandle {
     }
 
     /// Each partition's high watermark, or last stable offset with `isolation.level=read_committed`; Java's `endOffsets`.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let partitions = consumer.partitions_for("orders").await?;
+    /// for (partition, offset) in consumer.end_offsets(&partitions).await? {
+    ///     println!("{partition} ends at {offset}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`list_offsets`](Self::list_offsets).
@@ -106,6 +124,19 @@ impl ConsumerHandle {
     }
 
     /// Finds each partition's first record, if any, at or after a Unix time in milliseconds; Java's `offsetsForTimes`.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // Replay everything since 2026-01-01T00:00:00Z.
+    /// let since = 1_767_225_600_000;
+    /// let times = consumer.assignment().into_iter().map(|partition| (partition, since));
+    /// for (partition, found) in consumer.offsets_for_times(times).await? {
+    ///     if let Some(first) = found {
+    ///         consumer.seek(&partition, first.offset).await?;
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`list_offsets`](Self::list_offsets), and [`Error::NegativeTimestamp`].

@@ -15,6 +15,15 @@ use crate::facade::read_limit;
 impl ConsumerHandle {
     /// The next offset to deliver; `None` if the consumer does not own the partition or is looking up its position. Reads local
     /// state.
+    ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// if let Some(next) = consumer.position(&TopicPartition::new("orders", 0)) {
+    ///     println!("the next poll continues at {next}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         self.ports.shared.owned(partition)?.offsets().given
     }
@@ -34,6 +43,14 @@ impl ConsumerHandle {
     /// response reports its end after the last assignment, reset or seek (except a forward seek within the buffered records).
     /// Does not wait, and does not need `enable.partition.eof`;
     /// [`Records::partition_eofs`](crate::Records::partition_eofs) reports the same condition as an event.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let assigned = consumer.assignment();
+    /// let is_caught_up = !assigned.is_empty()
+    ///     && assigned.iter().all(|partition| consumer.is_at_end(partition) == Some(true));
+    /// # Ok(()) }
+    /// ```
     pub fn is_at_end(&self, partition: &TopicPartition) -> Option<bool> {
         self.ports
             .shared
@@ -43,6 +60,16 @@ impl ConsumerHandle {
 
     /// Offsets from the position to the [`known_end`](Self::known_end); Java's `currentLag`. `None` while either is unknown.
     /// Reads local state.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let known_lag: u64 = consumer
+    ///     .assignment()
+    ///     .iter()
+    ///     .filter_map(|partition| consumer.current_lag(partition))
+    ///     .sum();
+    /// # Ok(()) }
+    /// ```
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<u64> {
         let (end, position) = (self.known_end(partition)?, self.position(partition)?);
         // The position can exceed the known end, for example the last stable offset, so the lag is clamped to 0 (F067).
@@ -50,6 +77,15 @@ impl ConsumerHandle {
     }
 
     /// Like [`position`](Self::position), but waits up to `default.api.timeout.ms` for the lookup.
+    ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let orders = TopicPartition::new("orders", 0);
+    /// consumer.assign([orders.clone()]).await?;
+    /// println!("starting at {}", consumer.await_position(&orders).await?);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::NoPosition`].
@@ -68,6 +104,13 @@ impl ConsumerHandle {
 
     /// Sets the position of an assigned partition. Later polls continue from `offset`.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer, failed: consumer_app::Record<'_>) -> consumer_app::Result<()> {
+    /// // The next poll redelivers the failed record and those after it.
+    /// consumer.seek(failed.topic_partition(), failed.offset()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::NegativeOffset`]; [`Error::NoPosition`] if the partition is not assigned.
     pub fn seek(
@@ -82,6 +125,15 @@ impl ConsumerHandle {
     /// record before `offset`. If an unclean leader election has truncated the log below `offset`, the consumer detects it before
     /// delivering a record (KIP-320). It continues at the divergence offset or, with `auto.offset.reset=none`, `poll` returns
     /// [`PartitionError::LogTruncated`](crate::PartitionError::LogTruncated).
+    ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer, last_offset: i64, last_epoch: i32) -> consumer_app::Result<()> {
+    /// // The database holds the offset and the leader epoch of the last processed record.
+    /// let orders = TopicPartition::new("orders", 0);
+    /// consumer.seek_with_epoch(&orders, last_offset + 1, last_epoch).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`seek`](Self::seek).
@@ -146,6 +198,15 @@ impl ConsumerHandle {
 
     /// Seeks to the log start offset and returns it.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for partition in consumer.assignment() {
+    ///     let start = consumer.seek_to_beginning(&partition).await?;
+    ///     println!("replaying {partition} from {start}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::NoPosition`] if the partition is not assigned or the offset was not found within `default.api.timeout.ms`.
     pub fn seek_to_beginning(
@@ -156,6 +217,15 @@ impl ConsumerHandle {
     }
 
     /// Seeks to the current end offset and returns it. Records produced after this completes are delivered.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // Skip the backlog.
+    /// for partition in consumer.assignment() {
+    ///     consumer.seek_to_end(&partition).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`seek_to_beginning`](Self::seek_to_beginning).

@@ -36,6 +36,14 @@ impl ConsumerHandle {
     /// Like [`store_offset`](Self::store_offset), without the record. `next_offset` is the offset of the last processed record
     /// plus one.
     ///
+    /// ```
+    /// # use consumer_app::TopicPartition;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // A worker has finished all records up to and including offset 41.
+    /// consumer.store_next_offset(&TopicPartition::new("orders", 0), 42)?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`store_offset`](Self::store_offset), and [`Error::NegativeOffset`].
     pub fn store_next_offset(&self, partition: &TopicPartition, next_offset: i64) -> Result<()> {
@@ -54,6 +62,16 @@ impl ConsumerHandle {
     }
 
     /// Commits `record` and all earlier records of its partition, like rdkafka's `commit_message`.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for record in &consumer.poll(Duration::from_secs(1)).await? {
+    ///     println!("processing offset {}", record.offset());
+    ///     consumer.commit_record(&record).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`commit_offsets`](Self::commit_offsets), and [`Error::OffsetBeyondPosition`].

@@ -34,6 +34,13 @@ impl ConsumerHandle {
     /// Returns the partitions of any topic. Retries a few times for an unknown topic, which may be new. With
     /// `allow.auto.create.topics`, the broker may create it.
     ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// let partitions = consumer.partitions_for("orders").await?;
+    /// println!("orders has {} partitions", partitions.len());
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::UnknownTopic`] with the broker's error, within `default.api.timeout.ms`; [`Error::Unreachable`].
     pub fn partitions_for(
@@ -56,6 +63,14 @@ impl ConsumerHandle {
     }
 
     /// Requests all topics that the client may describe, within `default.api.timeout.ms`; Java's `listTopics`. Not cached.
+    ///
+    /// ```
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// for (name, topic) in consumer.list_topics().await? {
+    ///     println!("{name}: {} partitions", topic.partitions.len());
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Unreachable`].

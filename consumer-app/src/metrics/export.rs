@@ -106,6 +106,14 @@ impl ConsumerHandle {
     /// enabled. See [`MetricsExporter`].
     ///
     /// Requires the feature `metrics`.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &consumer_app::Consumer) -> consumer_app::Result<()> {
+    /// // Install a recorder first, such as that of `metrics-exporter-prometheus`.
+    /// tokio::spawn(consumer.export_metrics(Duration::from_secs(5)));
+    /// # Ok(()) }
+    /// ```
     pub fn export_metrics(
         &self,
         every: Duration,

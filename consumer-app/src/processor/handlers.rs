@@ -18,6 +18,22 @@ impl<S: Future> Processor<S> {
     /// Dropping this future cancels the running handlers. Finished records are then committed in the background, if the process
     /// lives long enough.
     ///
+    /// ```
+    /// use consumer_app::processor::{BoxError, Delivery, Permanent};
+    /// # async fn book(_: i64) -> Result<(), BoxError> { Ok(()) }
+    ///
+    /// async fn charge(record: Delivery) -> Result<(), BoxError> {
+    ///     // A retry cannot repair a malformed record, so these errors are permanent.
+    ///     let text = record.value_str().map_err(Permanent::new)?.unwrap_or_default();
+    ///     let cents = text.parse().map_err(Permanent::new)?;
+    ///     book(cents).await
+    /// }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), consumer_app::processor::ProcessorError> {
+    /// builder.processor(["payments"]).run(charge).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Any [`ProcessorError`]. The processor drains, commits and leaves its group first.
     pub async fn run<H, F, E>(self, handler: H) -> Result<(), ProcessorError>
@@ -35,6 +51,20 @@ impl<S: Future> Processor<S> {
     ///
     /// The records of a failed batch are retried one by one, each with all its attempts, so that only the faulty ones fail for good. A
     /// batch that returns [`Outage`](super::Outage) is retried whole.
+    ///
+    /// ```
+    /// use consumer_app::processor::{BoxError, Delivery};
+    /// # async fn insert_rows(_: &[&[u8]]) -> Result<(), BoxError> { Ok(()) }
+    ///
+    /// async fn store(batch: Vec<Delivery>) -> Result<(), BoxError> {
+    ///     let rows: Vec<_> = batch.iter().filter_map(Delivery::value).collect();
+    ///     insert_rows(&rows).await
+    /// }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), consumer_app::processor::ProcessorError> {
+    /// builder.processor(["payments"]).run_batches(100, store).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`run`](Self::run).
@@ -56,6 +86,30 @@ impl<S: Future> Processor<S> {
     /// Like [`run`](Self::run), with an actor whose reply is the acknowledgement. The processor cannot stop a call that the actor has
     /// begun, so an asynchronous handler should watch [`Delivery::cancelled`] and apply its own timeout.
     ///
+    /// ```
+    /// use actix::{Actor, Context, Handler};
+    /// use consumer_app::processor::{BoxError, Delivery};
+    ///
+    /// struct Ledger;
+    ///
+    /// impl Actor for Ledger {
+    ///     type Context = Context<Self>;
+    /// }
+    ///
+    /// impl Handler<Delivery> for Ledger {
+    ///     type Result = Result<(), BoxError>;
+    ///
+    ///     fn handle(&mut self, record: Delivery, _: &mut Context<Self>) -> Self::Result {
+    ///         println!("booking {:?}", record.value_str()?);
+    ///         Ok(())
+    ///     }
+    /// }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), consumer_app::processor::ProcessorError> {
+    /// builder.processor(["payments"]).run_actor(Ledger.start().recipient()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if the actor stops; [`ProcessorError::InvalidSetting`] with a
     /// [`handler_timeout`](Self::handler_timeout), whose retry would overlap the call that timed out.
@@ -73,6 +127,33 @@ impl<S: Future> Processor<S> {
     /// [`handler_timeout`](Self::handler_timeout).
     ///
     /// Requires the feature `tower`.
+    ///
+    /// ```
+    /// use std::future::{Ready, ready};
+    /// use std::task::{Context, Poll};
+    /// use consumer_app::processor::{BoxError, Delivery};
+    ///
+    /// struct Audit;
+    ///
+    /// impl tower_service::Service<Delivery> for Audit {
+    ///     type Response = ();
+    ///     type Error = BoxError;
+    ///     type Future = Ready<Result<(), BoxError>>;
+    ///
+    ///     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), BoxError>> {
+    ///         Poll::Ready(Ok(()))
+    ///     }
+    ///
+    ///     fn call(&mut self, record: Delivery) -> Self::Future {
+    ///         println!("{} at {}", record.topic_partition(), record.offset());
+    ///         ready(Ok(()))
+    ///     }
+    /// }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), consumer_app::processor::ProcessorError> {
+    /// builder.processor(["payments"]).run_service(Audit).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`run`](Self::run); [`ProcessorError::HandlerUnavailable`] if `poll_ready` fails.

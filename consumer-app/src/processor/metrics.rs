@@ -59,6 +59,17 @@ pub struct ProcessorHandle(pub(super) watch::Receiver<Option<Arc<Shared>>>);
 
 impl ProcessorHandle {
     /// Returns a snapshot: all zeros before the processor starts, and the final totals after it stops.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(handle: consumer_app::processor::ProcessorHandle) {
+    /// for record in handle.metrics().oldest_unfinished {
+    ///     if record.age > Duration::from_secs(60) {
+    ///         eprintln!("{} is stuck at offset {}", record.partition, record.offset);
+    ///     }
+    /// }
+    /// # }
+    /// ```
     pub fn metrics(&self) -> ProcessorMetrics {
         self.shared()
             .map(|shared| shared.metrics())
@@ -67,6 +78,14 @@ impl ProcessorHandle {
 
     /// Waits for the start and returns the underlying consumer, for its metrics, assignment and lag; `None` if the start failed.
     /// Leave commits, seeks, pauses and closing to the processor.
+    ///
+    /// ```
+    /// # async fn example(handle: consumer_app::processor::ProcessorHandle) -> consumer_app::Result<()> {
+    /// if let Some(consumer) = handle.consumer().await {
+    ///     println!("{}", consumer.health().await);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn consumer(&self) -> Option<ConsumerHandle> {
         self.0.clone().wait_for(Option::is_some).await.ok()?;
         Some(self.shared()?.consumer.clone())

@@ -20,6 +20,24 @@ impl<S: Future + Send + 'static> Processor<S> {
     /// The stream ends after the final commit of a [shutdown](Self::shutdown_on), or after one error. Dropping it stops the
     /// processor in the background.
     ///
+    /// ```
+    /// use futures_util::StreamExt;
+    /// # async fn charge(_: Option<&[u8]>) -> std::io::Result<()> { Ok(()) }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), consumer_app::processor::ProcessorError> {
+    /// let mut deliveries = builder.processor(["payments"]).stream().await?;
+    /// while let Some(delivery) = deliveries.next().await {
+    ///     let delivery = delivery?;
+    ///     tokio::spawn(async move {
+    ///         match charge(delivery.value()).await {
+    ///             Ok(()) => delivery.ack(),
+    ///             Err(error) => delivery.fail(error),
+    ///         }
+    ///     });
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The settings are invalid, or include a [`handler_timeout`](Self::handler_timeout).
     pub async fn stream(

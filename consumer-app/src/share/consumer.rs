@@ -76,12 +76,27 @@ impl ShareConsumer {
 
     /// A handle for [`metrics`](ConsumerHandle::metrics), [`health`](ConsumerHandle::health), the inspector, the
     /// [`assignment`](ConsumerHandle::assignment) and cluster queries. Its methods to subscribe, assign, seek, pause and commit fail.
+    ///
+    /// ```
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// let handle = consumer.handle();
+    /// if let Some(share) = handle.metrics().await?.share {
+    ///     println!("{} locks held, {} records accepted", share.locks_held, share.accepted);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn handle(&self) -> ConsumerHandle {
         self.base.handle()
     }
 
     /// Replaces the subscription and joins the group in the background. An empty list leaves the group. Delivered records can
     /// still be acknowledged.
+    ///
+    /// ```
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// consumer.subscribe(["uploads"]).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::BlankTopic`], [`Error::InvalidTopicName`], [`Error::Closed`].
@@ -112,6 +127,16 @@ impl ShareConsumer {
     ///
     /// This method is cancel-safe: the next poll returns what a dropped one has acquired. It works on any runtime.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// // In implicit mode, the next poll accepts these records.
+    /// for record in &consumer.poll(Duration::from_secs(1)).await? {
+    ///     println!("delivery {}: {:?}", record.delivery_count(), record.value());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Failed`] and [`Error::NothingAssigned`] as for [`Consumer::poll`]. The consumer keeps retrying
     /// after [`Error::Share`] and [`Error::Unreachable`]; a retriable cause is reported only if it lasts for about
@@ -123,6 +148,14 @@ impl ShareConsumer {
 
     /// Like [`poll`](Self::poll), for at most `count` records, such as the number of idle workers. If a broker acquires more, the
     /// rest waits for the next poll.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer, idle_workers: usize) -> consumer_app::Result<()> {
+    /// let records = consumer.poll_at_most(idle_workers, Duration::from_secs(1)).await?;
+    /// assert!(records.len() <= idle_workers);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`poll`](Self::poll).
@@ -213,6 +246,25 @@ impl ShareConsumer {
     /// pending ones about once a second. After [`Renew`](AcknowledgeType::Renew) the record
     /// needs another acknowledgement, and is not returned again. Only the first of the other types counts.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// use consumer_app::share::AcknowledgeType;
+    /// # async fn resize(_: &[u8]) -> std::io::Result<()> { Ok(()) }
+    ///
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// for record in &consumer.poll(Duration::from_secs(1)).await? {
+    ///     let outcome = match record.value() {
+    ///         None => AcknowledgeType::Reject,
+    ///         Some(image) => match resize(image).await {
+    ///             Ok(()) => AcknowledgeType::Accept,
+    ///             Err(_) => AcknowledgeType::Release,
+    ///         },
+    ///     };
+    ///     consumer.acknowledge(&record, outcome)?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`ShareError::ImplicitMode`]. An expired lock is reported by [`commit`](Self::commit).
     #[inline]
@@ -221,6 +273,25 @@ impl ShareConsumer {
     }
 
     /// Like [`acknowledge`](Self::acknowledge), for a record that another task has processed.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// use consumer_app::share::AcknowledgeType;
+    ///
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> Result<(), Box<dyn std::error::Error>> {
+    /// let mut jobs = tokio::task::JoinSet::new();
+    /// for record in &consumer.poll(Duration::from_secs(1)).await? {
+    ///     let (receipt, job) = (record.receipt(), record.to_owned());
+    ///     jobs.spawn(async move {
+    ///         println!("processing {:?}", job.value());
+    ///         receipt
+    ///     });
+    /// }
+    /// while let Some(receipt) = jobs.join_next().await {
+    ///     consumer.acknowledge_receipt(&receipt?, AcknowledgeType::Accept)?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`ShareError::ImplicitMode`].
@@ -234,6 +305,14 @@ impl ShareConsumer {
     /// Each request is limited by `request.timeout.ms`. After a retriable error, such as `COORDINATOR_NOT_AVAILABLE`, an acknowledgement is
     /// retried while its lock lasts. A final failure is logged.
     ///
+    /// ```
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// if let Err(failure) = consumer.commit().await?.into_result() {
+    ///     eprintln!("records of {} may be redelivered: {}", failure.partition, failure.cause);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Closed`], [`Error::Failed`].
     pub async fn commit(&mut self) -> Result<CommitResults> {
@@ -246,6 +325,18 @@ impl ShareConsumer {
     }
 
     /// Like [`commit`](Self::commit), without waiting.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// use consumer_app::share::AcknowledgeType;
+    ///
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// for record in &consumer.poll(Duration::from_secs(1)).await? {
+    ///     consumer.acknowledge(&record, AcknowledgeType::Accept)?;
+    /// }
+    /// consumer.commit_async();
+    /// # Ok(()) }
+    /// ```
     pub fn commit_async(&mut self) {
         self.accept_delivered();
         self.flush();
@@ -253,12 +344,30 @@ impl ShareConsumer {
     }
 
     /// Calls `callback` with the offsets and the result of all acknowledgements. It runs inside later polls, commits and `close`.
+    ///
+    /// ```
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// consumer.on_acknowledged(|acknowledged| {
+    ///     if let Err(error) = &acknowledged.result {
+    ///         eprintln!("{} {:?}: {error}", acknowledged.partition, acknowledged.offsets);
+    ///     }
+    /// });
+    /// # Ok(()) }
+    /// ```
     pub fn on_acknowledged(&mut self, callback: impl FnMut(&Acknowledged) + Send + Sync + 'static) {
         self.callback = Some(Box::new(callback));
     }
 
     /// Sends the explicit acknowledgements, releases all other records and leaves the group, within `timeout`. In implicit mode it
     /// does not accept the last poll's records: [`commit`](Self::commit) first.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # async fn example(consumer: &mut consumer_app::ShareConsumer) -> consumer_app::Result<()> {
+    /// consumer.commit().await?.into_result()?;
+    /// consumer.close(Duration::from_secs(5)).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Unconfirmed`] if an acknowledgement has failed since the last poll or commit; [`Error::Closed`] or [`Error::Failed`] if there were

@@ -11,6 +11,13 @@ impl ProcessorHandle {
     /// the interval `every` until the processor stops. Spawn it on a tokio runtime.
     ///
     /// Requires the feature `metrics`.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # fn example(processor: consumer_app::processor::Processor) {
+    /// tokio::spawn(processor.handle().export_metrics(Duration::from_secs(5)));
+    /// # }
+    /// ```
     pub fn export_metrics(
         &self,
         every: Duration,
