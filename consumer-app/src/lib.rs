@@ -31,38 +31,70 @@
 //! }
 //! ```
 //!
-//! - [`ConsumerBuilder`] takes the [configuration keys](config) of the Java client and librdkafka.
-//! - [`Consumer`] polls for [`Records`] on any async runtime. Its actors run on a [dedicated thread](ConsumerBuilder::build), in
-//!   an [actix arbiter](ConsumerBuilder::spawn_in) or in a [`LocalSet`](ConsumerBuilder::spawn_local).
-//! - [`ConsumerHandle`] subscribes, commits, seeks, pauses and reads [`Metrics`] from any task.
-//! - The [`processor`] runs concurrent handlers, with per-key order, retries and dead letters.
-//! - [`ShareConsumer`] reads topics as a queue, in a [`share`] group.
-//! - [`health`] reports liveness, readiness and why a partition is not advancing.
-//! - [`RebalanceListener`] reacts to assignment changes.
-//! - [`Error::is_retriable`] identifies failures that a retry may resolve.
-//!
 //! The user guide is in the repository's `docs/guide`; start with `delivery-guarantees.md`.
+//!
+//! # Configure and connect
+//!
+//! - [`ConsumerBuilder`] takes the [configuration keys](config) of the Java client and librdkafka. [`ConsumerConfig`] reads
+//!   them from a file, the environment or serde.
+//! - The consumer's actors run on a [dedicated thread](ConsumerBuilder::build), in an
+//!   [actix arbiter](ConsumerBuilder::spawn_in) or in a [`LocalSet`](ConsumerBuilder::spawn_local).
+//! - The builder's `tls_*` and `sasl_*` methods secure the connections. [`sasl`] and [`auth`] supply custom tokens, and
+//!   [`connect`] replaces the transport.
+//! - [`check`] diagnoses DNS, TLS, SASL and ACLs step by step.
+//!
+//! # Read records
+//!
+//! - [`Consumer`] polls on any async runtime. It dereferences to [`ConsumerHandle`], which does everything else from any
+//!   task.
+//! - [`Consumer::poll`] returns [`Records`], which [`PartitionRecords`] splits by partition. A [`Record`] and its
+//!   [`Headers`] borrow from them, and an [`OwnedRecord`] is a copy.
+//! - [`Record::decode`] decodes a [`Field`], the key or the value, or fails with [`NotDecodable`]. The module `schema`
+//!   decodes through a schema registry.
+//! - [`Consumer::poll_batches`] returns [`Batches`], whose [`PartitionBatches`] are decompressed on other threads.
+//!
+//! # Process records concurrently
+//!
+//! - The [`processor`] runs handlers with per-key order, retries and dead letters, and commits for you.
+//! - [`ShareConsumer`] reads topics as a queue, in a [`share`] group.
+//!
+//! # Join a group and commit
+//!
+//! - [`subscribe`](ConsumerHandle::subscribe) joins a group, and [`assign`](ConsumerHandle::assign) reads chosen
+//!   [`TopicPartition`]s without joining.
+//! - [`commit`](ConsumerHandle::commit) and [`store_offset`](ConsumerHandle::store_offset) record progress.
+//!   [`OffsetAndMetadata`] is a committed offset, and [`GroupMetadata`] identifies the member to a transactional producer.
+//! - [`RebalanceListener`] reacts to assignment changes through a [`RebalanceContext`]. The module [`assign`] has the
+//!   assignors, and [`LeaveOption`] decides whether closing leaves the group.
+//!
+//! # Seek and look up offsets
+//!
+//! - [`seek`](ConsumerHandle::seek), [`pause`](ConsumerHandle::pause) and [`position`](ConsumerHandle::position) control
+//!   an assigned partition. [`OffsetReset`] chooses where one without a position starts, and [`PartitionEof`] signals its
+//!   end.
+//! - [`list_offsets`](ConsumerHandle::list_offsets) finds a [`ListedOffset`] for an [`OffsetSpec`].
+//!   [`list_topics`](ConsumerHandle::list_topics) returns [`TopicInfo`] and [`PartitionInfo`].
+//!
+//! # Handle errors
+//!
+//! - [`Error::is_retriable`] identifies failures that a retry may resolve, and [`Error::needs_operator`] those that last
+//!   until a credential, an ACL or a setting is corrected.
+//! - [`PartitionError`], [`GroupError`], [`NoPosition`], [`BatchError`] and [`WireError`] are the causes within an
+//!   [`Error`]. [`ErrorCode`] is a broker's error code.
+//!
+//! # Monitor and test
+//!
+//! - [`health`] reports liveness, readiness and why a partition is not advancing. The module `inspector` serves that over
+//!   HTTP.
+//! - [`ConsumerHandle::metrics`] returns [`Metrics`], and [`metric_definitions`] describes them. [`PartitionMetrics`],
+//!   [`PollMetrics`], [`ListenerMetrics`], [`GroupCounts`], [`ConsumedCounts`] and [`FetchSamples`] are its parts. In those,
+//!   [`Sampled`] holds recent values, [`Timing`] request counts and latencies, and [`Portion`] records and bytes.
+//! - The module `testing` has an in-memory broker and a paused clock.
 //!
 //! # Features
 //!
-//! A service should set `default-features = false` and omit `cli`.
-//!
-//! | Cargo feature | default | adds |
-//! |---|---|---|
-//! | `tls` | on | `security.protocol=SSL` and `SASL_SSL` |
-//! | `oidc` | on | OAUTHBEARER tokens from an OIDC provider |
-//! | `json` | on | `key_json` and `value_json` |
-//! | `metrics` | on | export through `metrics` 0.24, for example to `metrics-exporter-prometheus` 0.18 |
-//! | `cli` | on | the command line, with clap and the embedded broker |
-//! | `inspector` | with `cli` | a status page, probes and Prometheus metrics |
-//! | `tls-openssl` | off | X.509 v1 and `CA:TRUE` broker certificates; links OpenSSL |
-//! | `aws-msk-iam`, `google` | off | authentication to those clouds |
-//! | `kerberos` | off | GSSAPI; links MIT Kerberos |
-//! | `avro`, `protobuf`, `json-schema` | off | that format's decoder, and `schema-registry` |
-//! | `schema-registry` | off | the registry client |
-//! | `tower` | off | a `Service` as the processor's handler |
-//! | `opentelemetry` | off | links from the processor's spans to `traceparent` |
-//! | `test-util` | off | the module `testing` |
+//! `docs/guide/getting-started.md` lists the Cargo features. The documentation of an optional item names the feature that it
+//! requires. A service should set `default-features = false` and omit `cli`.
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
