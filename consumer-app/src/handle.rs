@@ -84,7 +84,7 @@ impl ConsumerHandle {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Closed`].
+    /// [`Error::Closed`](crate::Error::Closed).
     pub fn metrics(&self) -> impl Future<Output = Result<Metrics>> + Send + 'static + use<> {
         let status = self.ports.status.clone();
         let sources = Sources {
@@ -115,8 +115,8 @@ impl ConsumerHandle {
         }
     }
 
-    /// Like [`Consumer::close`], from any task, but does not mark the last poll's records as processed: they may still be in use.
-    /// A poll in progress calls the rebalance listener.
+    /// Like [`Consumer::close`](crate::Consumer::close), from any task, but does not mark the last poll's records as processed: they
+    /// may still be in use. A poll in progress calls the rebalance listener.
     ///
     /// ```
     /// # use std::time::Duration;
