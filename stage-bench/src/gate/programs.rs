@@ -37,6 +37,7 @@ pub(crate) fn build(package: &Path) -> Result<Vec<PathBuf>> {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(package);
     cargo.args(["bench", "--no-run", "--benches", "--locked"]);
+    cargo.args(["--features", "schemas"]);
     cargo.args(["--message-format", "json-render-diagnostics"]);
     let mut programs = Vec::new();
     for line in output(&mut cargo)?.lines() {
