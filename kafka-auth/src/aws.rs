@@ -1,5 +1,7 @@
 //! Amazon MSK IAM over OAUTHBEARER. The token is a URL presigned with Signature Version 4.
 
+mod failure;
+mod region;
 #[cfg(test)]
 mod tests;
 
@@ -18,6 +20,7 @@ use aws_sigv4::http_request::{
 use aws_sigv4::sign::v4::SigningParams;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 
+pub use self::region::region_of;
 use crate::provider::with_causes;
 use crate::{FetchError, FetchFuture, Issued, Provider, url_encode};
 
@@ -76,17 +79,6 @@ impl Role {
     }
 }
 
-/// The region in the host name of an MSK broker.
-pub fn region_of(host: &str) -> Option<&str> {
-    let host = host.trim_end_matches('.');
-    let prefix = [".amazonaws.com", ".amazonaws.com.cn", ".api.aws"]
-        .iter()
-        .find_map(|suffix| host.strip_suffix(suffix))?;
-    let mut labels = prefix.rsplit('.');
-    let (region, service) = (labels.next()?, labels.next()?);
-    service.starts_with("kafka").then_some(region)
-}
-
 impl MskIam {
     /// Runs for each token, because the SDK reads the credentials file only once per configuration.
     async fn load_sdk(&self) -> SdkConfig {
@@ -121,10 +113,14 @@ impl MskIam {
                 .credentials_provider()
                 .ok_or_else(|| invalid("no credentials are configured"))?,
         };
-        let credentials = provider
-            .provide_credentials()
-            .await
-            .map_err(|error| invalid(&with_causes(&error)))?;
+        let credentials = provider.provide_credentials().await.map_err(|error| {
+            let message = format!("AWS MSK IAM: {}", with_causes(&error));
+            if failure::is_transient(&error) {
+                FetchError::Unavailable(message)
+            } else {
+                FetchError::Invalid(message)
+            }
+        })?;
         let now = SystemTime::now();
         let lifetime = credentials.expiry().map_or(LIFETIME, |expiry| {
             expiry.duration_since(now).unwrap_or_default().min(LIFETIME)

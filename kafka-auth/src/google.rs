@@ -1,20 +1,28 @@
 //! Google Cloud Managed Service for Apache Kafka. The token has the shape of a JWT, with an access token as its signature.
 
+mod key_file;
+#[cfg(test)]
+mod tests;
+
 use std::error::Error;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use google_cloud_auth::credentials::{AccessTokenCredentials, Builder};
+use google_cloud_auth::errors::CredentialsError;
+use google_cloud_auth::signer::Signer;
 use serde_json::json;
 use tokio::sync::Mutex;
 
-use crate::provider::with_causes;
+use self::key_file::KeyFile;
+use crate::oidc::{Endpoint, Granted, blocking};
+use crate::provider::{causes, with_causes};
 use crate::{FetchError, FetchFuture, Issued, Provider};
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 const PRINCIPAL_VARIABLE: &str = "GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL";
 /// The SDK does not expose an access token's expiry, but refreshes the token four minutes before it.
-const LIFETIME: Duration = Duration::from_secs(180);
+const SDK_LIFETIME: Duration = Duration::from_secs(180);
 
 /// Issues tokens from Application Default Credentials. The principal is `GOOGLE_MANAGED_KAFKA_AUTH_PRINCIPAL` if that is set,
 /// and otherwise the service account's address.
@@ -25,26 +33,32 @@ pub struct Google {
 
 struct Account {
     principal: String,
-    credentials: AccessTokenCredentials,
+    source: Source,
+}
+
+/// The origin of access tokens.
+enum Source {
+    Sdk(AccessTokenCredentials),
+    /// The token endpoint of a service account key.
+    Exchange(Box<Endpoint>),
 }
 
 impl Account {
     async fn application_default() -> Result<Self, FetchError> {
+        let principal = std::env::var(PRINCIPAL_VARIABLE)
+            .ok()
+            .filter(|principal| !principal.is_empty());
+        if let Some(key) = blocking(KeyFile::application_default).await? {
+            return Ok(Self::of_key(key, principal));
+        }
         let builder = || Builder::default().with_scopes([SCOPE]);
-        let unknown = |error: &dyn Error| {
-            FetchError::Invalid(format!(
-                "{}; use a service account or set {PRINCIPAL_VARIABLE}",
-                describe(error)
-            ))
-        };
-        let principal = match std::env::var(PRINCIPAL_VARIABLE) {
-            Ok(principal) if !principal.is_empty() => principal,
-            _ => {
-                let signer = builder().build_signer().map_err(|error| unknown(&error))?;
-                signer
-                    .client_email()
-                    .await
-                    .map_err(|error| unknown(&error))?
+        let principal = match principal {
+            Some(principal) => principal,
+            None => {
+                let signer = builder()
+                    .build_signer()
+                    .map_err(|error| no_principal(&error))?;
+                address(&signer).await?
             }
         };
         let credentials = builder()
@@ -52,23 +66,43 @@ impl Account {
             .map_err(|error| FetchError::Invalid(describe(&error)))?;
         Ok(Self {
             principal,
-            credentials,
+            source: Source::Sdk(credentials),
         })
     }
 
+    fn of_key(key: KeyFile, principal: Option<String>) -> Self {
+        Self {
+            principal: principal.unwrap_or(key.address),
+            source: Source::Exchange(Box::new(key.endpoint)),
+        }
+    }
+
     async fn issue(&self, now: Duration) -> Result<Issued, FetchError> {
-        let access = self.credentials.access_token().await.map_err(|error| {
-            if error.is_transient() {
-                FetchError::Unavailable(describe(&error))
-            } else {
-                FetchError::Denied(describe(&error))
-            }
-        })?;
+        let Granted { token, lifetime } = self.source.access_token().await?;
         let header = r#"{"typ":"JWT","alg":"GOOG_OAUTH2_TOKEN"}"#;
-        let claims = json!({"exp": (now + LIFETIME).as_secs(), "iat": now.as_secs(), "scope": "kafka", "sub": self.principal});
-        let parts = [header, &claims.to_string(), &access.token]
-            .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
-        Issued::new(&parts.join("."), LIFETIME)
+        let expiry = now.saturating_add(lifetime);
+        let claims = json!({"exp": expiry.as_secs(), "iat": now.as_secs(), "scope": "kafka", "sub": self.principal});
+        let parts =
+            [header, &claims.to_string(), &token].map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
+        Issued::new(&parts.join("."), lifetime)
+    }
+}
+
+impl Source {
+    async fn access_token(&self) -> Result<Granted, FetchError> {
+        match self {
+            Self::Exchange(endpoint) => endpoint.exchange().await,
+            Self::Sdk(credentials) => match credentials.access_token().await {
+                Ok(access) => Ok(Granted {
+                    token: access.token,
+                    lifetime: SDK_LIFETIME,
+                }),
+                Err(error) if error.is_transient() => {
+                    Err(FetchError::Unavailable(describe(&error)))
+                }
+                Err(error) => Err(FetchError::Denied(describe(&error))),
+            },
+        }
     }
 }
 
@@ -82,7 +116,7 @@ impl Provider for Google {
             };
             let result = account.issue(crate::unix_time()).await;
             // Reload the credentials for the next attempt: they may have been replaced.
-            if matches!(result, Err(FetchError::Denied(_))) {
+            if matches!(result, Err(FetchError::Denied(_) | FetchError::Invalid(_))) {
                 *slot = None;
             }
             result
@@ -90,60 +124,32 @@ impl Provider for Google {
     }
 }
 
-fn describe(error: &dyn Error) -> String {
+/// The service account's address. On Google Cloud, the SDK requests it from the metadata server.
+async fn address(signer: &Signer) -> Result<String, FetchError> {
+    signer.client_email().await.map_err(|error| {
+        let is_transient = causes(&error)
+            .filter_map(|cause| cause.downcast_ref())
+            .any(CredentialsError::is_transient);
+        if is_transient {
+            FetchError::Unavailable(
+                describe(&error) + "; outside Google Cloud, set GOOGLE_APPLICATION_CREDENTIALS",
+            )
+        } else {
+            no_principal(&error)
+        }
+    })
+}
+
+fn no_principal(error: &(dyn Error + 'static)) -> FetchError {
+    FetchError::Invalid(format!(
+        "{}; use a service account or set {PRINCIPAL_VARIABLE}",
+        describe(error)
+    ))
+}
+
+fn describe(error: &(dyn Error + 'static)) -> String {
     format!(
         "Google Application Default Credentials: {}",
         with_causes(error)
     )
-}
-
-/// These tests use fixed credentials. The SDK's default chain would contact a metadata address.
-#[cfg(test)]
-mod tests {
-    use axum::http::StatusCode;
-    use google_cloud_auth::credentials::user_account;
-
-    use super::*;
-
-    async fn issue(status: StatusCode, body: &'static str) -> Result<Issued, FetchError> {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let endpoint = axum::Router::new().fallback(move || async move { (status, body) });
-        tokio::spawn(axum::serve(listener, endpoint).into_future());
-        let user = json!({"type": "authorized_user", "client_id": "a", "client_secret": "hunter2", "refresh_token": "hunter2"});
-        let account = Account {
-            principal: "app@example.com".to_owned(),
-            credentials: user_account::Builder::new(user)
-                .with_token_uri(url)
-                .build_access_token_credentials()
-                .unwrap(),
-        };
-        account.issue(Duration::from_secs(1000)).await
-    }
-
-    /// The layout is that of `GcpLoginCallbackHandler` in managed-kafka-auth-login-handler 1.0.6.
-    #[tokio::test]
-    async fn the_token_wraps_the_access_token() {
-        let issued = issue(
-            StatusCode::OK,
-            r#"{"access_token":"ya29.a","token_type":"Bearer","expires_in":3600}"#,
-        )
-        .await;
-        let expected = [
-            r#"{"typ":"JWT","alg":"GOOG_OAUTH2_TOKEN"}"#,
-            r#"{"exp":1180,"iat":1000,"scope":"kafka","sub":"app@example.com"}"#,
-            "ya29.a",
-        ]
-        .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part));
-        assert_eq!(issued, Issued::new(&expected.join("."), LIFETIME));
-    }
-
-    #[tokio::test]
-    async fn revoked_credentials_are_denied() {
-        let result = issue(StatusCode::BAD_REQUEST, r#"{"error":"invalid_grant"}"#).await;
-        assert!(
-            matches!(&result, Err(FetchError::Denied(text)) if text.contains("invalid_grant") && !text.contains("hunter2")),
-            "{result:?}"
-        );
-    }
 }

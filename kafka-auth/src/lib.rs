@@ -31,7 +31,7 @@ fn url_encode(text: &str) -> String {
     utf8_percent_encode(text, ENCODED).to_string()
 }
 
-#[cfg(any(feature = "google", feature = "oidc"))]
+#[cfg(feature = "oidc")]
 fn unix_time() -> std::time::Duration {
     std::time::UNIX_EPOCH.elapsed().unwrap_or_default()
 }

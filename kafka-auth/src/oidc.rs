@@ -10,8 +10,9 @@ use std::sync::Arc;
 pub use assertion::{Algorithm, Assertion, Precedence};
 pub use endpoint::Endpoint;
 pub use request::{ClientAuth, Grant, TokenRequest};
+pub(crate) use response::Granted;
 
-use crate::{FetchError, FetchFuture, Provider};
+use crate::{FetchError, FetchFuture, Issued, Provider};
 
 /// Loads a value for each token request, so that renewed files take effect. May block. Errors must not contain secrets.
 pub type Loader<T> = Arc<dyn Fn() -> Result<T, String> + Send + Sync>;
@@ -30,13 +31,14 @@ impl Provider for SuppliedToken {
     fn fetch(&self) -> FetchFuture<'_> {
         let load = Arc::clone(&self.0);
         Box::pin(async {
-            response::issued(&blocking(move || load()).await?, None, crate::unix_time())
+            let token = blocking(move || load()).await?;
+            Issued::new(&token, response::lifetime(&token, None, crate::unix_time()))
         })
     }
 }
 
 /// Keeps file I/O, key derivation and signing off the actors' thread.
-async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, FetchError> {
     let result = tokio::task::spawn_blocking(work).await;

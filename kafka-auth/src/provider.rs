@@ -54,12 +54,17 @@ pub enum FetchError {
     Invalid(String),
 }
 
+/// An error and its causes, outermost first.
+#[cfg(any(feature = "aws-msk-iam", feature = "oidc"))]
+pub(crate) fn causes<'a>(
+    error: &'a (dyn std::error::Error + 'static),
+) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
+    std::iter::successors(Some(error), |error| error.source())
+}
+
 /// An error with its causes, which HTTP clients omit from `Display`.
-#[cfg(any(feature = "aws-msk-iam", feature = "google", feature = "oidc"))]
-pub(crate) fn with_causes(error: &dyn std::error::Error) -> String {
-    let chain = std::iter::successors(Some(error), |error| error.source());
-    chain
-        .map(ToString::to_string)
-        .collect::<Vec<_>>()
-        .join(": ")
+#[cfg(any(feature = "aws-msk-iam", feature = "oidc"))]
+pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
+    let messages: Vec<_> = causes(error).map(ToString::to_string).collect();
+    messages.join(": ")
 }

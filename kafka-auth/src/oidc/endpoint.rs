@@ -12,9 +12,9 @@ use rustls::{ClientConfig, RootCertStore};
 use tracing::warn;
 
 use super::request::Content;
-use super::{Loader, TokenRequest, blocking, response};
+use super::{Granted, Loader, TokenRequest, blocking, response};
 use crate::provider::with_causes;
-use crate::{FetchError, FetchFuture, Provider};
+use crate::{FetchError, FetchFuture, Issued, Provider};
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
@@ -24,7 +24,8 @@ const MAX_RESPONSE_BYTES: usize = 1 << 20;
 pub struct Endpoint {
     url: Url,
     request: TokenRequest,
-    tls: Loader<ClientConfig>,
+    /// `None` selects the system trust store.
+    tls: Option<Loader<ClientConfig>>,
     /// Timeout for connecting, including the TLS handshake; 10 s by default.
     pub connect_timeout: Duration,
     /// Timeout for each read; 10 s by default.
@@ -33,6 +34,8 @@ pub struct Endpoint {
     pub max_lifetime: Duration,
     /// Whether requests accept only JSON, which is the default, or any type.
     pub accept_header: bool,
+    /// Whether a response's ID token is used if its access token is not a JWT with an expiry; false by default.
+    pub id_token_fallback: bool,
 }
 
 impl Endpoint {
@@ -41,6 +44,14 @@ impl Endpoint {
         url: &str,
         request: TokenRequest,
         tls: Loader<ClientConfig>,
+    ) -> Result<Self, String> {
+        Self::with_tls(url, request, Some(tls))
+    }
+
+    pub(crate) fn with_tls(
+        url: &str,
+        request: TokenRequest,
+        tls: Option<Loader<ClientConfig>>,
     ) -> Result<Self, String> {
         // A stray line continuation appends the next setting, which may be a secret.
         if url.trim().contains(char::is_whitespace) {
@@ -63,6 +74,7 @@ impl Endpoint {
             read_timeout: DEFAULT_TIMEOUT,
             max_lifetime: Duration::MAX,
             accept_header: true,
+            id_token_fallback: false,
         };
         endpoint.tls_config()?;
         if endpoint.url.scheme() == "http" && !endpoint.is_loopback() {
@@ -92,23 +104,23 @@ impl Endpoint {
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
-    fn tls_config(&self) -> Result<ClientConfig, String> {
+    fn tls_config(&self) -> Result<Option<ClientConfig>, String> {
         if self.url.scheme() == "https" {
-            return (self.tls)();
+            return self.tls.as_ref().map(|load| load()).transpose();
         }
         // By default reqwest would require a system trust store even for plain HTTP.
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        Ok(ClientConfig::builder_with_provider(provider)
+        let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .with_root_certificates(RootCertStore::empty())
-            .with_no_client_auth())
+            .with_no_client_auth();
+        Ok(Some(config))
     }
 
     /// Requests are minutes apart, so each gets a new client with the current certificates.
     fn prepare(&self) -> Result<(RequestBuilder, Content), String> {
         let mut client = Client::builder()
-            .tls_backend_preconfigured(self.tls_config()?)
             // A redirect would forward the credentials in the body to another host.
             .redirect(redirect::Policy::none())
             .user_agent(concat!(
@@ -118,6 +130,9 @@ impl Endpoint {
             ))
             .connect_timeout(self.connect_timeout)
             .read_timeout(self.read_timeout);
+        if let Some(tls) = self.tls_config()? {
+            client = client.tls_backend_preconfigured(tls);
+        }
         if self.is_loopback() {
             client = client.no_proxy();
         }
@@ -140,41 +155,46 @@ impl Endpoint {
     fn failed(&self, error: reqwest::Error) -> FetchError {
         let error = error.without_url();
         let message = format!("{}: {}", self.name(), with_causes(&error));
-        if is_tls(&error) {
-            FetchError::Invalid(
-                message
-                    + "; check the URL and https.ca.location (the brokers' trust store does not apply)",
-            )
-        } else {
-            FetchError::Unavailable(message)
+        if !is_tls(&error) {
+            return FetchError::Unavailable(message);
         }
+        let trust = match self.tls {
+            Some(_) => "https.ca.location (the brokers' trust store does not apply)",
+            None => "the system trust store",
+        };
+        FetchError::Invalid(format!("{message}; check the URL and {trust}"))
+    }
+
+    /// Sends one token request.
+    pub(crate) async fn exchange(&self) -> Result<Granted, FetchError> {
+        let (endpoint, name) = (self.clone(), self.name());
+        let (request, content) = blocking(move || endpoint.prepare()).await?;
+        let mut response = request.send().await.map_err(|error| self.failed(error))?;
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(|error| self.failed(error))? {
+            if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
+                return Err(FetchError::Invalid(format!(
+                    "{name} returned more than 1 MiB; check the URL"
+                )));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        response::parse(
+            &name,
+            &content,
+            response.status(),
+            &body,
+            self.id_token_fallback,
+            crate::unix_time(),
+        )
     }
 }
 
 impl Provider for Endpoint {
     fn fetch(&self) -> FetchFuture<'_> {
         Box::pin(async {
-            let (endpoint, name) = (self.clone(), self.name());
-            let (request, content) = blocking(move || endpoint.prepare()).await?;
-            let mut response = request.send().await.map_err(|error| self.failed(error))?;
-            let mut body = Vec::new();
-            while let Some(chunk) = response.chunk().await.map_err(|error| self.failed(error))? {
-                if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
-                    return Err(FetchError::Invalid(format!(
-                        "{name} returned more than 1 MiB; check the URL"
-                    )));
-                }
-                body.extend_from_slice(&chunk);
-            }
-            let mut issued = response::parse(
-                &name,
-                &content,
-                response.status(),
-                &body,
-                crate::unix_time(),
-            )?;
-            issued.lifetime = issued.lifetime.min(self.max_lifetime);
-            Ok(issued)
+            let Granted { token, lifetime } = self.exchange().await?;
+            Issued::new(&token, lifetime.min(self.max_lifetime))
         })
     }
 

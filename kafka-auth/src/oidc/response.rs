@@ -7,20 +7,36 @@ use reqwest::StatusCode;
 use serde_json::Value;
 
 use super::request::Content;
-use crate::{FetchError, Issued};
+use crate::FetchError;
 
 /// For an opaque token without `expires_in`.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60);
 const MAX_DETAIL_CHARS: usize = 300;
+/// JSON pointers to the reason of a failure: RFC 6749's fields, those of an error object, and Okta's.
+const DETAILS: [&str; 6] = [
+    "/error",
+    "/error_description",
+    "/error/code",
+    "/error/message",
+    "/errorCode",
+    "/errorSummary",
+];
 
-/// Errors quote only the standard error fields, because the rest of a body may hold tokens.
+/// The token in a successful response. Its syntax has not been checked.
+pub(crate) struct Granted {
+    pub(crate) token: String,
+    pub(crate) lifetime: Duration,
+}
+
+/// Errors quote only the known error fields, because the rest of a body may hold tokens.
 pub(super) fn parse(
     endpoint: &str,
     request: &Content,
     status: StatusCode,
     body: &[u8],
+    id_token_fallback: bool,
     now: Duration,
-) -> Result<Issued, FetchError> {
+) -> Result<Granted, FetchError> {
     let json: Value = serde_json::from_slice(body).unwrap_or_default();
     let text = |field| {
         json[field]
@@ -28,17 +44,26 @@ pub(super) fn parse(
             .map(str::trim)
             .filter(|text| !text.is_empty())
     };
-    // Google's jwt-bearer grant returns only an ID token.
-    if status.is_success()
-        && let Some(token) = text("access_token").or_else(|| text("id_token"))
-    {
-        return issued(token, seconds(&json["expires_in"]), now);
+    let is_jwt = |token| expiry(token).is_some();
+    let token = match (text("access_token"), text("id_token")) {
+        (Some(access), Some(id)) if id_token_fallback && !is_jwt(access) && is_jwt(id) => Some(id),
+        // Google's jwt-bearer grant returns only an ID token.
+        (access, id) => access.or(id),
+    };
+    if let Some(token) = token.filter(|_| status.is_success()) {
+        return Ok(Granted {
+            token: token.to_owned(),
+            lifetime: lifetime(token, seconds(&json["expires_in"]), now),
+        });
     }
     let mut message = format!("{endpoint} returned HTTP {status}");
-    for detail in ["error", "error_description"].into_iter().filter_map(text) {
-        let detail = request
-            .redact(detail.to_owned())
-            .replace(char::is_control, " ");
+    for detail in DETAILS.iter().filter_map(|path| json.pointer(path)) {
+        let detail = match detail {
+            Value::String(text) if !text.trim().is_empty() => text.trim().to_owned(),
+            Value::Number(number) => number.to_string(),
+            _ => continue,
+        };
+        let detail = request.redact(detail).replace(char::is_control, " ");
         message.push_str(": ");
         message.extend(detail.chars().take(MAX_DETAIL_CHARS));
     }
@@ -63,19 +88,14 @@ pub(super) fn parse(
 }
 
 /// The lifetime is the shorter of `expires_in` and the time until the `exp` claim. Only the broker verifies the token.
-pub(super) fn issued(
-    token: &str,
-    expires_in: Option<Duration>,
-    now: Duration,
-) -> Result<Issued, FetchError> {
+pub(super) fn lifetime(token: &str, expires_in: Option<Duration>, now: Duration) -> Duration {
     let remaining = expiry(token).map(|expiry| expiry.saturating_sub(now));
-    let lifetime = match (expires_in, remaining) {
+    match (expires_in, remaining) {
         // If a new token seems to have expired, the local clock is ahead.
         (Some(stated), None | Some(Duration::ZERO)) => stated,
         (Some(stated), Some(remaining)) => stated.min(remaining),
         (None, remaining) => remaining.unwrap_or(DEFAULT_LIFETIME),
-    };
-    Issued::new(token, lifetime)
+    }
 }
 
 fn expiry(jwt: &str) -> Option<Duration> {
@@ -98,9 +118,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::Issued;
     use crate::oidc::{ClientAuth, Grant, TokenRequest};
 
     fn respond(status: u16, body: &str) -> Result<Issued, FetchError> {
+        respond_with(status, body, false)
+    }
+
+    fn respond_with(
+        status: u16,
+        body: &str,
+        id_token_fallback: bool,
+    ) -> Result<Issued, FetchError> {
         let client = ClientAuth::Secret {
             id: "app".to_owned(),
             secret: "hunter/2".to_owned(),
@@ -109,13 +138,15 @@ mod tests {
         let request = TokenRequest::new(Grant::ClientCredentials, client)
             .load()
             .unwrap();
-        parse(
+        let granted = parse(
             "idp",
             &request,
             status.try_into().unwrap(),
             body.as_bytes(),
+            id_token_fallback,
             Duration::from_secs(1000),
-        )
+        )?;
+        Issued::new(&granted.token, granted.lifetime)
     }
 
     #[test]
@@ -147,6 +178,31 @@ mod tests {
     }
 
     #[test]
+    fn the_id_token_replaces_only_an_opaque_access_token_and_only_on_request() {
+        let [access, id] = [1100, 1200].map(|exp| {
+            let claims = json!({"exp": exp, "sub": "app"}).to_string();
+            format!("e30.{}.c2ln", BASE64_URL_SAFE_NO_PAD.encode(claims))
+        });
+        let (access, id) = (access.as_str(), id.as_str());
+        for (access_token, id_token, fallback, expected, seconds) in [
+            ("opaque", id, true, id, 200),
+            ("ya29.a.b", id, true, id, 200),
+            ("opaque", id, false, "opaque", 300),
+            (access, id, true, access, 100),
+            ("opaque", "other", true, "opaque", 300),
+            ("opaque", "", true, "opaque", 300),
+        ] {
+            let body =
+                json!({"access_token": access_token, "id_token": id_token, "expires_in": 300});
+            assert_eq!(
+                respond_with(200, &body.to_string(), fallback),
+                Issued::new(expected, Duration::from_secs(seconds)),
+                "{body}"
+            );
+        }
+    }
+
+    #[test]
     fn failures_are_classified_and_quote_no_secret() {
         let echo = r#"{"error":"invalid_client","error_description":"hunter/2\nhunter%2F2 YXBwOmh1bnRlci8y"}"#;
         for (status, body, kind, text) in [
@@ -156,6 +212,19 @@ mod tests {
                 r#"{"error":"temporarily_unavailable"}"#,
                 "Unavailable",
                 "400",
+            ),
+            (
+                400,
+                r#"{"errorCode":"E0000011","errorSummary":"Invalid hunter/2","errorId":"hunter"}"#,
+                "Denied",
+                "Request: E0000011: Invalid ***;",
+            ),
+            (401, r#"{"errorCode":17}"#, "Denied", "Unauthorized: 17;"),
+            (
+                403,
+                r#"{"error":{"code":403,"message":"not for hunter/2","token":"hunter"}}"#,
+                "Invalid",
+                "Forbidden: 403: not for ***;",
             ),
             (429, "", "Unavailable", "429"),
             (503, r#"{"access_token":"hunter"}"#, "Unavailable", "503"),
