@@ -39,11 +39,11 @@ section! {
     "sasl.login.refresh.buffer.seconds" => pub sasl_login_refresh_buffer: Duration
         = Span::short_seconds(3_600), Duration::from_secs(300);
 
-    /// Connect timeout for the token endpoint; 10 s if unset or 0.
+    /// Connect timeout for the token endpoint; 10 s if unset or 0, or 60 s with Strimzi's handler.
     "sasl.login.connect.timeout.ms" => pub sasl_login_connect_timeout: Option<Duration>
         = Optional(Span::int_ms(0)), None;
 
-    /// Read timeout for the token endpoint; 10 s if unset or 0.
+    /// Read timeout for the token endpoint; 10 s if unset or 0, or 60 s with Strimzi's handler.
     "sasl.login.read.timeout.ms" => pub sasl_login_read_timeout: Option<Duration>
         = Optional(Span::int_ms(0)), None;
 
@@ -71,7 +71,7 @@ section! {
     "sasl.oauthbearer.client.credentials.client.secret" => pub sasl_oauthbearer_client_secret: Option<Secret> as Option<&Secret>
         = Password, None;
 
-    /// Whether the client id and secret are URL-encoded (RFC 6749, section 2.3.1).
+    /// Whether the client id and secret are URL-encoded (RFC 6749, section 2.3.1). If unset, Strimzi's handler encodes them.
     "sasl.oauthbearer.header.urlencode" => pub sasl_oauthbearer_header_urlencode: bool = Flag, false;
 
     /// The claim that holds a token's scope. Only the broker's setting has an effect.

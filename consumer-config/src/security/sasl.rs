@@ -10,6 +10,8 @@ mod oidc;
 mod options;
 #[cfg(feature = "oidc")]
 mod strimzi;
+#[cfg(all(test, feature = "oidc"))]
+mod tests;
 mod tokens;
 
 use std::sync::Arc;

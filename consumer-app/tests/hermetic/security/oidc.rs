@@ -199,7 +199,7 @@ async fn every_dialect_and_flow_sends_one_request_for_all_connections() {
             strimzi(
                 "oauth.client.secret='s+t' oauth.scope='a b' oauth.audience=k oauth.username.claim=name",
             ),
-            audience,
+            "[app:s%2Bt] grant_type=client_credentials&scope=a%20b&audience=k",
         ),
         (
             strimzi("oauth.client.assertion.location='$FILE'"),

@@ -37,13 +37,15 @@ pub(super) fn cache(
     if config.jwt_retriever() == Retriever::File {
         return Err(unusable(ENDPOINT, "FileJwtRetriever requires a file: URL"));
     }
-    let endpoint = endpoint(
+    let mut endpoint = endpoint(
         config,
         ENDPOINT,
         url,
         client.request(config)?,
         options.take_prefixed("ssl."),
     )?;
+    // Only librdkafka has this key, and only its jwt-bearer flow falls back. Java always sends the access token.
+    endpoint.id_token_fallback = config.grant_type() == GrantType::JwtBearer;
     options.into_cache(config, endpoint)
 }
 

@@ -15,18 +15,22 @@ use crate::{ConfigError, ConsumerConfig};
 const LOG: &str = "consumer_app::security::sasl::strimzi";
 
 /// These configure Strimzi's metrics, its retries and the principal that it logs.
-const IGNORED: [&str; 10] = [
+const IGNORED: [&str; 11] = [
     "access.token.is.jwt",
     "config.id",
     "enable.metrics",
     "fallback.username.claim",
     "fallback.username.prefix",
+    "force.jsonpath.username.extraction",
     "http.retries",
     "http.retry.pause.millis",
     "tokens.not.jwt",
     "username.claim",
     "username.prefix",
 ];
+
+const URL_ENCODE: &str = "sasl.oauthbearer.header.urlencode";
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);
 
 const TLS: [&str; 6] = [
     "endpoint.identification.algorithm",
@@ -47,7 +51,9 @@ pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCa
     }
     // All options are taken first: an access token overrides the others, which are then not unknown.
     let url = settings.take("token.endpoint.uri");
-    let request = settings.request()?;
+    // Strimzi encodes the id and the secret since 0.18.0. The key restores the earlier behaviour.
+    let url_encoded = config.sasl_oauthbearer_header_urlencode() || !config.is_given(URL_ENCODE);
+    let request = settings.request(url_encoded)?;
     let ssl = TLS
         .iter()
         .filter_map(|name| {
@@ -85,8 +91,8 @@ pub(super) fn cache(config: &ConsumerConfig, options: Options) -> Result<TokenCa
         )
     })?;
     let mut endpoint = endpoint(config, JAAS, url, request, ssl)?;
-    endpoint.connect_timeout = connect_timeout.unwrap_or(endpoint.connect_timeout);
-    endpoint.read_timeout = read_timeout.unwrap_or(endpoint.read_timeout);
+    endpoint.connect_timeout = timeout(connect_timeout, config.sasl_login_connect_timeout());
+    endpoint.read_timeout = timeout(read_timeout, config.sasl_login_read_timeout());
     endpoint.max_lifetime = max_lifetime.unwrap_or(endpoint.max_lifetime);
     endpoint.accept_header = accept_header.unwrap_or(endpoint.accept_header);
     settings.options.into_cache(config, endpoint)
@@ -137,7 +143,7 @@ impl Settings {
     }
 
     /// `None` without a client id or without any credential.
-    fn request(&mut self) -> Result<Option<TokenRequest>, ConfigError> {
+    fn request(&mut self, url_encoded: bool) -> Result<Option<TokenRequest>, ConfigError> {
         let mut parameters = vec![
             ("scope", self.take("scope")),
             ("audience", self.take("audience")),
@@ -167,7 +173,7 @@ impl Settings {
             (Some(id), Some(secret), _) => ClientAuth::Secret {
                 id,
                 secret,
-                url_encoded: false,
+                url_encoded,
             },
             (id @ Some(_), None, Some(assertion)) => {
                 parameters.extend([("client_id", id), ("client_assertion_type", assertion_type)]);
@@ -189,6 +195,12 @@ impl Settings {
     }
 }
 
+/// Strimzi's option takes precedence over the `sasl.login.*` key.
+fn timeout(option: Option<Duration>, key: Option<Duration>) -> Duration {
+    let key = key.filter(|timeout| !timeout.is_zero());
+    option.or(key).unwrap_or(DEFAULT_TIMEOUT)
+}
+
 fn missing(name: &str) -> ConfigError {
     unusable(JAAS, format!("the option oauth.{name} is missing"))
 }
@@ -196,6 +208,19 @@ fn missing(name: &str) -> ConfigError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_timeout_comes_from_the_option_the_key_or_strimzis_default() {
+        let time = |seconds: Option<u64>| seconds.map(Duration::from_secs);
+        for (option, key, expected) in [
+            (Some(1), Some(2), 1),
+            (None, Some(2), 2),
+            (None, Some(0), 60),
+            (None, None, 60),
+        ] {
+            assert_eq!(timeout(time(option), time(key)).as_secs(), expected);
+        }
+    }
 
     #[test]
     fn the_environment_overrides_options() {
