@@ -1,11 +1,15 @@
 //! Properties files of the Java client and of librdkafka as a source.
 
+mod disclosure;
+mod foreign;
 mod syntax;
 
+use disclosure::Preceding;
+use foreign::Foreign;
 use syntax::Entry;
 
 use super::error::{ConfigError, ConfigErrors, ConfigWarning, MOST_COLLECTED};
-use super::key::{self, ConfigKey};
+use super::key;
 use super::{ConsumerConfig, dialect};
 
 /// INI sections whose keys all apply to a consumer. Confluent's examples for librdkafka's bindings have them.
@@ -35,23 +39,30 @@ impl ConsumerConfig {
         let mut config = Self::default();
         config.source.is_librdkafka = is_librdkafka;
         let mut errors = ConfigErrors::new();
-        let mut follows_secret = false;
+        let mut preceding = Preceding::Plain;
         while errors.as_slice().len() < MOST_COLLECTED {
             let entry = match entries.next() {
-                Some(Ok(entry))
-                    if SECTIONS.contains(&entry.key.as_str()) && entry.value.is_empty() =>
-                {
-                    continue;
-                }
+                Some(Ok(entry)) if is_consumer_section(&entry) => continue,
                 Some(Ok(entry)) => entry,
                 Some(Err(error)) => {
                     errors.push(error);
-                    follows_secret = true;
+                    preceding = Preceding::Secret;
                     continue;
                 }
                 None => break,
             };
-            errors.extend(config.insert_entry(&entry, &mut follows_secret).err());
+            if let Some(foreign) = Foreign::detect(&entry) {
+                errors.push(ConfigError::Syntax {
+                    line: entry.line,
+                    problem: foreign.problem(),
+                });
+                if foreign.is_file_format() {
+                    break;
+                }
+                preceding.note_unknown(entry.first_line, None);
+                continue;
+            }
+            errors.extend(config.insert_entry(&entry, &mut preceding).err());
             if is_cut_off(&entry.value) {
                 let detail =
                     "the value ends at its first line; end each line but the last with \\n\\";
@@ -60,10 +71,15 @@ impl ConsumerConfig {
                         .map(|key| ConfigError::invalid(key, &entry.value, Some(detail.into()))),
                 );
                 // Skips the body, which would cause one error per line.
-                follows_secret = !entries
+                let has_end = entries
                     .by_ref()
                     .flatten()
                     .any(|entry| entry.key.starts_with("-----END"));
+                preceding = if has_end {
+                    Preceding::Plain
+                } else {
+                    Preceding::Secret
+                };
             }
         }
         config.finish(errors)
@@ -71,28 +87,24 @@ impl ConsumerConfig {
 
     fn insert_entry(
         &mut self,
-        entry: &Entry,
-        follows_secret: &mut bool,
+        entry: &Entry<'_>,
+        preceding: &mut Preceding,
     ) -> Result<(), ConfigError> {
         let result = self.insert(&entry.key, &entry.value);
         if let Err(ConfigError::UnknownKey { did_you_mean, .. }) = result {
             let is_misspelt = did_you_mean.is_some_and(|key| key.contains('.'));
-            let is_shown = is_misspelt || (!*follows_secret && is_well_formed(entry));
-            *follows_secret |= did_you_mean
-                .and_then(key::named)
-                .is_some_and(ConfigKey::is_secret)
-                || ["pass", "secret", "token"]
-                    .iter()
-                    .any(|word| entry.key.contains(word));
+            let is_shown = is_misspelt || preceding.may_show(entry);
+            preceding.note_unknown(&entry.key, did_you_mean);
             if !is_shown {
-                let problem = "unknown key, not shown because it may be part of a secret; write each key=value on one line";
+                let problem = "unknown key, not shown because it may be part of a secret; remove the line, or join it to the value that it \
+                               continues";
                 return Err(ConfigError::Syntax {
                     line: entry.line,
                     problem,
                 });
             }
         } else if let Some(key) = key::lookup(&entry.key) {
-            *follows_secret = key.is_secret();
+            *preceding = Preceding::value_of(key, &entry.value);
             if entry.lost_backslash && self.is_given(key.canonical().name) {
                 self.warn(key, ConfigWarning::BackslashDropped { key: key.name });
             }
@@ -108,10 +120,9 @@ fn is_free_text(name: &str, value: &str) -> bool {
     is_text && !value.contains("-----BEGIN ") && value != "\\"
 }
 
-/// Whether the entry looks like `some.key=value` and not like a stray word or Base64.
-fn is_well_formed(entry: &Entry) -> bool {
-    let is_key_byte = |byte: u8| byte.is_ascii_lowercase() || b"._-".contains(&byte);
-    entry.key.bytes().all(is_key_byte) && !entry.value.trim_matches('=').is_empty()
+fn is_consumer_section(entry: &Entry<'_>) -> bool {
+    let is_name = |name: &&str| name.eq_ignore_ascii_case(&entry.key);
+    SECTIONS.iter().any(is_name) && entry.value.is_empty()
 }
 
 /// Whether PEM text continues on the next line without a continuation mark.

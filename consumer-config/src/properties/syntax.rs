@@ -5,9 +5,11 @@ use crate::ConfigError;
 /// The characters that Java treats as white space here. Others, like the no-break space, are ordinary text.
 const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
 
-pub(super) struct Entry {
+pub(super) struct Entry<'a> {
     /// The line on which the entry begins, counted from 1.
     pub(super) line: usize,
+    /// That line as written, without leading blanks.
+    pub(super) first_line: &'a str,
     pub(super) key: String,
     pub(super) value: String,
     /// Whether a backslash before a letter or digit was dropped, as in `C:\keys`.
@@ -18,7 +20,7 @@ pub(super) struct Entry {
 pub(super) fn parse(
     text: &str,
     is_literal: impl Fn(&str, &str) -> bool,
-) -> impl Iterator<Item = Result<Entry, ConfigError>> {
+) -> impl Iterator<Item = Result<Entry<'_>, ConfigError>> {
     let mut lines = natural_lines(text.strip_prefix('\u{feff}').unwrap_or(text)).zip(1..);
     std::iter::from_fn(move || {
         let (first, line) = lines
@@ -28,6 +30,7 @@ pub(super) fn parse(
         if is_literal(key, value) {
             return Some(Ok(Entry {
                 line,
+                first_line: first,
                 key: key.to_owned(),
                 value: value.to_owned(),
                 lost_backslash: false,
@@ -40,16 +43,24 @@ pub(super) fn parse(
             content = lines.next().map_or("", |(content, _)| content);
         }
         logical.push_str(content);
-        Some(escaped_entry(line, &logical).map_err(|problem| ConfigError::Syntax { line, problem }))
+        Some(
+            escaped_entry(line, first, &logical)
+                .map_err(|problem| ConfigError::Syntax { line, problem }),
+        )
     })
 }
 
-fn escaped_entry(line: usize, logical: &str) -> Result<Entry, &'static str> {
+fn escaped_entry<'a>(
+    line: usize,
+    first_line: &'a str,
+    logical: &str,
+) -> Result<Entry<'a>, &'static str> {
     let (key, value) = split(logical);
     let mut escapes = value.split(r"\\").flat_map(|part| part.split('\\').skip(1));
     let needs_no_escape = |next: char| next.is_alphanumeric() && !"tnrfu".contains(next);
     Ok(Entry {
         line,
+        first_line,
         key: unescape(key)?,
         value: unescape(value)?,
         lost_backslash: escapes.any(|rest| rest.starts_with(needs_no_escape)),

@@ -219,6 +219,35 @@ fn only_ini_sections_for_consumers_are_accepted() {
         parse("[default]\nclient.id=a\n[consumer]\ngroup.id=b"),
         parse("client.id=a\ngroup.id=b")
     );
+    assert_eq!(parse("[DEFAULT]\nclient.id=a"), parse("client.id=a"));
     let errors = errors_of(ConsumerConfig::from_properties("[staging]\nclient.id=a"));
     assert!(matches!(errors[..], [ConfigError::Syntax { line: 1, .. }]));
+}
+
+#[test]
+fn a_line_in_another_syntax_is_reported_once_with_its_cause() {
+    for (text, cause) in [
+        ("[producer]\nacks=all", "INI sections"),
+        ("[kafka client] ; main", "INI sections"),
+        ("; comment\nclient.id=a", "comment must begin with #"),
+        (";group.id=a", "comment must begin with #"),
+        ("// comment", "comment must begin with #"),
+        ("spring:\n  kafka:\n    bootstrap-servers: a:1", "YAML"),
+        ("---\napiVersion: v1\nkind: ConfigMap", "YAML"),
+        ("{\n  \"group.id\": \"a\"\n}", "JSON"),
+        ("<?xml version=\"1.0\"?>\n<properties>", "XML"),
+    ] {
+        for before in ["", "sasl.password=a"] {
+            let error = rejection(&format!("{before}\n{text}"));
+            assert!(
+                error.contains("line 2: ") && error.contains(cause),
+                "{error}"
+            );
+            assert_eq!(error.lines().count(), 2, "{error}");
+        }
+    }
+    assert_eq!(
+        parse("client.id:\ngroup.id: a"),
+        parse("client.id=\ngroup.id=a")
+    );
 }

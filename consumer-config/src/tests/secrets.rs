@@ -117,6 +117,15 @@ fn a_secret_on_the_wrong_line_is_not_shown() {
         "sasl.jaas.config=Module required password=\"a\n  hunter b\";",
         "#ssl.key.password=abc\nhunter==",
         "client.id=a\nAb+hunter/=x",
+        "schema.registry.url=https://user:a\nhunter=b@host",
+        "schema.registry.url=\nhunter=x",
+        "sasl.jaas.config=Module required password=\"a;\nhunter=b\";",
+        "sasl.password=a;\nhunter=b",
+        "sasl.password=a\ntopic.hunter=b",
+        "sasl.password=a\n[hunter]\n;hunter\nhunter=b\nhunter:",
+        "; sasl.password=a\nhunter=b",
+        "DB_PASSWORD=a\nhunter=b",
+        "#bearer.auth.token=\neyJhbGciOiJub25lIn0.hunterzdWIiOiIxMjM0NTY3ODkwIn0.c2ln x",
         "security.protocol=SSL ssl.key.password=hunter",
         "bootstrap.servers=a:1\\\nssl.key.password=hunter",
     ] {
@@ -126,9 +135,37 @@ fn a_secret_on_the_wrong_line_is_not_shown() {
             "{errors}"
         );
     }
+    assert!(!super::rejection("sasl.password=\nkafka.secret").contains("kafka.secret"));
+    assert!(super::rejection("sasl.jaas.config=Module required\n;").contains("join it"));
     let error = super::rejection("ssl.key.password=\nhunter\nfetch.min.byte=1");
     assert!(
         error.contains("line 2:") && error.contains("fetch.min.byte:"),
         "{error}"
     );
+}
+
+#[test]
+fn an_ordinary_unknown_key_is_named() {
+    for (before, key) in [
+        ("schema.registry.url=http://a:8081", "replication.factor"),
+        ("schema.registry.url=https://u:p@a", "my.setting"),
+        ("basic.auth.user.info=a:b", "replication.factor"),
+        ("sasl.password=a", "min.insync.replicas"),
+        ("sasl.password=a", "input.topic.name"),
+        (
+            "sasl.jaas.config=Module required password='a';",
+            "my.setting",
+        ),
+        (
+            "ssl.ca.pem=-----BEGIN A-----\\n-----END A-----",
+            "my.setting",
+        ),
+        ("sasl.password=${env:A}", "my.setting"),
+        ("client.id=a", "s3.bucket"),
+        ("client.id=a", "log4j.rootLogger"),
+        ("client.id=a", "DB_HOST"),
+    ] {
+        let error = super::rejection(&format!("{before}\n{key}=3"));
+        assert!(error.contains(&format!("{key}: unknown key")), "{error}");
+    }
 }
