@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 
 use crate::health::{Health, PartitionSnapshot, PartitionStatus};
-use crate::{MetricKind, Metrics};
+use crate::metrics::definitions;
+use crate::{MetricDefinition, MetricKind, Metrics};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
@@ -81,7 +82,7 @@ impl<'a> Exposition<'a> {
                 definition.group(),
                 definition.name(),
                 definition.kind(),
-                definition.meaning(),
+                Help(definition),
             );
             match (&metric.topic.map(Escaped), &metric.partition) {
                 (Some(topic), Some(partition)) => {
@@ -109,7 +110,7 @@ impl<'a> Exposition<'a> {
         group: &'static str,
         name: &'static str,
         kind: MetricKind,
-        help: &str,
+        help: impl Display,
     ) -> &mut Family {
         self.families.entry((group, name)).or_insert_with(|| {
             let name = format!("kafka_{group}_{name}").replace('-', "_");
@@ -133,6 +134,27 @@ impl Family {
             let _ = write!(self.text, ",{name}=\"{label}\"");
         }
         let _ = writeln!(self.text, "}} {value}");
+    }
+}
+
+/// A metric's description. If the consumer's series shares its name with those of topics or partitions, a sum over all of them
+/// counts twice, so the text names the selectors.
+struct Help(&'static MetricDefinition);
+
+impl Display for Help {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self(metric) = self;
+        f.write_str(metric.meaning())?;
+        let has_other_scope = definitions().iter().any(|other| {
+            (other.group(), other.name()) == (metric.group(), metric.name())
+                && other.scope() != metric.scope()
+        });
+        if has_other_scope {
+            f.write_str(
+                r#" Select {topic=""} for the whole consumer, or {topic!=""} for its parts."#,
+            )?;
+        }
+        Ok(())
     }
 }
 

@@ -22,6 +22,9 @@ an exporter on 0.25 (`metrics-exporter-prometheus` 0.19) compiles and receives n
 Totals count since the consumer was created. Averages, extremes and rates cover the last 30 to 60 s: two windows of 30 s, Java's defaults. An unknown
 value is absent, where Java reports NaN or -1. Counting costs nothing per record: it is done once per response, and once per poll and partition.
 
+As in Java, `records-consumed-*`, `bytes-consumed-*`, `records-lag-max` and `records-lead-min` each name a value of the whole consumer and values per topic
+or partition. A sum over all series therefore counts twice. In Prometheus, select `{topic=\"\"}` for the consumer or `{topic!=\"\"}` for its parts.
+
 This page is generated from the code: `UPDATE_DOCS=1 cargo test -p consumer-app documentation`.
 ";
 

@@ -156,6 +156,40 @@ fn series_are_escaped_and_end_with_the_assignment() {
     });
 }
 
+#[test]
+fn a_name_with_several_scopes_states_selectors_that_count_each_record_once() {
+    run(async {
+        let broker = broker_with(&[2, 3]);
+        let mut consumer = reader_of(&broker, 2, &[]).await;
+        read(&mut consumer, 5).await;
+        let router = Inspector::new(consumer.handle()).router();
+        let (_, text) = send(&router, "GET", "/metrics").await;
+        // The values of the series that `{topic!=""}` selects, or else `{topic=""}`.
+        let select = |name: &str, has_topic: bool| -> Vec<&str> {
+            let start = format!("{name}{{");
+            text.lines()
+                .filter(|line| line.starts_with(&start) && line.contains(",topic=") == has_topic)
+                .map(|line| line.rsplit_once(' ').unwrap().1)
+                .collect()
+        };
+        let records = "kafka_consumer_fetch_manager_metrics_records_consumed_total";
+        assert_eq!(select(records, false), ["5"], "{text}");
+        assert_eq!(select(records, true), ["5"], "{text}");
+
+        let mut shared = Vec::new();
+        for line in text.lines().filter_map(|line| line.strip_prefix("# HELP ")) {
+            let (name, help) = line.split_once(' ').unwrap();
+            if !select(name, false).is_empty() && !select(name, true).is_empty() {
+                assert!(help.contains(r#"{topic=""}"#), "{line}");
+                shared.push(name);
+            } else if name.ends_with("_fetch_total") || name.ends_with("_records_lag") {
+                assert!(!help.contains("Select"), "{line}");
+            }
+        }
+        assert!(shared.contains(&records), "{text}");
+    });
+}
+
 #[tokio::test]
 async fn the_server_checks_the_host_reports_a_busy_port_and_stops_on_drop() {
     let broker = broker(1);
