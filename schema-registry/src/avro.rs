@@ -1,41 +1,43 @@
 //! Avro schemas, and the decoder's process-wide limits.
 
-mod datum;
-mod resolve;
+// `parse` turns a schema's text into `types`, and `plan` compiles a writer's and a reader's types into nodes. `de` and
+// `json` follow the nodes through the data in one pass, with a `cursor` that enforces the `limits`.
+mod cursor;
+mod de;
+mod decimal;
+mod default;
+mod fault;
+mod json;
+mod limits;
+mod parse;
+mod plan;
+mod types;
 
+use std::collections::VecDeque;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
 
-use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::{NamesRef, ResolvedSchema};
-pub use apache_avro::util::{max_allocation_bytes, max_decode_recursion_depth};
-use apache_avro::{Schema as Type, types::Value};
 use serde::de::DeserializeOwned;
 
-use self::datum::Datum;
-use self::resolve::Resolver;
+use self::cursor::Cursor;
+pub use self::limits::{max_allocation_bytes, max_decode_recursion_depth};
+use self::parse::Role;
+use self::plan::Plan;
+use self::types::{Type, Types};
 use crate::Error;
+
+/// The number of reader schemas whose plans a writer's schema keeps.
+const CACHED_READERS: usize = 16;
 
 /// A parsed Avro schema, for use as a reader schema. Cloning it is cheap.
 #[derive(Clone)]
-pub struct Schema(Arc<Parsed>);
+pub struct Schema(Arc<Reader>);
 
-self_cell::self_cell!(
-    struct Parsed {
-        owner: Types,
-        #[covariant]
-        dependent: Linked,
-    }
-);
-
-struct Types {
-    root: Type,
-    references: Vec<Type>,
-}
-
-struct Linked<'a> {
-    names: NamesRef<'a>,
-    decoder: GenericDatumReader<'a>,
+struct Reader {
+    /// Identifies the schema in the writers' caches. An address could be reused by a later schema.
+    id: u64,
+    types: Types,
 }
 
 impl Schema {
@@ -55,112 +57,82 @@ impl Schema {
         text: &'a str,
         references: impl IntoIterator<Item = &'a str>,
     ) -> Result<Self, Error> {
-        // A schema may repeat the definitions of its references.
-        let types = match Type::parse_str(text) {
-            Ok(root) => Types {
-                root,
-                references: Vec::new(),
-            },
-            Err(_) => parse_in_order(references.into_iter().chain([text]))?,
-        };
-        let parsed = Parsed::try_new(types, |types| {
-            let resolved = ResolvedSchema::new_with_schemata(
-                types.references.iter().chain([&types.root]).collect(),
-            )?;
-            let names = resolved.get_names().clone();
-            let decoder = GenericDatumReader::builder(&types.root)
-                .resolved_writer_schemata(resolved)
-                .build();
-            decoder.map(|decoder| Linked { names, decoder })
-        });
-        Ok(Self(Arc::new(parsed.map_err(Error::unusable)?)))
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        Ok(Self(Arc::new(Reader {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            types: parse::parse(text, &Vec::from_iter(references), Role::Reader)?,
+        })))
     }
-
-    pub(crate) fn name(&self) -> Option<String> {
-        Some(self.root().name()?.fullname(None))
-    }
-
-    pub(crate) fn deserialize<T: DeserializeOwned>(
-        &self,
-        data: &[u8],
-        reader: &Self,
-    ) -> Result<T, Error> {
-        T::deserialize(self.read(data, reader)?).map_err(Error::mismatch::<T>)
-    }
-
-    pub(crate) fn to_json(&self, data: &[u8]) -> Result<String, Error> {
-        serde_json::to_string(&self.read(data, self)?).map_err(Error::malformed)
-    }
-
-    fn read<'a>(&'a self, mut data: &[u8], reader: &'a Self) -> Result<Datum<'a>, Error> {
-        let value = match self.root() {
-            // Confluent's serializers omit the length of top-level bytes.
-            Type::Bytes => Value::Bytes(std::mem::take(&mut data).to_vec()),
-            _ => self
-                .0
-                .borrow_dependent()
-                .decoder
-                .read_value(&mut data)
-                .map_err(Error::malformed)?,
-        };
-        if !data.is_empty() {
-            return Err(Error::malformed(format_args!(
-                "{} bytes follow the datum",
-                data.len()
-            )));
-        }
-        Resolver {
-            writer: self,
-            reader,
-        }
-        .resolve(value, self.root(), reader.root())
-    }
-
-    fn root(&self) -> &Type {
-        &self.0.borrow_owner().root
-    }
-
-    /// Replaces a name with its definition.
-    fn definition<'a>(&'a self, of: &'a Type) -> &'a Type {
-        match of {
-            Type::Ref { name } => self.0.borrow_dependent().names.get(name).unwrap_or(&of),
-            _ => of,
-        }
-    }
-}
-
-/// Parses the texts as the fields of one record. `parse_str_with_list` works in random order, and then misses types that are
-/// nested in another reference.
-fn parse_in_order<'a>(texts: impl Iterator<Item = &'a str>) -> Result<Types, Error> {
-    let (mut seen, mut fields) = (Vec::new(), Vec::new());
-    for text in texts {
-        // One schema can be referenced under the name of each type in it.
-        if !seen.contains(&text) {
-            seen.push(text);
-            let schema: serde_json::Value = serde_json::from_str(text).map_err(Error::unusable)?;
-            fields.push(serde_json::json!({"name": format!("f{}", fields.len()), "type": schema}));
-        }
-    }
-    let wrapper = serde_json::json!({"type": "record", "name": "__References", "fields": fields});
-    if let Type::Record(mut record) =
-        Type::parse_str(&wrapper.to_string()).map_err(Error::unusable)?
-        && let Some(last) = record.fields.pop()
-    {
-        let references = record
-            .fields
-            .into_iter()
-            .map(|field| field.schema)
-            .collect();
-        return Ok(Types {
-            root: last.schema,
-            references,
-        });
-    }
-    Err(Error::unusable("the schema is empty"))
 }
 
 impl fmt::Debug for Schema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.root().fmt(f)
+        let types = &self.0.types;
+        let root = types[types.root].to_string();
+        f.debug_tuple("Schema").field(&root).finish()
+    }
+}
+
+/// A schema from the registry, with its compiled plans.
+pub(crate) struct Writer {
+    types: Types,
+    /// Decodes the data as it was written.
+    plan: Plan,
+    /// The plans for reader schemas, oldest first.
+    resolved: RwLock<VecDeque<(u64, Arc<Plan>)>>,
+}
+
+impl Writer {
+    pub(crate) fn compile(text: &str, references: &[(&str, &str)]) -> Result<Self, Error> {
+        let references = Vec::from_iter(references.iter().map(|(_, text)| *text));
+        let types = parse::parse(text, &references, Role::Writer)?;
+        Ok(Self {
+            plan: Plan::compile(&types, None),
+            types,
+            resolved: RwLock::default(),
+        })
+    }
+
+    /// The full name of the type, or of the branch that `data` selects if the type is a union.
+    pub(crate) fn name(&self, data: &[u8]) -> Option<String> {
+        let mut id = self.types.root;
+        if let Type::Union(branches) = &self.types[id] {
+            id = *Cursor::new(&self.plan, data).pick(branches, "union").ok()?;
+        }
+        Some(self.types[id].name()?.full.clone())
+    }
+
+    pub(crate) fn deserialize<T: DeserializeOwned>(&self, data: &[u8]) -> Result<T, Error> {
+        de::deserialize(&self.plan, data)
+    }
+
+    pub(crate) fn resolve<T: DeserializeOwned>(
+        &self,
+        data: &[u8],
+        reader: &Schema,
+    ) -> Result<T, Error> {
+        de::deserialize(&self.plan_for(&reader.0), data)
+    }
+
+    pub(crate) fn to_json(&self, data: &[u8]) -> Result<String, Error> {
+        json::to_json(&self.plan, data)
+    }
+
+    fn plan_for(&self, reader: &Reader) -> Arc<Plan> {
+        let plans = self.resolved.read().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, plan)) = plans.iter().find(|(id, _)| *id == reader.id) {
+            return Arc::clone(plan);
+        }
+        drop(plans);
+        let plan = Arc::new(Plan::compile(&self.types, Some(&reader.types)));
+        let mut plans = self
+            .resolved
+            .write()
+            .unwrap_or_else(PoisonError::into_inner);
+        if plans.len() == CACHED_READERS {
+            plans.pop_front();
+        }
+        plans.push_back((reader.id, Arc::clone(&plan)));
+        plan
     }
 }

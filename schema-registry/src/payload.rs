@@ -32,7 +32,7 @@ pub enum Format {
 
 pub(crate) enum Schema {
     #[cfg(feature = "avro")]
-    Avro(avro::Schema),
+    Avro(avro::Writer),
     #[cfg(feature = "protobuf")]
     Protobuf(protobuf::Schema),
     #[cfg(feature = "json-schema")]
@@ -49,10 +49,7 @@ impl Schema {
     ) -> Result<Self, Error> {
         Ok(match (format, text, references) {
             #[cfg(feature = "avro")]
-            (Format::Avro, ..) => Self::Avro(avro::Schema::with_references(
-                text,
-                references.iter().map(|(_, text)| *text),
-            )?),
+            (Format::Avro, ..) => Self::Avro(avro::Writer::compile(text, references)?),
             #[cfg(feature = "protobuf")]
             (Format::Protobuf, ..) => Self::Protobuf(protobuf::Schema::compile(text, references)?),
             #[cfg(feature = "json-schema")]
@@ -118,7 +115,7 @@ impl<'a> Payload<'a> {
     pub fn type_name(&self) -> Option<String> {
         match &*self.schema {
             #[cfg(feature = "avro")]
-            Schema::Avro(schema) => schema.name(),
+            Schema::Avro(schema) => schema.name(self.data),
             #[cfg(feature = "protobuf")]
             Schema::Protobuf(schema) => {
                 Some(schema.split_type(self.path).ok()?.0.full_name().to_owned())
@@ -141,7 +138,7 @@ impl<'a> Payload<'a> {
     pub fn deserialize<T: DeserializeOwned>(&self) -> Result<T, Error> {
         self.in_context(match &*self.schema {
             #[cfg(feature = "avro")]
-            Schema::Avro(schema) => schema.deserialize(self.data, schema),
+            Schema::Avro(schema) => schema.deserialize(self.data),
             #[cfg(feature = "protobuf")]
             Schema::Protobuf(schema) => schema.deserialize(self.path, self.data),
             #[cfg(feature = "json-schema")]
@@ -173,7 +170,7 @@ impl<'a> Payload<'a> {
     #[cfg(feature = "avro")]
     pub fn avro<T: DeserializeOwned>(&self, reader: &avro::Schema) -> Result<T, Error> {
         self.in_context(match &*self.schema {
-            Schema::Avro(schema) => schema.deserialize(self.data, reader),
+            Schema::Avro(schema) => schema.resolve(self.data, reader),
             _ => Err(Error::malformed(format_args!(
                 "expected Avro, found {:?}",
                 self.format()

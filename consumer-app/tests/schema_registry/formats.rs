@@ -97,7 +97,7 @@ async fn malformed_oversized_and_deeply_nested_data_is_rejected() {
         (framed(3, &nested(b"\0", 2, 1, anys)), "recursion"),
         (framed(4, &[2; 10_000]), "recursion"),
         (framed(5, b"\xfe\xff\xff\xff\x0f"), "allocate"),
-        (framed(6, b"\x0e\x02\x01\xfe\xff\xff\xff\x0f"), "digits"),
+        (framed(6, b"\x02\x01\xfe\xff\xff\xff\x0f"), "digits"),
     ] {
         let error = to_json(&client, &bytes).await.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Malformed, "{error}");

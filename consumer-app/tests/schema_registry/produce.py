@@ -69,6 +69,8 @@ def avro():
             "at": datetime(2026, 1, 31, tzinfo=timezone.utc), "trace": uuid.UUID(int=7), "tags": {"b": [1, 2], "a": []},
         }, context("avro"))
         written, resolved = (AvroDeserializer(registry, s, conf=CONF)(data, context("avro")) for s in (None, json.dumps(reader)))
+        # Python widens a float to a double, which adds digits.
+        written["rate"] = float(f"{written['rate']:.7g}")
         send(data, name="pay.Payment", json=written, reader=reader, resolved=resolved)
     for name, value in [("string", "text"), ("bytes", b"\x02\xff")]:
         send(AvroSerializer(registry, json.dumps(name), conf=CONF)(value, context(name)), json=value)
