@@ -47,7 +47,7 @@ impl Error {
     }
 
     /// Keeps only the parts of a serde error that cannot quote the data, because handler errors are logged.
-    #[cfg(any(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+    #[cfg(any(feature = "avro", feature = "json-schema"))]
     pub(crate) fn mismatch<T>(error: impl fmt::Display) -> Self {
         const PROBLEMS: [&str; 5] = [
             "invalid type",

@@ -28,5 +28,5 @@ pub use client::{Client, ClientBuilder};
 pub use error::{Error, ErrorKind};
 pub use payload::{Format, Payload};
 #[cfg(feature = "protobuf")]
-pub use prost_reflect::prost;
+pub use prost;
 pub use wire::{KEY_HEADER, SchemaId, VALUE_HEADER};

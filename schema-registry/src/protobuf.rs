@@ -1,50 +1,58 @@
 //! Protobuf: a schema is a file, and indexes after the schema id select one of its message types.
+//!
+//! A schema is compiled once. `parser` or `descriptor` reads each file, `files` follows the imports, and `link` resolves
+//! the names into a `plan`. For each record, `fields` and `value` locate the values in the bytes without building them,
+//! `well_known` applies the special JSON forms, and `de` or `json` delivers the result.
 
+mod de;
+mod defaults;
+mod descriptor;
+mod fault;
+mod fields;
 mod files;
+mod json;
+mod lexer;
+mod link;
+mod parser;
+mod plan;
+mod reader;
+mod value;
+mod well_known;
 
-use std::io::{self, Write};
-
-use prost_reflect::prost::Name;
-use prost_reflect::prost::encoding::decode_varint;
-use prost_reflect::{DynamicMessage, FileDescriptor, MessageDescriptor, SerializeOptions};
+use prost::Name;
 use serde::de::DeserializeOwned;
-use serde_json::ser::Formatter;
 
+use self::fault::Fault;
+use self::plan::{Message, Plan};
+use self::reader::Reader;
+use self::value::{Context, Defaults};
 use crate::Error;
 
-/// prost's limit for nested messages.
-const MAX_DEPTH: usize = 100;
-
-pub(crate) struct Schema(FileDescriptor);
+pub(crate) struct Schema(Plan);
 
 impl Schema {
     pub(crate) fn compile(text: &str, references: &[(&str, &str)]) -> Result<Self, Error> {
-        files::compile(text, references).map(Self)
+        link::link(&files::load(text, references)?).map(Self)
     }
 
     /// Reads a count and that many indexes, all zigzag varints. A count of 0 selects the first message.
-    pub(crate) fn split_type<'a>(
-        &self,
-        mut bytes: &'a [u8],
-    ) -> Result<(MessageDescriptor, &'a [u8]), Error> {
+    pub(crate) fn split_type<'a>(&self, bytes: &'a [u8]) -> Result<(&Message, &'a [u8]), Error> {
+        let mut reader = Reader::new(bytes);
         let mut next = || {
-            let zigzag = decode_varint(&mut bytes)
-                .ok()
-                .filter(|zigzag| zigzag % 2 == 0)?;
+            let zigzag = reader.varint().ok().filter(|zigzag| zigzag % 2 == 0)?;
             usize::try_from(zigzag / 2).ok()
         };
+        let nth = |ids: &[usize], index: usize| Some(&self.0.messages[*ids.get(index)?]);
         let message = next().and_then(|count| {
-            let outermost = self
-                .0
-                .messages()
-                .nth(if count == 0 { 0 } else { next()? })?;
-            (1..count).try_fold(outermost, |outer, _| outer.child_messages().nth(next()?))
+            let outermost = nth(&self.0.top_level, if count == 0 { 0 } else { next()? })?;
+            (1..count).try_fold(outermost, |outer, _| nth(&outer.nested, next()?))
         });
-        Ok((
-            message
-                .ok_or_else(|| Error::malformed("the message indexes select no message type"))?,
-            bytes,
-        ))
+        let message = message.ok_or_else(|| {
+            Error::malformed(
+                "the message indexes select no message type; check that the producer writes them after the schema id",
+            )
+        })?;
+        Ok((message, reader.rest()))
     }
 
     pub(crate) fn message<M: Name + Default>(&self, path: &[u8], data: &[u8]) -> Result<M, Error> {
@@ -63,49 +71,30 @@ impl Schema {
         path: &[u8],
         data: &[u8],
     ) -> Result<T, Error> {
-        let options = SerializeOptions::new()
-            .use_proto_field_name(true)
-            .stringify_64_bit_integers(false)
-            .skip_default_fields(false);
-        serde_json::from_slice(&self.transcode(path, data, &options)?).map_err(Error::mismatch::<T>)
+        let message = self.split_type(path)?.0;
+        let attempt = |defaults| {
+            let context = Context::new(&self.0, data, defaults)?;
+            T::deserialize(context.root(message, data))
+        };
+        // Serde does not reveal which fields have `#[serde(default)]`. Those must keep their own default, so an unset
+        // optional field becomes zero only after the type has reported a missing field.
+        match attempt(Defaults::Declared) {
+            Err(fault) if fault.is_missing_field() => attempt(Defaults::Implied),
+            result => result,
+        }
+        .map_err(Fault::deserializing::<T>)
     }
 
     /// Protobuf's canonical JSON mapping.
     pub(crate) fn to_json(&self, path: &[u8], data: &[u8]) -> Result<String, Error> {
-        String::from_utf8(self.transcode(path, data, &SerializeOptions::new())?)
-            .map_err(Error::malformed)
-    }
-
-    fn transcode(
-        &self,
-        path: &[u8],
-        data: &[u8],
-        options: &SerializeOptions,
-    ) -> Result<Vec<u8>, Error> {
-        let message =
-            DynamicMessage::decode(self.split_type(path)?.0, data).map_err(Error::malformed)?;
-        let mut json = serde_json::Serializer::with_formatter(Vec::new(), DepthLimit(0));
-        message
-            .serialize_with_options(&mut json, options)
-            .map_err(Error::malformed)?;
-        Ok(json.into_inner())
-    }
-}
-
-/// Each `Any` is decoded separately during serialization, so prost's limit does not bound their nesting.
-struct DepthLimit(usize);
-
-impl Formatter for DepthLimit {
-    fn begin_object<W: Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.0 += 1;
-        if self.0 > MAX_DEPTH {
-            return Err(io::Error::other("recursion limit reached"));
-        }
-        writer.write_all(b"{")
-    }
-
-    fn end_object<W: Write + ?Sized>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.0 -= 1;
-        writer.write_all(b"}")
+        let message = self.split_type(path)?.0;
+        Context::new(&self.0, data, Defaults::Declared)
+            .and_then(|context| json::print(context.root(message, data), json::Style::Canonical))
+            .map_err(|fault| {
+                Error::malformed(format_args!(
+                    "cannot decode {}: {fault}",
+                    message.full_name()
+                ))
+            })
     }
 }
