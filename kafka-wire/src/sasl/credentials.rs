@@ -93,7 +93,8 @@ impl Token {
         Some(self)
     }
 
-    pub(super) fn value(&self) -> &str {
+    /// The token's text, for an HTTP `Authorization` header. It is a secret.
+    pub fn value(&self) -> &str {
         &self.value
     }
 
