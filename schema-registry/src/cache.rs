@@ -1,5 +1,6 @@
 //! A bounded cache in which concurrent misses share one lookup.
 
+use std::borrow::Borrow;
 use std::hash::Hash;
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,6 +33,14 @@ impl<K: Hash + Eq + Clone, V> Cache<K, V> {
         values.resize(capacity);
         lookups.resize(capacity);
         Self(Mutex::new(Entries { values, lookups }))
+    }
+
+    /// Returns a loaded value, without the allocation of an owned key.
+    pub(crate) fn loaded<Q: Hash + Eq + ?Sized>(&self, key: &Q) -> Option<Arc<V>>
+    where
+        K: Borrow<Q>,
+    {
+        self.lock().values.get(key).map(Arc::clone)
     }
 
     /// If the caller that runs `load` is cancelled, a waiting one takes over.

@@ -1,21 +1,19 @@
 //! Looks up, compiles and caches schemas with their references.
 
-use std::collections::HashSet;
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
-use reqwest::{Url, redirect};
+use reqwest::{Proxy, Url, redirect};
 
 use crate::cache::Cache;
-use crate::http::{Api, Credentials, Document, MAX_SCHEMA_BYTES};
+use crate::credentials::Credentials;
+use crate::http::{Api, Document};
 use crate::payload::{Payload, Schema};
-use crate::{Error, ErrorKind, SchemaId, wire};
-
-/// The limit for a schema's direct and indirect references.
-const MAX_REFERENCES: usize = 256;
+use crate::subject::{Lookup, SchemaKey};
+use crate::{Error, ErrorKind, Format, SchemaId, Subject, TokenSource, references, wire};
 
 /// A registry client. Clones share the cache and the connections. It needs a Tokio runtime.
 #[derive(Clone)]
@@ -23,10 +21,19 @@ pub struct Client(Arc<Shared>);
 
 struct Shared {
     api: Api,
-    schemas: Cache<SchemaId, Schema>,
+    schemas: Cache<SchemaKey, Schema>,
     /// By subject and version.
     references: Cache<(String, i32), Document>,
+    decoding: Decoding,
+}
+
+/// The settings that do not concern the connection.
+struct Decoding {
     max_payload_bytes: usize,
+    validates_json: bool,
+    ignores_rules: bool,
+    sends_key_subject: bool,
+    sends_value_subject: bool,
 }
 
 impl Client {
@@ -39,7 +46,14 @@ impl Client {
             tls: None,
             timeout: Duration::from_secs(5),
             cache_capacity: 1000,
-            max_payload_bytes: 8 << 20,
+            proxy: None,
+            decoding: Decoding {
+                max_payload_bytes: 8 << 20,
+                validates_json: true,
+                ignores_rules: false,
+                sends_key_subject: true,
+                sends_value_subject: true,
+            },
         }
     }
 
@@ -48,74 +62,94 @@ impl Client {
     ///
     /// # Errors
     /// See [`ErrorKind`]. A failed lookup is repeated after a second at the earliest.
+    pub async fn payload_of<'a>(
+        &self,
+        subject: Subject<'_>,
+        bytes: &'a [u8],
+        header: Option<&'a [u8]>,
+    ) -> Result<Payload<'a>, Error> {
+        let is_sent = match subject {
+            Subject::KeyOf(_) => self.0.decoding.sends_key_subject,
+            Subject::ValueOf(_) => self.0.decoding.sends_value_subject,
+            Subject::Named(_) => true,
+        };
+        self.look_up(is_sent.then_some(subject), bytes, header)
+            .await
+    }
+
+    /// Like [`payload_of`](Self::payload_of) without a subject, so the registry searches only its default context or that of the
+    /// URL.
+    ///
+    /// # Errors
+    /// As [`payload_of`](Self::payload_of).
     pub async fn payload<'a>(
         &self,
         bytes: &'a [u8],
         header: Option<&'a [u8]>,
     ) -> Result<Payload<'a>, Error> {
-        let (size, limit) = (bytes.len(), self.0.max_payload_bytes);
+        self.look_up(None, bytes, header).await
+    }
+
+    /// Tests whether each URL is a registry's and accepts the credentials. Returns each URL's origin with its result.
+    pub async fn check(&self) -> Vec<(String, Result<(), Error>)> {
+        let mut results = Vec::new();
+        for url in &self.0.api.urls {
+            let origin = url.origin().ascii_serialization();
+            results.push((origin, self.0.api.check(url).await));
+        }
+        results
+    }
+
+    async fn look_up<'a>(
+        &self,
+        subject: Option<Subject<'_>>,
+        bytes: &'a [u8],
+        header: Option<&'a [u8]>,
+    ) -> Result<Payload<'a>, Error> {
+        let (size, limit) = (bytes.len(), self.0.decoding.max_payload_bytes);
         if size > limit {
             return Err(Error::malformed(format_args!(
                 "{size} bytes exceed the payload limit of {limit}"
             )));
         }
         let (id, after_id) = wire::split_id(header.unwrap_or(bytes))?;
-        // Boxed on a miss, which keeps the future of a hit small.
-        let load = async { Box::pin(self.load(id)).await };
-        let schema = self.0.schemas.get(id, load).await;
+        // A GUID is unique across contexts.
+        let subject = subject.filter(|_| matches!(id, SchemaId::Number(_)));
+        let loaded = self.0.schemas.loaded::<dyn Lookup>(&(id, subject));
+        let schema = match loaded {
+            Some(schema) => Ok(schema),
+            // Boxed on a miss, which keeps the future of a hit small.
+            None => {
+                let key = SchemaKey::new(id, subject);
+                Box::pin(self.0.schemas.get(key, self.load(id, subject))).await
+            }
+        };
         schema
             .and_then(|schema| Payload::new(id, schema, after_id, header.and(Some(bytes))))
             .map_err(|error| error.context(id))
     }
 
-    async fn load(&self, id: SchemaId) -> Result<Schema, Error> {
-        let root = Arc::new(self.0.api.schema(id).await?);
-        let references = self.references(&root).await?;
-        let references = references
-            .iter()
-            .map(|(name, document)| (name.as_str(), document.schema.as_str()));
-        Schema::compile(
-            root.schema_type.unwrap_or_default(),
-            &root.schema,
-            &Vec::from_iter(references),
-        )
-    }
-
-    /// Every schema that `root` refers to, by name, each after its own references.
-    async fn references(
-        &self,
-        root: &Arc<Document>,
-    ) -> Result<Vec<(String, Arc<Document>)>, Error> {
-        let (mut ordered, mut seen, mut size) = (Vec::new(), HashSet::new(), root.schema.len());
-        let mut path = vec![(String::new(), Arc::clone(root))];
-        while let Some((_, document)) = path.last() {
-            let Some(next) = document
-                .references
-                .iter()
-                .flatten()
-                .find(|next| !seen.contains(&next.name))
-            else {
-                ordered.extend(path.pop());
-                continue;
-            };
-            let key = (next.subject.clone(), next.version);
-            let document = self
-                .0
-                .references
-                .get(key, self.0.api.reference(next))
-                .await?;
-            seen.insert(next.name.clone());
-            size += document.schema.len();
-            if seen.len() > MAX_REFERENCES || size > MAX_SCHEMA_BYTES {
-                return Err(Error::unusable(format_args!(
-                    "exceeds {MAX_REFERENCES} references or {MAX_SCHEMA_BYTES} bytes"
-                )));
-            }
-            path.push((next.name.clone(), document));
+    async fn load(&self, id: SchemaId, subject: Option<Subject<'_>>) -> Result<Schema, Error> {
+        let Shared { api, decoding, .. } = &*self.0;
+        let subject = subject.map(|subject| subject.to_string());
+        let root = api.schema(id, subject.as_deref()).await?;
+        if let Some(rules) = root.rule_set.as_ref().filter(|_| !decoding.ignores_rules) {
+            rules.check()?;
         }
-        // The last is the root.
-        ordered.pop();
-        Ok(ordered)
+        let format = root.schema_type.unwrap_or_default();
+        if format == Format::Json && !decoding.validates_json {
+            return Schema::compile(format, &root.schema, &[]);
+        }
+        let references = references::resolve(api, &self.0.references, &root).await?;
+        #[cfg(feature = "json-schema")]
+        if format == Format::Json {
+            let schema = crate::json::Schema::validating(&root, &references)?;
+            return Ok(Schema::Json(Box::new(schema)));
+        }
+        let texts = references
+            .iter()
+            .map(|(reference, document)| (reference.name.as_str(), document.schema.as_str()));
+        Schema::compile(format, &root.schema, &Vec::from_iter(texts))
     }
 }
 
@@ -128,7 +162,8 @@ pub struct ClientBuilder {
     tls: Option<rustls::ClientConfig>,
     timeout: Duration,
     cache_capacity: usize,
-    max_payload_bytes: usize,
+    proxy: Option<String>,
+    decoding: Decoding,
 }
 
 impl ClientBuilder {
@@ -144,6 +179,19 @@ impl ClientBuilder {
     /// Uses a bearer token, in place of any other credentials.
     pub fn bearer_token(mut self, token: &str) -> Self {
         self.credentials = Some(Credentials::Bearer(token.to_owned()));
+        self
+    }
+
+    /// Uses bearer tokens from `source`, in place of any other credentials.
+    pub fn token_source(mut self, source: impl TokenSource + 'static) -> Self {
+        self.credentials = Some(Credentials::Source(Arc::new(source)));
+        self
+    }
+
+    /// Sends every request through this HTTP proxy, whose URL may contain `user:password@`. By default `HTTPS_PROXY`,
+    /// `HTTP_PROXY` and `NO_PROXY` apply, except to a registry on loopback.
+    pub fn proxy(mut self, url: &str) -> Self {
+        self.proxy = Some(url.to_owned());
         self
     }
 
@@ -173,7 +221,28 @@ impl ClientBuilder {
 
     /// Rejects larger keys and values as malformed. Defaults to 8 MiB.
     pub const fn max_payload_bytes(mut self, bytes: usize) -> Self {
-        self.max_payload_bytes = bytes;
+        self.decoding.max_payload_bytes = bytes;
+        self
+    }
+
+    /// Whether JSON data must match its schema. Defaults to true, unlike Java's `json.fail.invalid.schema`.
+    pub const fn validate_json(mut self, validates: bool) -> Self {
+        self.decoding.validates_json = validates;
+        self
+    }
+
+    /// Whether to decode the stored values, **including ciphertext**, of a schema whose rules encrypt or transform the data. By
+    /// default such a schema is unusable, since this client executes no rules.
+    pub const fn ignore_rules(mut self, ignores: bool) -> Self {
+        self.decoding.ignores_rules = ignores;
+        self
+    }
+
+    /// Whether lookups send [`Subject::KeyOf`] and [`Subject::ValueOf`], as they do by default. Turn it off for subjects that
+    /// are named after their records.
+    pub const fn topic_subjects(mut self, for_keys: bool, for_values: bool) -> Self {
+        self.decoding.sends_key_subject = for_keys;
+        self.decoding.sends_value_subject = for_values;
         self
     }
 
@@ -187,13 +256,16 @@ impl ClientBuilder {
         let urls = urls.ok_or_else(|| {
             invalid("expected http:// or https:// URLs, with any credentials percent-encoded")
         })?;
+        let invalid_proxy = || invalid("expected an http:// or https:// URL for the proxy");
+        let proxy = (self.proxy.as_deref())
+            .map(|url| parse_url(url).ok_or_else(invalid_proxy))
+            .transpose()?;
         let capacity = NonZeroUsize::new(self.cache_capacity)
             .ok_or_else(|| invalid("the cache capacity must be at least 1"))?;
         let headers = self.headers.iter().map(|(name, value)| {
-            Some((
-                HeaderName::try_from(name).ok()?,
-                HeaderValue::try_from(value).ok()?,
-            ))
+            let mut value = HeaderValue::try_from(value).ok()?;
+            value.set_sensitive(true);
+            Some((HeaderName::try_from(name).ok()?, value))
         });
         let headers: Option<HeaderMap> = headers.collect();
         let mut http = reqwest::Client::builder()
@@ -204,11 +276,13 @@ impl ClientBuilder {
             .timeout(self.timeout);
         if let Some(tls) = self.tls {
             http = http.tls_backend_preconfigured(tls);
-        } else if urls.iter().all(|url| url.scheme() == "http") {
+        } else if urls.iter().chain(&proxy).all(|url| url.scheme() == "http") {
             // Plain HTTP must work on a system without a trust store.
             http = http.tls_certs_only([]);
         }
-        if urls
+        if let Some(proxy) = proxy {
+            http = http.proxy(Proxy::all(proxy).map_err(|_| invalid_proxy())?);
+        } else if urls
             .iter()
             .all(|url| matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]")))
         {
@@ -222,11 +296,12 @@ impl ClientBuilder {
                 http,
                 urls,
                 credentials: self.credentials,
+                timeout: self.timeout,
                 preferred: 0.into(),
             },
             schemas: Cache::new(capacity),
             references: Cache::new(capacity),
-            max_payload_bytes: self.max_payload_bytes,
+            decoding: self.decoding,
         })))
     }
 }

@@ -19,9 +19,9 @@ pub enum ErrorKind {
     Config,
     /// The registry is unreachable, fails or rejects the credentials, or the URL is not a registry's. Retry the same record.
     Unavailable,
-    /// The registry has no schema with this id. The id is wrong, or has not been replicated yet.
+    /// The registry has no schema with this id. The id is wrong or has not been replicated yet, or the user may not read its subject.
     UnknownSchema,
-    /// The schema is invalid, lacks a reference, exceeds a limit, or has a format whose Cargo feature is off.
+    /// The schema is invalid, lacks a reference, exceeds a limit, has a rule such as encryption, or has a format whose Cargo feature is off.
     UnusableSchema,
     /// The data does not match the wire format, its schema or the requested type, or exceeds a limit. A retry cannot help.
     Malformed,

@@ -2,12 +2,15 @@
 
 use std::error::Error as StdError;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use reqwest::{RequestBuilder, StatusCode, Url};
+use reqwest::{StatusCode, Url};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, IgnoredAny};
 
-use crate::{Error, ErrorKind, Format, SchemaId};
+use crate::credentials::Credentials;
+use crate::rules::RuleSet;
+use crate::{Error, ErrorKind, Format, SchemaId, subject};
 
 /// The limit for a response, and for a schema together with its references.
 pub(crate) const MAX_SCHEMA_BYTES: usize = 8 << 20;
@@ -20,10 +23,31 @@ const NOT_FOUND: [u32; 3] = [40401, 40402, 40403];
 pub(crate) struct Document {
     pub(crate) schema: String,
     pub(crate) schema_type: Option<Format>,
-    pub(crate) references: Option<Vec<Reference>>,
+    pub(crate) rule_set: Option<RuleSet>,
+    subject: Option<String>,
+    references: Option<Vec<Reference>>,
 }
 
-#[derive(Debug, Clone, Deserialize)]
+impl Document {
+    /// The references, each with its context.
+    pub(crate) fn references(&self) -> &[Reference] {
+        self.references.as_deref().unwrap_or_default()
+    }
+
+    /// The subject in the response names the context that the registry selected. The one in the request is the fallback.
+    fn qualify_references(mut self, requested: Option<&str>) -> Self {
+        let parent = [self.subject.as_deref(), requested]
+            .into_iter()
+            .flatten()
+            .find_map(subject::context_of);
+        for reference in self.references.iter_mut().flatten() {
+            reference.subject = subject::qualified(&reference.subject, parent);
+        }
+        self
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub(crate) struct Reference {
     /// The type name, import path or `$ref` in the referring schema.
     pub(crate) name: String,
@@ -36,22 +60,19 @@ struct ErrorBody {
     error_code: u32,
 }
 
-pub(crate) enum Credentials {
-    Basic { user: String, password: String },
-    Bearer(String),
-}
-
 pub(crate) struct Api {
     pub(crate) http: reqwest::Client,
     pub(crate) urls: Vec<Url>,
     pub(crate) credentials: Option<Credentials>,
+    pub(crate) timeout: Duration,
     /// The index of the URL to try first.
     pub(crate) preferred: AtomicUsize,
 }
 
 #[derive(Debug, thiserror::Error)]
 enum Failure {
-    #[error("not found")]
+    // Karapace reports a missing permission in the same way.
+    #[error("not found, or the registry user lacks the permission to read its subject")]
     NotFound,
     #[error("the response exceeds {MAX_SCHEMA_BYTES} bytes")]
     TooLarge,
@@ -61,11 +82,14 @@ enum Failure {
     Unexpected,
     #[error("{0}")]
     Transport(String),
+    #[error("cannot obtain a token: {0}")]
+    Token(String),
 }
 
 const fn advice(status: StatusCode) -> &'static str {
     match status.as_u16() {
         401 | 403 => "; check the registry credentials and their permissions",
+        407 => "; check the proxy credentials",
         300..=399 | 404 => "; check schema.registry.url",
         _ => "",
     }
@@ -83,23 +107,46 @@ impl From<reqwest::Error> for Failure {
 }
 
 impl Api {
-    pub(crate) async fn schema(&self, id: SchemaId) -> Result<Document, Error> {
+    pub(crate) async fn schema(
+        &self,
+        id: SchemaId,
+        subject: Option<&str>,
+    ) -> Result<Document, Error> {
         let lookup = |url| async move {
             match id {
-                SchemaId::Number(id) => {
-                    receive(self.request(url, &["schemas", "ids", &id.to_string()])).await
-                }
+                SchemaId::Number(id) => self.schema_by_id(url, &id.to_string(), subject).await,
                 SchemaId::Guid(guid) => self.schema_by_guid(url, &guid.to_string()).await,
             }
         };
-        self.with_failover(ErrorKind::UnknownSchema, lookup).await
+        let found = self.with_failover(ErrorKind::UnknownSchema, lookup).await?;
+        Ok(found.qualify_references(subject))
+    }
+
+    async fn schema_by_id(
+        &self,
+        url: &Url,
+        id: &str,
+        subject: Option<&str>,
+    ) -> Result<Document, Failure> {
+        let path = ["schemas", "ids", id];
+        let query = |subject| ("subject", subject);
+        match (self.get(url, &path, subject.map(query)).await, subject) {
+            // A mirrored topic, or one with another naming strategy, has no such subject. Confluent's registry then searches the
+            // default context itself, but Karapace does not, and neither does a URL that names a context.
+            (Err(Failure::NotFound), Some(subject)) => {
+                let context = subject::context_of(subject);
+                self.get(url, &path, context.map(query)).await
+            }
+            (response, _) => response,
+        }
     }
 
     async fn schema_by_guid(&self, url: &Url, guid: &str) -> Result<Document, Failure> {
-        match receive(self.request(url, &["schemas", "guids", guid])).await {
+        match self.get(url, &["schemas", "guids", guid], None).await {
             // Older registries lack this route. That is no outage, or any record that starts with byte 1 would be retried forever.
             Err(Failure::Status(StatusCode::NOT_FOUND)) => {
-                receive::<Vec<String>>(self.request(url, &["schemas", "types"])).await?;
+                self.get::<Vec<String>>(url, &["schemas", "types"], None)
+                    .await?;
                 Err(Failure::NotFound)
             }
             other => other,
@@ -108,15 +155,27 @@ impl Api {
 
     pub(crate) async fn reference(&self, reference: &Reference) -> Result<Document, Error> {
         let (subject, version) = (&reference.subject, reference.version.to_string());
-        let lookup = |url: &Url| {
-            // Records outlive the soft deletion of their schemas.
-            let mut url = url.clone();
-            url.query_pairs_mut().append_pair("deleted", "true");
-            receive(self.request(&url, &["subjects", subject, "versions", &version]))
-        };
+        let path = ["subjects", subject, "versions", &version];
+        // Records outlive the soft deletion of their schemas.
+        let lookup = |url| self.get(url, &path, Some(("deleted", "true")));
         let found = self.with_failover(ErrorKind::UnusableSchema, lookup).await;
         found
+            .map(|found| found.qualify_references(Some(subject)))
             .map_err(|error| error.context(format_args!("reference {subject:?} version {version}")))
+    }
+
+    /// Makes the request that decoding makes, for an id that need not exist.
+    pub(crate) async fn check(&self, url: &Url) -> Result<(), Error> {
+        let result = match self.schema_by_id(url, "0", None).await {
+            Ok(_) | Err(Failure::NotFound) => Ok(()),
+            // Permissions are granted by subject, and an unknown id has none.
+            Err(Failure::Status(StatusCode::FORBIDDEN)) => self
+                .get::<Vec<IgnoredAny>>(url, &["subjects"], None)
+                .await
+                .map(drop),
+            Err(failure) => Err(failure),
+        };
+        result.map_err(|failure| ErrorKind::Unavailable.error(failure))
     }
 
     async fn with_failover<'a, F>(
@@ -152,7 +211,12 @@ impl Api {
         Err(ErrorKind::Unavailable.error(failures.join("; ")))
     }
 
-    fn request(&self, base: &Url, path: &[&str]) -> RequestBuilder {
+    async fn get<T: DeserializeOwned>(
+        &self,
+        base: &Url,
+        path: &[&str],
+        query: Option<(&str, &str)>,
+    ) -> Result<T, Failure> {
         let mut url = base.clone();
         // These methods fail only for URLs without a host, which the builder rejects.
         if let Ok(mut segments) = url.path_segments_mut() {
@@ -161,17 +225,33 @@ impl Api {
         if self.credentials.is_some() {
             let _ = (url.set_username(""), url.set_password(None));
         }
-        let request = self.http.get(url);
-        match &self.credentials {
-            Some(Credentials::Basic { user, password }) => request.basic_auth(user, Some(password)),
-            Some(Credentials::Bearer(token)) => request.bearer_auth(token),
-            None => request,
+        if let Some((name, value)) = query {
+            url.query_pairs_mut().append_pair(name, value);
         }
+        let request = self.http.get(url);
+        let response = match &self.credentials {
+            None => request.send().await?,
+            Some(Credentials::Basic { user, password }) => {
+                request.basic_auth(user, Some(password)).send().await?
+            }
+            Some(Credentials::Bearer(token)) => request.bearer_auth(token).send().await?,
+            Some(Credentials::Source(source)) => {
+                let token = tokio::time::timeout(self.timeout, source.token())
+                    .await
+                    .unwrap_or_else(|_| Err("the request timed out".to_owned()))
+                    .map_err(Failure::Token)?;
+                let response = request.bearer_auth(&token).send().await?;
+                if response.status() == StatusCode::UNAUTHORIZED {
+                    source.rejected(&token);
+                }
+                response
+            }
+        };
+        receive(response).await
     }
 }
 
-async fn receive<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, Failure> {
-    let mut response = request.send().await?;
+async fn receive<T: DeserializeOwned>(mut response: reqwest::Response) -> Result<T, Failure> {
     let (status, mut body) = (response.status(), Vec::new());
     while body.len() <= MAX_SCHEMA_BYTES
         && let Some(chunk) = response.chunk().await?

@@ -1,77 +1,81 @@
-//! JSON Schema: the data is JSON text, which is validated against the writer's schema.
+//! JSON Schema: the data is JSON text, which may be validated against the writer's schema.
 
-use jsonschema::{Draft, Retrieve, Uri, Validator};
-use serde::de::DeserializeOwned;
+mod dialect;
+mod field;
+mod pattern;
+mod size;
+#[cfg(test)]
+mod tests;
+mod validator;
+
+use std::collections::HashSet;
+
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::Value;
 
+use self::validator::Validator;
 use crate::Error;
+use crate::http::Document;
+use crate::references::Resolved;
 
 pub(crate) struct Schema {
-    validator: Validator,
+    validator: Option<Validator>,
+    /// The property names that the schema declares. Errors show no other key, since it may be data.
+    properties: HashSet<String>,
     pub(crate) title: Option<String>,
 }
 
 impl Schema {
-    pub(crate) fn compile(text: &str, references: &[(&str, &str)]) -> Result<Self, Error> {
-        let root: Value = serde_json::from_str(text).map_err(Error::unusable)?;
-        let references = references
-            .iter()
-            .map(|&(name, text)| (name.to_owned(), text.to_owned()));
-        // Producers do not all enforce `format`, so it must not reject their records.
-        let mut options = jsonschema::options()
-            .should_validate_formats(false)
-            .with_retriever(References(references.collect()));
-        if root.get("$schema").is_none() {
-            // Confluent's default.
-            options = options.with_draft(Draft::Draft7);
+    pub(crate) fn validating(root: &Document, references: &[Resolved]) -> Result<Self, Error> {
+        let validator = Validator::compile(root, references).map_err(|error| {
+            Error::unusable(format_args!(
+                "{error}; correct the schema, or set json.fail.invalid.schema=false"
+            ))
+        })?;
+        let mut schema = Self::unvalidated(&root.schema);
+        for (_, reference) in references {
+            let properties = Self::unvalidated(&reference.schema).properties;
+            schema.properties.extend(properties);
         }
-        Ok(Self {
-            validator: options.build(&root).map_err(Error::unusable)?,
-            title: root["title"].as_str().map(str::to_owned),
-        })
+        schema.validator = Some(validator);
+        Ok(schema)
     }
 
-    /// Parses the text again, so that `T` sees numbers that a `Value` would round.
+    /// Only names are read from the schema, so it cannot be unusable.
+    pub(crate) fn unvalidated(text: &str) -> Self {
+        let mut root: Value = serde_json::from_str(text).unwrap_or_default();
+        let mut properties = HashSet::new();
+        dialect::for_each_schema(&mut root, &mut |schema| {
+            let declared = schema.get("properties").and_then(Value::as_object);
+            properties.extend(declared.into_iter().flat_map(|map| map.keys().cloned()));
+        });
+        Self {
+            validator: None,
+            properties,
+            title: root["title"].as_str().map(str::to_owned),
+        }
+    }
+
     pub(crate) fn deserialize<T: DeserializeOwned>(&self, data: &[u8]) -> Result<T, Error> {
-        serde_json::from_str(self.validate(data)?).map_err(Error::mismatch::<T>)
+        let text = self.validate(data)?;
+        serde_json::from_str(text)
+            .map_err(|error| field::explain::<T>(text, &error, &self.properties))
     }
 
     pub(crate) fn to_json(&self, data: &[u8]) -> Result<String, Error> {
+        let text = self.validate(data)?;
+        if self.validator.is_none() {
+            serde_json::from_str::<IgnoredAny>(text).map_err(Error::malformed)?;
+        }
         // Valid JSON has these characters only between tokens.
-        Ok(self.validate(data)?.replace(['\n', '\r', '\t'], ""))
+        Ok(text.replace(['\n', '\r', '\t'], ""))
     }
 
     fn validate<'a>(&self, data: &'a [u8]) -> Result<&'a str, Error> {
         let text = str::from_utf8(data).map_err(Error::malformed)?;
-        let value: Value = serde_json::from_str(text).map_err(Error::malformed)?;
-        match self.validator.validate(&value) {
-            Ok(()) => Ok(text),
-            Err(error) => Err(Error::malformed(format_args!(
-                "at {:?}: {}",
-                error.instance_path().as_str(),
-                error.masked()
-            ))),
+        if let Some(validator) = &self.validator {
+            validator.validate(text, &self.properties)?;
         }
-    }
-}
-
-/// Names and texts from the registry. A `$ref` is never fetched from its URL or from a file.
-struct References(Vec<(String, String)>);
-
-impl Retrieve for References {
-    fn retrieve(
-        &self,
-        uri: &Uri<String>,
-    ) -> Result<Value, Box<dyn std::error::Error + Send + Sync>> {
-        // The URI is a name that has been resolved against the referring schema's base.
-        let matches = self.0.iter().filter_map(|(name, text)| {
-            let name = name.split('#').next()?.trim_start_matches(['.', '/']);
-            let base = uri.as_str().strip_suffix(name)?;
-            (base.is_empty() || base.ends_with('/')).then_some((base.len(), text))
-        });
-        let (_, text) = matches
-            .min()
-            .ok_or("not among the schema's registered references")?;
-        Ok(serde_json::from_str(text)?)
+        Ok(text)
     }
 }

@@ -6,7 +6,8 @@
 //! ```no_run
 //! # async fn example(value: &[u8]) -> Result<(), schema_registry::Error> {
 //! let client = schema_registry::Client::builder("http://localhost:8081").build()?;
-//! println!("{}", client.payload(value, None).await?.to_json()?);
+//! let subject = schema_registry::Subject::ValueOf("orders");
+//! println!("{}", client.payload_of(subject, value, None).await?.to_json()?);
 //! # Ok(())
 //! # }
 //! ```
@@ -15,6 +16,7 @@
 pub mod avro;
 mod cache;
 mod client;
+mod credentials;
 mod error;
 mod http;
 #[cfg(feature = "json-schema")]
@@ -22,11 +24,16 @@ mod json;
 mod payload;
 #[cfg(feature = "protobuf")]
 mod protobuf;
+mod references;
+mod rules;
+mod subject;
 mod wire;
 
 pub use client::{Client, ClientBuilder};
+pub use credentials::{TokenFuture, TokenSource};
 pub use error::{Error, ErrorKind};
 pub use payload::{Format, Payload};
 #[cfg(feature = "protobuf")]
 pub use prost;
+pub use subject::Subject;
 pub use wire::{KEY_HEADER, SchemaId, VALUE_HEADER};

@@ -41,7 +41,7 @@ pub(crate) enum Schema {
 }
 
 impl Schema {
-    /// `references` holds names and texts, each after its own references.
+    /// `references` holds names and texts, each after its own references. A JSON Schema that is compiled here does not validate.
     pub(crate) fn compile(
         format: Format,
         text: &str,
@@ -53,7 +53,7 @@ impl Schema {
             #[cfg(feature = "protobuf")]
             (Format::Protobuf, ..) => Self::Protobuf(protobuf::Schema::compile(text, references)?),
             #[cfg(feature = "json-schema")]
-            (Format::Json, ..) => Self::Json(Box::new(json::Schema::compile(text, references)?)),
+            (Format::Json, ..) => Self::Json(Box::new(json::Schema::unvalidated(text))),
             _ => Self::Unsupported(format),
         })
     }

@@ -1,0 +1,57 @@
+//! Data contract rules. This crate executes none, so it rejects a schema whose rules change the data that a reader sees.
+
+use serde::Deserialize;
+
+use crate::Error;
+
+/// Migration rules are omitted, since they apply only to a reader that requests another version.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct RuleSet {
+    domain_rules: Option<Vec<Rule>>,
+    encoding_rules: Option<Vec<Rule>>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Rule {
+    name: Option<String>,
+    kind: Option<String>,
+    mode: Option<String>,
+    #[serde(rename = "type")]
+    executor: Option<String>,
+    on_failure: Option<String>,
+    disabled: Option<bool>,
+}
+
+impl RuleSet {
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        let rules = self.encoding_rules.iter().chain(&self.domain_rules);
+        for rule in rules.flatten().filter(|rule| rule.disabled != Some(true)) {
+            let executor = rule.executor.as_deref().unwrap_or_default();
+            let (effect, result) = if executor.to_ascii_uppercase().starts_with("ENCRYPT") {
+                ("encrypts the data", "the ciphertext")
+            } else if rule.must_transform_on_read() {
+                ("transforms the data when it is read", "the stored values")
+            } else {
+                continue;
+            };
+            return Err(Error::unusable(format_args!(
+                "the rule {:?} of type {executor:?} {effect}, and this client does not execute rules; \
+                 set rule.executors._default_.disabled=true to receive {result}",
+                rule.name.as_deref().unwrap_or_default()
+            )));
+        }
+        Ok(())
+    }
+}
+
+impl Rule {
+    /// A `WRITEREAD` rule may list two failure actions, of which the second applies to reading.
+    fn must_transform_on_read(&self) -> bool {
+        let on_failure = self.on_failure.as_deref().unwrap_or_default();
+        self.kind.as_deref() != Some("CONDITION")
+            && matches!(self.mode.as_deref(), Some("READ" | "WRITEREAD"))
+            && on_failure.rsplit(',').next().map(str::trim) != Some("NONE")
+    }
+}
