@@ -18,6 +18,7 @@
 mod cluster;
 mod group;
 mod probe;
+mod registry;
 mod report;
 mod topic;
 mod trace;
@@ -28,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use consumer_config::internal::ConfigExt;
+use futures_util::future::join;
 use kafka_wire::connect::{Resolve, TcpConnect};
 use tokio::sync::oneshot;
 use tokio::task::LocalSet;
@@ -40,7 +42,8 @@ use self::{
 use crate::config::ConfigWarning;
 use crate::{ConsumerBuilder, Error, Result};
 
-/// Checks every bootstrap server and advertised broker, the given topics, and the group if `group.id` is set.
+/// Checks every bootstrap server and advertised broker, the given topics, the group if `group.id` is set, and the registry if
+/// `schema.registry.url` is set.
 pub struct Check {
     builder: ConsumerBuilder,
     topics: BTreeSet<String>,
@@ -149,11 +152,15 @@ impl Check {
             timeout: self.timeout,
             resolves,
         };
-        findings.extend(
-            LocalSet::new()
-                .run_until(cluster::check(&prober, &self.topics))
-                .await,
+        let checks = join(
+            cluster::check(&prober, &self.topics),
+            registry::check(&prober.config, self.timeout),
         );
+        let (cluster, registry) = LocalSet::new().run_until(checks).await;
+        let (settings, registry): (Vec<_>, Vec<_>) = registry
+            .into_iter()
+            .partition(|finding| finding.step == Step::Config);
+        findings.extend([settings, cluster, registry].into_iter().flatten());
         Report { findings }
     }
 }

@@ -31,7 +31,10 @@ pub use schema_registry::avro;
 /// Requires the feature `protobuf`.
 #[cfg(feature = "protobuf")]
 pub use schema_registry::prost;
-pub use schema_registry::{Client, ClientBuilder, Error, ErrorKind, Format, Payload, SchemaId};
+pub use schema_registry::{
+    Client, ClientBuilder, Error, ErrorKind, Format, Payload, SchemaId, Subject, TokenFuture,
+    TokenSource,
+};
 use schema_registry::{KEY_HEADER, VALUE_HEADER};
 use serde::de::DeserializeOwned;
 
@@ -56,7 +59,7 @@ impl SchemaRegistry {
     /// # Errors
     /// The URL is missing, or a registry setting is invalid.
     pub fn from_config(config: &ConsumerConfig) -> Result<Self, ConfigError> {
-        internal::registry_client(config).map(Self)
+        internal::build_registry(Self::builder(config)?).map(Self)
     }
 
     /// Like [`from_config`](Self::from_config), for changing the limits. Convert the built [`Client`] with `into`.
@@ -133,9 +136,10 @@ impl SchemaRegistry {
         decoder: impl FnOnce(Payload<'_>) -> Result<T, Error>,
     ) -> Result<Option<T>, DecodeError> {
         let parts = record.parts();
-        let (bytes, name) = match field {
-            Field::Key => (parts.key, KEY_HEADER),
-            Field::Value => (parts.value, VALUE_HEADER),
+        let topic = parts.partition.topic();
+        let (bytes, name, subject) = match field {
+            Field::Key => (parts.key, KEY_HEADER, Subject::KeyOf(topic)),
+            Field::Value => (parts.value, VALUE_HEADER, Subject::ValueOf(topic)),
         };
         let Some(bytes) = bytes else {
             return Ok(None);
@@ -148,7 +152,7 @@ impl SchemaRegistry {
         let _lookup = parts.lookups.map(Lookup::begin);
         let payload = self
             .0
-            .payload(bytes, header.and_then(|header| header.value()))
+            .payload_of(subject, bytes, header.and_then(|header| header.value()))
             .await;
         payload
             .and_then(decoder)

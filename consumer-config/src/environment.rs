@@ -49,8 +49,10 @@ impl ConsumerConfig {
         value: &OsStr,
     ) -> Result<(), ConfigError> {
         // Prefixes such as `topic.` and `go.` would capture the application's own variables.
-        let found =
-            key::named(name).or_else(|| key::lookup(name).filter(|key| key.name == providers::KEY));
+        let found = key::named(name).or_else(|| {
+            key::lookup(name)
+                .filter(|key| [providers::KEY, compat::registry::TLS].contains(&key.name))
+        });
         let Some(key) = found else {
             return self.check_spelling(variable, name);
         };
@@ -117,6 +119,6 @@ fn is_unrelated(key: &ConfigKey, value: &OsStr) -> bool {
         || match key.status() {
             KeyStatus::Skipped(_) => value.to_str().is_none_or(|text| text.starts_with("tcp://")),
             KeyStatus::Refused(_) => !key.name.contains('.'),
-            _ => false,
+            _ => key.name == "proxy.port" && value.as_encoded_bytes().starts_with(b"tcp://"),
         }
 }

@@ -4,7 +4,7 @@
 
 use crate::sasl::kinds::Handler;
 #[cfg(feature = "schema-registry")]
-pub use crate::security::registry::{builder as registry_builder, client as registry_client};
+pub use crate::security::registry::{build as build_registry, builder as registry_builder};
 pub use crate::security::secured;
 use crate::{ConfigError, ConfigErrors, ConsumerConfig};
 
@@ -109,6 +109,13 @@ impl ConfigExt for ConsumerConfig {
     fn use_google(&mut self) {
         self.set_login_handler(Handler::Google);
     }
+}
+
+/// Whether `schema.registry.url` is set.
+pub fn has_registry(config: &ConsumerConfig) -> bool {
+    config
+        .registry_url()
+        .is_some_and(|urls| !urls.expose().is_empty())
 }
 
 /// Adds the errors of [`ConsumerConfig::validate`] to those of the setters. A key whose value was rejected is not also reported as

@@ -184,13 +184,16 @@ pub(super) fn named(name: &str) -> Option<&'static ConfigKey> {
 /// The key that covers `name`, exactly or through a prefix.
 pub(super) fn lookup(name: &str) -> Option<&'static ConfigKey> {
     static FAMILIES: LazyLock<Vec<(&str, &ConfigKey)>> = LazyLock::new(|| {
+        // A supported prefix covers only the names that its family accepts.
         all()
+            .filter(|key| key.status() != KeyStatus::Supported)
             .filter_map(|key| Some((key.name.strip_suffix('*')?, key)))
             .collect()
     });
     let under = |prefix| name.strip_prefix(prefix).and_then(named);
     let registry = &compat::registry::NAMESPACE;
     named(name)
+        .or_else(|| named(compat::registry::family(name)?.0))
         .or_else(|| under(registry.name).map(|_| registry))
         .or_else(|| {
             name.starts_with("config.providers.")

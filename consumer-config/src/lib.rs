@@ -89,6 +89,8 @@ pub struct ConsumerConfig {
     kerberos: kerberos::Kerberos,
     tokens: tokens::Tokens,
     registry: registry::Registry,
+    /// The registry's headers and further TLS settings, by prefix key and name. Placeholders are expanded when a client is built.
+    registry_families: BTreeMap<(&'static str, String), Secret>,
     /// The keys that were set, even to their defaults. Some keys must not be set together with others.
     given: BTreeSet<&'static str>,
     skipped: BTreeSet<String>,

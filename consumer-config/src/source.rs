@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::compat::java::BYTES_ONLY;
 use super::error::{ConfigError, ConfigErrors, ConfigWarning};
 use super::key::{self, ConfigKey, KeyStatus, Slot};
-use super::{ConsumerConfig, Secret, dialect, providers};
+use super::{ConsumerConfig, Secret, compat, dialect, providers};
 
 /// librdkafka has both keys, so their values may differ. The first has the meaning that the second has here.
 const PRECEDENCE: (&str, &str) = ("socket.timeout.ms", "request.timeout.ms");
@@ -94,6 +94,10 @@ impl ConsumerConfig {
         let (key, text) = (key::find(name)?, trim(value));
         match key.slot {
             _ if key.name == providers::KEY => self.source.providers.set(name, text)?,
+            Slot::Nowhere { .. } if let Some((family, rest)) = compat::registry::family(name) => {
+                self.registry_families
+                    .insert((family, rest.to_owned()), Secret::new(text));
+            }
             Slot::Nowhere {
                 accepted, status, ..
             } => {
@@ -283,6 +287,23 @@ impl ConsumerConfig {
         Ok(())
     }
 
+    /// The names and expanded values under one of the registry's prefix keys.
+    #[cfg(feature = "schema-registry")]
+    pub(crate) fn registry_family(
+        &self,
+        key: &'static str,
+    ) -> Result<Vec<(&str, String)>, ConfigError> {
+        let entries = self.registry_families.iter();
+        entries
+            .filter(|((family, _), _)| *family == key)
+            .map(|((_, name), template)| {
+                let value = self.source.providers.expand(template.expose());
+                let value = value.map_err(|reason| ConfigError::Unusable { key, reason })?;
+                Ok((name.as_str(), trim(&value).to_owned()))
+            })
+            .collect()
+    }
+
     /// Ends the current source, whose entries caused `errors`.
     pub(super) fn finish(mut self, mut errors: ConfigErrors) -> Result<Self, ConfigErrors> {
         self.resolve();
@@ -336,6 +357,8 @@ impl ConsumerConfig {
                 self.findings.insert(name, finding.clone());
             }
         }
+        self.registry_families
+            .extend(later.registry_families.clone());
         self.skipped.extend(later.skipped.iter().cloned());
         self.source.providers.override_with(&later.source.providers);
         self.source.refresh.override_with(later.source.refresh);

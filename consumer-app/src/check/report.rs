@@ -4,7 +4,7 @@ use std::fmt::{self, Display};
 
 use kafka_types::Peer;
 
-/// All findings, in this order: configuration, bootstrap servers, brokers, topics, group. Steps that a failure prevented are omitted.
+/// All findings, in this order: configuration, bootstrap servers, brokers, topics, group, registry. Steps that a failure prevented are omitted.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Report {
@@ -34,7 +34,7 @@ impl Report {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Finding {
-    /// The client, broker, topic or group that was checked.
+    /// The client, broker, topic, group or registry that was checked.
     pub subject: Subject,
     /// The step.
     pub step: Step,
@@ -68,6 +68,8 @@ pub enum Subject {
     Topic(String),
     /// A consumer group.
     Group(String),
+    /// A schema registry, by the origin of its URL.
+    Registry(String),
 }
 
 impl Subject {
@@ -96,6 +98,7 @@ impl Display for Subject {
             Self::Broker(peer) => peer.to_string(),
             Self::Topic(topic) => format!("topic {topic}"),
             Self::Group(group) => format!("group {group}"),
+            Self::Registry(origin) => format!("registry {origin}"),
         }))
     }
 }
@@ -118,7 +121,7 @@ pub enum Step {
     Sasl,
     /// The broker returns the cluster's metadata.
     Metadata,
-    /// The topic or group is available, and the ACLs allow reading it.
+    /// The topic, group or registry is available, and the ACLs allow reading it.
     Access,
 }
 

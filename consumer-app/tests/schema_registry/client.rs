@@ -8,16 +8,10 @@ use consumer_app::ConsumerConfig;
 use consumer_app::schema::{Client, ErrorKind, SchemaRegistry};
 use futures_util::future::try_join_all;
 
-use crate::support::{ID_ONLY, Registry, SEVEN, framed, to_json, with_guid};
+use crate::support::{ID_ONLY, Registry, SEVEN, configured, framed, to_json, with_guid};
 
 async fn failure(client: &Client, bytes: &[u8]) -> ErrorKind {
     to_json(client, bytes).await.unwrap_err().kind()
-}
-
-fn configured(properties: &str) -> Client {
-    let config = ConsumerConfig::from_properties(properties).unwrap();
-    assert!(!format!("{config:?}").contains("secret"), "{config:?}");
-    SchemaRegistry::builder(&config).unwrap().build().unwrap()
 }
 
 #[tokio::test]

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use consumer_app::schema::{Client, Error, prost};
+use consumer_app::ConsumerConfig;
+use consumer_app::schema::{Client, Error, SchemaRegistry, prost};
 use serde_json::{Value, json};
 use test_broker::TestBroker;
 use tokio::net::TcpListener;
@@ -25,8 +26,10 @@ pub(crate) struct Registry {
 
 #[derive(Default)]
 pub(crate) struct State {
+    /// Responses by path and query, or by path alone.
     pub(crate) routes: HashMap<String, Value>,
     pub(crate) requests: Vec<HeaderMap>,
+    pub(crate) uris: Vec<String>,
     /// Responses that replace the next ones.
     pub(crate) failures: Vec<(u16, &'static str)>,
 }
@@ -50,7 +53,10 @@ impl Registry {
     fn respond(&self, uri: &Uri, headers: HeaderMap) -> (StatusCode, String) {
         let mut state = self.state();
         state.requests.push(headers);
-        match (state.failures.pop(), state.routes.get(uri.path())) {
+        state.uris.push(uri.to_string());
+        let failure = state.failures.pop();
+        let exact = state.routes.get(&uri.to_string());
+        match (failure, exact.or_else(|| state.routes.get(uri.path()))) {
             (Some((status, body)), _) => (status.try_into().unwrap(), body.to_owned()),
             (None, Some(body)) => (StatusCode::OK, body.to_string()),
             (None, None) => (StatusCode::NOT_FOUND, r#"{"error_code":40403}"#.to_owned()),
@@ -84,6 +90,12 @@ impl Registry {
             .build()
             .unwrap()
     }
+}
+
+pub(crate) fn configured(properties: &str) -> Client {
+    let config = ConsumerConfig::from_properties(properties).unwrap();
+    assert!(!format!("{config:?}").contains("secret"), "{config:?}");
+    SchemaRegistry::builder(&config).unwrap().build().unwrap()
 }
 
 pub(crate) fn framed(id: u32, data: &[u8]) -> Vec<u8> {

@@ -1,14 +1,30 @@
 //! Keys of schema registry clients, serializers and deserializers. None affects broker connections.
 
-use super::{alias, skipped};
-use crate::key::ConfigKey;
+use super::{alias, row, skipped};
+use crate::key::{ConfigKey, KeyStatus, named};
 
 const REGISTRY: &str = "configures a schema registry client";
 const SERDE: &str = "configures a serializer or deserializer";
 
+pub(crate) const HEADERS: &str = "request.header.*";
+pub(crate) const TLS: &str = "schema.registry.ssl.*";
+
 pub(crate) static KEYS: &[ConfigKey] = &[
+    row(
+        HEADERS,
+        "password",
+        &[],
+        KeyStatus::Supported,
+        "A header for every registry request, as in `request.header.X-Api-Key`.",
+    ),
+    row(
+        TLS,
+        "password",
+        &[],
+        KeyStatus::Supported,
+        "Any other `ssl.*` key, for the registry. The registry client applies or rejects it.",
+    ),
     skipped("schema.registry.url.randomize", REGISTRY),
-    skipped("schema.registry.proxy", REGISTRY),
     skipped("schema.registry.timeout", REGISTRY),
     skipped("schema.registry.validate", REGISTRY),
     skipped("schema.registry.max.cache.size", REGISTRY),
@@ -22,8 +38,14 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         "basic.auth.user.info",
     ),
     skipped("bearer.auth.cache.expiry.buffer.seconds", REGISTRY),
-    skipped("bearer.auth.client.id", REGISTRY),
-    skipped("bearer.auth.client.secret", REGISTRY).typed("password"),
+    alias(
+        "schema.registry.bearer.auth.client.id",
+        "bearer.auth.client.id",
+    ),
+    alias(
+        "schema.registry.bearer.auth.client.secret",
+        "bearer.auth.client.secret",
+    ),
     alias(
         "schema.registry.bearer.auth.credentials.source",
         "bearer.auth.credentials.source",
@@ -36,12 +58,15 @@ pub(crate) static KEYS: &[ConfigKey] = &[
         "bearer.auth.identity.pool.id",
     ),
     skipped("bearer.auth.issuer.endpoint.query", REGISTRY),
-    skipped("bearer.auth.issuer.endpoint.url", REGISTRY),
+    alias(
+        "schema.registry.bearer.auth.issuer.endpoint.url",
+        "bearer.auth.issuer.endpoint.url",
+    ),
     alias(
         "schema.registry.bearer.auth.logical.cluster",
         "bearer.auth.logical.cluster",
     ),
-    skipped("bearer.auth.scope", REGISTRY),
+    alias("schema.registry.bearer.auth.scope", "bearer.auth.scope"),
     skipped("bearer.auth.scope.claim.name", REGISTRY),
     skipped("bearer.auth.sub.claim.name", REGISTRY),
     alias("schema.registry.bearer.auth.token", "bearer.auth.token"),
@@ -61,22 +86,19 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("missing.id.query.range", REGISTRY),
     skipped("missing.schema.cache.ttl.sec", REGISTRY),
     skipped("missing.version.cache.ttl.sec", REGISTRY),
-    skipped("proxy.host", REGISTRY),
-    skipped("proxy.port", REGISTRY),
+    alias("schema.registry.proxy.host", "proxy.host"),
+    alias("schema.registry.proxy.port", "proxy.port"),
     skipped("retries.max.wait.ms", REGISTRY),
     skipped("retries.wait.ms", REGISTRY),
-    skipped("request.header.*", REGISTRY).typed("password"),
     skipped("apicurio.auth.*", REGISTRY).typed("password"),
     skipped("apicurio.registry.*", REGISTRY).typed("password"),
     skipped("auto.register.schemas", SERDE),
     skipped("avro.reflection.allow.null", SERDE),
     skipped("avro.remove.java.properties", SERDE),
     skipped("avro.use.logical.type.converters", SERDE),
-    skipped("context.name.strategy", SERDE),
     skipped("derive.type", SERDE),
     skipped("deserializer.encoding", SERDE),
     skipped("id.compatibility.strict", SERDE),
-    skipped("json.fail.invalid.schema", SERDE),
     skipped("json.fail.unknown.properties", SERDE),
     skipped("json.indent.output", SERDE),
     skipped("json.key.type", SERDE),
@@ -88,7 +110,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("key.schema.id.deserializer", SERDE),
     skipped("key.schema.id.serializer", SERDE),
     skipped("key.serializer.encoding", SERDE),
-    skipped("key.subject.name.strategy", SERDE),
     skipped("latest.compatibility.strict", SERDE),
     skipped("normalize.schemas", SERDE),
     skipped("propagate.schema.tags", SERDE),
@@ -125,7 +146,6 @@ pub(crate) static KEYS: &[ConfigKey] = &[
     skipped("value.schema.id.deserializer", SERDE),
     skipped("value.schema.id.serializer", SERDE),
     skipped("value.serializer.encoding", SERDE),
-    skipped("value.subject.name.strategy", SERDE),
     skipped("rule.actions.*", SERDE).typed("password"),
     skipped("rule.executors.*", SERDE).typed("password"),
     skipped("spring.deserializer.*", SERDE),
@@ -134,3 +154,13 @@ pub(crate) static KEYS: &[ConfigKey] = &[
 
 /// Registry clients read their own keys, and copies of the client's connection keys, under this prefix.
 pub(crate) static NAMESPACE: ConfigKey = skipped("schema.registry.", REGISTRY).typed("password");
+
+/// The prefix key that covers `name` and the rest of the name, if the value is kept for the registry client.
+pub(crate) fn family(name: &str) -> Option<(&'static str, &str)> {
+    let prefixed = name.strip_prefix(NAMESPACE.name);
+    if let Some(header) = prefixed.unwrap_or(name).strip_prefix("request.header.") {
+        return Some((HEADERS, header));
+    }
+    let tls = prefixed.filter(|key| key.starts_with("ssl.") && named(key).is_some());
+    Some((TLS, tls?))
+}

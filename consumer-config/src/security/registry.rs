@@ -1,8 +1,14 @@
 //! Configures the registry client from Confluent's keys.
 
+mod credentials;
+
+use std::net::Ipv6Addr;
+use std::num::NonZeroU16;
+
 use schema_registry::{Client, ClientBuilder};
 
 use super::tls;
+use crate::compat::registry::{HEADERS, TLS};
 use crate::{ConfigError, ConsumerConfig, Secret};
 
 const URL: &str = "schema.registry.url";
@@ -15,18 +21,31 @@ fn unusable(key: &'static str, reason: impl ToString) -> ConfigError {
 }
 
 /// Builds the client. Does not contact the registry.
-pub fn client(config: &ConsumerConfig) -> Result<Client, ConfigError> {
-    let client = builder(config)?.build();
-    client.map_err(|error| unusable(URL, error))
+pub fn build(builder: ClientBuilder) -> Result<Client, ConfigError> {
+    builder.build().map_err(|error| unusable(URL, error))
 }
 
-/// Like [`client`], for changing the limits.
+/// Applies the registry's keys.
 pub fn builder(config: &ConsumerConfig) -> Result<ClientBuilder, ConfigError> {
     let urls = exposed(config.registry_url()).ok_or(ConfigError::Missing {
         key: URL,
         advice: "set it to the registry's base URL",
     })?;
-    let mut builder = authenticated(Client::builder(urls), config)?;
+    check_context_strategy(config, urls)?;
+    let mut builder = credentials::apply(Client::builder(urls), config)?
+        .validate_json(config.registry_validates_json())
+        .ignore_rules(config.registry_ignores_rules())
+        .topic_subjects(
+            !names_records(config.registry_key_strategy()),
+            !names_records(config.registry_value_strategy()),
+        );
+    if let Some(proxy) = proxy(config)? {
+        builder = builder.proxy(&proxy);
+    }
+    for (name, value) in config.registry_family(HEADERS)? {
+        check_header(name, &value)?;
+        builder = builder.header(name, &value);
+    }
     for (name, value) in [
         ("target-sr-cluster", config.registry_cluster()),
         (
@@ -46,7 +65,7 @@ pub fn builder(config: &ConsumerConfig) -> Result<ClientBuilder, ConfigError> {
     }
     if urls.to_ascii_lowercase().contains("https:") {
         let tls = tls_settings(config).and_then(|settings| tls::client_config(&settings));
-        builder = builder.tls(tls.map_err(|error| unusable("schema.registry.ssl.*", error))?);
+        builder = builder.tls(tls.map_err(in_tls_settings)?);
     }
     Ok(builder)
 }
@@ -55,57 +74,75 @@ fn exposed(secret: Option<&Secret>) -> Option<&str> {
     secret.map(Secret::expose).filter(|text| !text.is_empty())
 }
 
-fn authenticated(
-    builder: ClientBuilder,
-    config: &ConsumerConfig,
-) -> Result<ClientBuilder, ConfigError> {
-    const USER_INFO: &str = "basic.auth.user.info";
-    const TOKEN: &str = "bearer.auth.token";
-    let source = |name: Option<&str>| name.unwrap_or_default().to_ascii_uppercase();
-    let missing = |key| ConfigError::Missing {
-        key,
-        advice: "the credentials source requires it",
-    };
-    let (user_info, token) = (
-        exposed(config.registry_user_info()),
-        exposed(config.registry_token()),
-    );
-    let user_info = match source(config.registry_basic_source()).as_str() {
-        "" => user_info,
-        "USER_INFO" => Some(user_info.ok_or(missing(USER_INFO))?),
-        "URL" => None,
-        _ => {
-            return Err(unusable(
-                "basic.auth.credentials.source",
-                "use USER_INFO or URL",
-            ));
-        }
-    };
-    let token = match source(config.registry_bearer_source()).as_str() {
-        "" => token,
-        "STATIC_TOKEN" => Some(token.ok_or(missing(TOKEN))?),
-        _ => {
-            return Err(unusable(
-                "bearer.auth.credentials.source",
-                "use STATIC_TOKEN",
-            ));
-        }
-    };
-    match (user_info, token) {
-        (Some(_), Some(_)) => Err(ConfigError::Conflict {
-            key: USER_INFO,
-            other: TOKEN,
-            rule: "set only one".to_owned(),
-        }),
-        (Some(user_info), None) => {
-            let (user, password) = user_info
-                .split_once(':')
-                .ok_or_else(|| unusable(USER_INFO, "expected user:password"))?;
-            Ok(builder.basic_auth(user, password))
-        }
-        (None, Some(token)) => Ok(builder.bearer_token(token)),
-        (None, None) => Ok(builder),
+fn filled(text: Option<&str>) -> Option<&str> {
+    text.filter(|text| !text.is_empty())
+}
+
+/// This includes `TopicRecordNameStrategy`. Such a subject is unknown until the schema has been read.
+fn names_records(strategy: Option<&str>) -> bool {
+    strategy.is_some_and(|class| class.ends_with("RecordNameStrategy"))
+}
+
+/// Without the context that a custom class selects, an id could match a schema of another context.
+fn check_context_strategy(config: &ConsumerConfig, urls: &str) -> Result<(), ConfigError> {
+    let is_custom = filled(config.registry_context_strategy())
+        .is_some_and(|class| !class.ends_with("NullContextNameStrategy"));
+    if is_custom && !urls.contains("/contexts/") {
+        return Err(unusable(
+            "context.name.strategy",
+            "JVM classes cannot be loaded; end schema.registry.url with /contexts/.NAME, or remove the key",
+        ));
     }
+    Ok(())
+}
+
+fn proxy(config: &ConsumerConfig) -> Result<Option<String>, ConfigError> {
+    const HOST: &str = "proxy.host";
+    const PROXY_URL: &str = "schema.registry.proxy";
+    let url = exposed(config.registry_proxy());
+    let Some(host) = filled(config.registry_proxy_host()) else {
+        return match url {
+            Some(url) if !url.starts_with("http://") && !url.starts_with("https://") => {
+                Err(unusable(PROXY_URL, "expected an http:// or https:// URL"))
+            }
+            _ => Ok(url.map(str::to_owned)),
+        };
+    };
+    if url.is_some() {
+        return Err(ConfigError::Conflict {
+            key: HOST,
+            other: PROXY_URL,
+            rule: "set only one".to_owned(),
+        });
+    }
+    let port: NonZeroU16 = (config.registry_proxy_port().unwrap_or_default().parse())
+        .map_err(|_| unusable("proxy.port", "proxy.host requires a port from 1 to 65535"))?;
+    let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);
+    match host.trim_matches(['[', ']']).parse::<Ipv6Addr>() {
+        Ok(address) => Ok(Some(format!("http://[{address}]:{port}"))),
+        Err(_) if host.bytes().all(is_name) => Ok(Some(format!("http://{host}:{port}"))),
+        Err(_) => Err(unusable(
+            HOST,
+            "expected a host name or an address, without a scheme or port",
+        )),
+    }
+}
+
+/// Neither part is quoted, since a misplaced separator can move a secret into the name.
+fn check_header(name: &str, value: &str) -> Result<(), ConfigError> {
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    let is_control = |byte: u8| byte.is_ascii_control() && byte != b'\t';
+    if name.is_empty() || !name.bytes().all(is_token) || value.bytes().any(is_control) {
+        return Err(unusable(
+            HEADERS,
+            "a header needs a name without spaces or separators, and a value of one line",
+        ));
+    }
+    Ok(())
+}
+
+fn in_tls_settings(error: ConfigError) -> ConfigError {
+    unusable(TLS, error)
 }
 
 /// The registry's `ssl.*` keys without their prefix. The brokers' settings do not apply.
@@ -139,6 +176,12 @@ fn tls_settings(config: &ConsumerConfig) -> Result<ConsumerConfig, ConfigError> 
     ] {
         if let Some(value) = value {
             settings.set(key, value)?;
+        }
+    }
+    for (key, value) in config.registry_family(TLS)? {
+        // A blank in a template is no setting, except that it turns off hostname verification.
+        if !value.is_empty() || key == "ssl.endpoint.identification.algorithm" {
+            settings.set(key, &value)?;
         }
     }
     Ok(settings)

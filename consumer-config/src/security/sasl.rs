@@ -5,14 +5,14 @@ mod assertion;
 #[cfg(any(feature = "aws-msk-iam", feature = "google"))]
 mod cloud;
 #[cfg(feature = "oidc")]
-mod oidc;
+pub(super) mod oidc;
 #[cfg(any(feature = "aws-msk-iam", feature = "google", feature = "oidc"))]
-mod options;
+pub(super) mod options;
 #[cfg(feature = "oidc")]
 mod strimzi;
 #[cfg(all(test, feature = "oidc"))]
 mod tests;
-mod tokens;
+pub(super) mod tokens;
 
 use std::sync::Arc;
 

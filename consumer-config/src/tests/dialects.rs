@@ -106,7 +106,7 @@ fn a_later_source_overrides_an_alias() {
 
 #[test]
 fn skipped_keys_share_one_warning_without_values() {
-    let text = "acks=all\nbearer.auth.client.secret=me:hunter2\nqueued.min.messages=1\n\
+    let text = "acks=all\nbearer.auth.custom.provider.config=me:hunter2\nqueued.min.messages=1\n\
         key.deserializer=org.apache.kafka.common.serialization.StringDeserializer\n\
         value.deserializer=io.confluent.kafka.serializers.KafkaAvroDeserializer";
     for config in from_every_source(text) {
@@ -114,7 +114,7 @@ fn skipped_keys_share_one_warning_without_values() {
             warnings(&config.unwrap()),
             [
                 "value.deserializer is not applied: keys and values are delivered as bytes",
-                "skipped keys that do not apply to this consumer: acks, bearer.auth.client.secret, queued.min.messages",
+                "skipped keys that do not apply to this consumer: acks, bearer.auth.custom.provider.config, queued.min.messages",
             ]
         );
     }

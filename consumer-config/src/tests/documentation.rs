@@ -88,7 +88,7 @@ fn page() -> String {
                 .push(with_values),
         }
     }
-    page += &table("Placeholders", ["key", "meaning"], others);
+    page += &table("Placeholders and prefixes", ["key", "meaning"], others);
     page += &table("Aliases", ["key", "sets", "note"], aliases);
     for (title, groups) in [("Skipped keys", skipped), ("Rejected keys", rejected)] {
         page += &table(

@@ -30,6 +30,18 @@ schema.registry.ssl.key.password | | x -> [hidden] |
 schema.registry.ssl.ca.location | | x |
 schema.registry.ssl.certificate.location | | x |
 schema.registry.ssl.key.location | | x |
+bearer.auth.issuer.endpoint.url | | x |
+bearer.auth.client.id | | x |
+bearer.auth.client.secret | | x -> [hidden] |
+bearer.auth.scope | | x |
+proxy.host | | x |
+proxy.port | | 3128 ~ -1 |
+schema.registry.proxy | | x -> [hidden] |
+key.subject.name.strategy | | x |
+value.subject.name.strategy | | x |
+context.name.strategy | | x |
+json.fail.invalid.schema | true | false ~ FALSE -> false | no
+rule.executors._default_.disabled | false | true | no
 http.read.timeout.ms | | 0 ~ 60000 | -1
 client.id | ∅ | billing-1 ~ a b ~ ∅ |
 client.rack | ∅ | eu-1a ~ ∅ |

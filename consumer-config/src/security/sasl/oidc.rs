@@ -143,6 +143,17 @@ pub(super) fn endpoint(
             .set(&format!("ssl.{name}"), &value)
             .map_err(|error| unusable(JAAS, error.to_string()))?;
     }
+    endpoint_with_tls(config, url_key, url, request, settings)
+}
+
+/// `settings` holds the endpoint's `ssl.*` keys.
+pub(in crate::security) fn endpoint_with_tls(
+    config: &ConsumerConfig,
+    url_key: &'static str,
+    url: &str,
+    request: TokenRequest,
+    mut settings: ConsumerConfig,
+) -> Result<Endpoint, ConfigError> {
     for (key, value) in [
         ("ssl.ca.location", config.https_ca_location()),
         ("ssl.ca.pem", config.https_ca_pem().map(Secret::expose)),

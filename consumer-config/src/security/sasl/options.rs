@@ -83,7 +83,7 @@ impl Options {
     }
 }
 
-fn refresh_policy(config: &ConsumerConfig) -> RefreshPolicy {
+pub(in crate::security) fn refresh_policy(config: &ConsumerConfig) -> RefreshPolicy {
     let mut policy = RefreshPolicy::default();
     policy.window_factor = config.sasl_login_refresh_window_factor();
     policy.window_jitter = config.sasl_login_refresh_window_jitter();

@@ -55,7 +55,7 @@ pub(super) fn selected(config: &ConsumerConfig) -> Result<(&'static str, Handler
     }
 }
 
-pub(super) fn source(
+pub(in crate::security) fn source(
     config: &ConsumerConfig,
     custom: Option<Arc<dyn TokenSource>>,
 ) -> Result<Arc<dyn TokenSource>, ConfigError> {

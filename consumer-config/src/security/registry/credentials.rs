@@ -1,0 +1,170 @@
+//! The registry's credentials: a password, a static token, or tokens from an identity provider.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use kafka_wire::sasl::{Token, TokenSource};
+use schema_registry::{ClientBuilder, TokenFuture};
+
+use super::{exposed, filled, unusable};
+use crate::security::sasl;
+use crate::{ConfigError, ConsumerConfig};
+
+const USER_INFO: &str = "basic.auth.user.info";
+const SOURCE: &str = "bearer.auth.credentials.source";
+const TOKEN: &str = "bearer.auth.token";
+const ENDPOINT: &str = "bearer.auth.issuer.endpoint.url";
+
+enum Bearer<'a> {
+    Static(&'a str),
+    Refreshed(Arc<dyn TokenSource>),
+}
+
+const fn missing(key: &'static str) -> ConfigError {
+    ConfigError::Missing {
+        key,
+        advice: "the credentials source requires it",
+    }
+}
+
+pub(super) fn apply(
+    builder: ClientBuilder,
+    config: &ConsumerConfig,
+) -> Result<ClientBuilder, ConfigError> {
+    let source = |name: Option<&str>| name.unwrap_or_default().to_ascii_uppercase();
+    let user_info = exposed(config.registry_user_info());
+    let user_info = match source(config.registry_basic_source()).as_str() {
+        "" => user_info,
+        "USER_INFO" => Some(user_info.ok_or(missing(USER_INFO))?),
+        "URL" => None,
+        _ => {
+            return Err(unusable(
+                "basic.auth.credentials.source",
+                "use USER_INFO or URL",
+            ));
+        }
+    };
+    let token = exposed(config.registry_token());
+    let has_only_issuer = user_info.or(token).is_none()
+        && config.registry_basic_source().is_none()
+        && filled(config.registry_issuer()).is_some();
+    let bearer = match source(config.registry_bearer_source()).as_str() {
+        "" if !has_only_issuer => token.map(Bearer::Static),
+        "STATIC_TOKEN" => Some(Bearer::Static(token.ok_or(missing(TOKEN))?)),
+        "" | "OAUTHBEARER" => Some(Bearer::Refreshed(own_tokens(config)?)),
+        "SASL_OAUTHBEARER_INHERIT" => Some(Bearer::Refreshed(inherited_tokens(config)?)),
+        _ => {
+            return Err(unusable(
+                SOURCE,
+                "use STATIC_TOKEN, OAUTHBEARER or SASL_OAUTHBEARER_INHERIT, or call ClientBuilder::token_source",
+            ));
+        }
+    };
+    match (user_info, bearer) {
+        (Some(_), Some(bearer)) => Err(ConfigError::Conflict {
+            key: USER_INFO,
+            other: match bearer {
+                Bearer::Static(_) => TOKEN,
+                Bearer::Refreshed(_) => SOURCE,
+            },
+            rule: "set only one".to_owned(),
+        }),
+        (Some(user_info), None) => {
+            let (user, password) = user_info
+                .split_once(':')
+                .ok_or_else(|| unusable(USER_INFO, "expected user:password"))?;
+            Ok(builder.basic_auth(user, password))
+        }
+        (None, Some(Bearer::Static(token))) => Ok(builder.bearer_token(token)),
+        (None, Some(Bearer::Refreshed(source))) => Ok(builder.token_source(Tokens {
+            source,
+            latest: Mutex::default(),
+        })),
+        (None, None) => Ok(builder),
+    }
+}
+
+/// The client credentials grant. As in Java, the registry's TLS settings also apply to the token endpoint.
+#[cfg(feature = "oidc")]
+fn own_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
+    use kafka_auth::TokenCache;
+    use kafka_auth::oidc::{ClientAuth, Grant, TokenRequest};
+
+    let url = filled(config.registry_issuer()).ok_or(missing(ENDPOINT))?;
+    let id = filled(config.registry_client_id()).ok_or(missing("bearer.auth.client.id"))?;
+    let secret =
+        exposed(config.registry_client_secret()).ok_or(missing("bearer.auth.client.secret"))?;
+    let client = ClientAuth::Secret {
+        id: id.to_owned(),
+        secret: secret.to_owned(),
+        url_encoded: config.sasl_oauthbearer_header_urlencode(),
+    };
+    let mut request = TokenRequest::new(Grant::ClientCredentials, client);
+    if let Some(scope) = filled(config.registry_scope()) {
+        request.set("scope", scope);
+    }
+    let mut tls = super::tls_settings(config).map_err(super::in_tls_settings)?;
+    if config.https_ca_location().is_some() || config.https_ca_pem().is_some() {
+        tls.reset_trust_store(None);
+    }
+    let endpoint = sasl::oidc::endpoint_with_tls(config, ENDPOINT, url, request, tls)?;
+    let policy = sasl::options::refresh_policy(config);
+    Ok(Arc::new(TokenCache::new(endpoint, policy)))
+}
+
+#[cfg(not(feature = "oidc"))]
+fn own_tokens(_: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
+    Err(unusable(
+        ENDPOINT,
+        "OAuth requires the Cargo feature `oidc`",
+    ))
+}
+
+/// The brokers' token provider. As in Java, the registry's own keys override its settings.
+fn inherited_tokens(config: &ConsumerConfig) -> Result<Arc<dyn TokenSource>, ConfigError> {
+    let mut settings = config.clone();
+    for (key, value) in [
+        (
+            "sasl.oauthbearer.token.endpoint.url",
+            filled(config.registry_issuer()),
+        ),
+        (
+            "sasl.oauthbearer.client.credentials.client.id",
+            filled(config.registry_client_id()),
+        ),
+        (
+            "sasl.oauthbearer.client.credentials.client.secret",
+            exposed(config.registry_client_secret()),
+        ),
+        ("sasl.oauthbearer.scope", filled(config.registry_scope())),
+    ] {
+        if let Some(value) = value {
+            settings.set_typed(key, value)?;
+        }
+    }
+    sasl::tokens::source(&settings, None).map_err(|error| unusable(SOURCE, error))
+}
+
+/// Presents a source of SASL tokens to the registry client.
+struct Tokens {
+    source: Arc<dyn TokenSource>,
+    /// The source recognizes a rejected token only together with its SASL extensions.
+    latest: Mutex<Option<Token>>,
+}
+
+impl schema_registry::TokenSource for Tokens {
+    fn token(&self) -> TokenFuture<'_> {
+        Box::pin(async {
+            let token = self.source.token().await?;
+            let text = token.value().to_owned();
+            *self.latest.lock().unwrap_or_else(PoisonError::into_inner) = Some(token);
+            Ok(text)
+        })
+    }
+
+    fn rejected(&self, text: &str) {
+        let latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(token) = latest.as_ref().filter(|token| token.value() == text) {
+            self.source.rejected(token);
+        }
+    }
+}
