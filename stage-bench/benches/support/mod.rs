@@ -7,7 +7,7 @@ use std::time::Duration;
 use schema_registry::{Client, Payload};
 
 /// Looks up the schema of `framed` in a loopback registry that responds to one request with `schema`. The registry's
-/// thread has ended on return, so it cannot affect a measurement.
+/// thread has ended on return, so it cannot affect a measurement. JSON validation is off.
 pub(crate) fn payload<'a>(format: &str, schema: &str, framed: &'a [u8]) -> Payload<'a> {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
@@ -25,7 +25,7 @@ pub(crate) fn payload<'a>(format: &str, schema: &str, framed: &'a [u8]) -> Paylo
     });
     // Programs run slowly under callgrind.
     let client = Client::builder(&url).timeout(Duration::from_secs(120));
-    let client = client.build().expect("a client");
+    let client = client.validate_json(false).build().expect("a client");
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
