@@ -13,6 +13,7 @@ use actix::{
     Actor, ActorContext, AsyncContext, Context, Handler, Message, MessageResult, Recipient,
     SpawnHandle,
 };
+use actor_kit::now;
 use actor_kit::{Alarm, Command, Stop, Vital};
 use buffer_actor::messages::{
     Assign, CommittedFound, LookUpCommitted, MetadataStale, ReportError, WakeReader,
@@ -388,10 +389,6 @@ async fn call(
 ) -> Result<Response, WireError> {
     let client = link.client().await?;
     codec::send(client, &turnstile, request, &config, limit).await
-}
-
-fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
 }
 
 fn no_position(partition: &TopicPartition, error: ErrorCode) -> PartitionError {

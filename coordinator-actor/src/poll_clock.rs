@@ -95,7 +95,7 @@ impl Drop for Polling {
     fn drop(&mut self) {
         // To keep polls cheap, the clock is read only if the poll was dropped while it waited.
         let end = if self.waits {
-            tokio::time::Instant::now().into_std()
+            actor_kit::now()
         } else {
             self.at
         };
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_poll_is_in_progress_until_its_guard_is_dropped() {
-        let start = tokio::time::Instant::now().into_std();
+        let start = actor_kit::now();
         let clock = PollClock::new(start);
         assert_eq!(clock.last(), LastPoll::At(start));
         let later = start + Duration::from_millis(1500);

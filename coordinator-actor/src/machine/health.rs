@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use actor_kit::Streak;
 use kafka_protocol::messages::ApiKey;
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
@@ -41,11 +42,7 @@ pub(super) struct Health {
 
 #[derive(Debug)]
 struct Failing {
-    cause: WireError,
-    /// The time of the first failure since the last success.
-    began: Instant,
-    failed_at: Instant,
-    report_at: Instant,
+    streak: Streak<WireError>,
     /// Joining is what fails, so a JoinGroup request in flight does not delay the report.
     includes_join: bool,
     /// Nothing in the background has depended on the activity since its last failure.
@@ -87,7 +84,10 @@ impl Health {
                     .values_mut()
                     .filter(|failing| !failing.includes_join)
                 {
-                    failing.report_at += context.now - sent.at;
+                    let waited = context.now - sent.at;
+                    failing
+                        .streak
+                        .report_at(failing.streak.next_report() + waited);
                 }
                 return;
             }
@@ -115,25 +115,26 @@ impl Health {
         } else {
             sent.at
         };
-        let earlier = self
-            .failing
-            .get(&activity)
-            .filter(|earlier| !earlier.is_dormant || sent.at < earlier.failed_at + period(context));
+        let earlier = self.failing.get(&activity).filter(|earlier| {
+            !earlier.is_dormant || sent.at < earlier.streak.last_failure() + period(context)
+        });
         let removed_before =
-            earlier.filter(|earlier| is_removal(&earlier.cause) && is_removal(&cause));
-        let latest = removed_before.map_or(since, |earlier| earlier.failed_at) + period(context);
+            earlier.filter(|earlier| is_removal(earlier.streak.cause()) && is_removal(&cause));
+        let latest =
+            removed_before.map_or(since, |earlier| earlier.streak.last_failure()) + period(context);
         let report_at = match earlier {
             Some(earlier) if removed_before.is_some() && !earlier.includes_join => {
-                earlier.report_at.min(latest)
+                earlier.streak.next_report().min(latest)
             }
-            Some(earlier) => earlier.report_at,
+            Some(earlier) => earlier.streak.next_report(),
             None => latest,
         };
+        let began = earlier.map_or(since, |earlier| earlier.streak.began());
+        let mut streak = Streak::new(cause.clone(), began, period(context));
+        streak.record(cause, context.now);
+        streak.report_at(report_at);
         let failing = Failing {
-            cause,
-            began: earlier.map_or(since, |earlier| earlier.began),
-            failed_at: context.now,
-            report_at,
+            streak,
             includes_join: join_timed_out || removed_before.is_some(),
             is_dormant: false,
             is_escalated: earlier.is_some_and(|earlier| earlier.is_escalated),
@@ -144,10 +145,10 @@ impl Health {
     /// Makes the report due now, the first time that the cause is one that needs an operator.
     pub(super) fn escalate(&mut self, activity: Activity, now: Instant) {
         if let Some(failing) = self.failing.get_mut(&activity)
-            && needs_operator(&failing.cause)
+            && needs_operator(failing.streak.cause())
             && !std::mem::replace(&mut failing.is_escalated, true)
         {
-            failing.report_at = now;
+            failing.streak.report_at(now);
         }
     }
 
@@ -161,7 +162,9 @@ impl Health {
 
     /// The last failure of the activity since its last success.
     pub(super) fn cause(&self, activity: Activity) -> Option<&WireError> {
-        self.failing.get(&activity).map(|failing| &failing.cause)
+        self.failing
+            .get(&activity)
+            .map(|failing| failing.streak.cause())
     }
 
     /// Why the activity fails, and for how long it has. A failure that nothing retries expires after `max_age`.
@@ -173,9 +176,9 @@ impl Health {
         max_age: Duration,
     ) -> Option<(WireError, Duration)> {
         let failing = self.failing.get(&activity)?;
-        let is_expired = failing.is_dormant && now - failing.failed_at > max_age;
+        let is_expired = failing.is_dormant && now - failing.streak.last_failure() > max_age;
         let is_rebalance = matches!(
-            failing.cause,
+            failing.streak.cause(),
             WireError::Rejected {
                 code: ErrorCode::REBALANCE_IN_PROGRESS | ErrorCode::MEMBER_ID_REQUIRED,
                 ..
@@ -184,7 +187,7 @@ impl Health {
         if is_expired || is_rebalance || (is_joining && !failing.includes_join) {
             return None;
         }
-        Some((failing.cause.clone(), failing.failed_at - failing.began))
+        Some((failing.streak.cause().clone(), failing.streak.lasted()))
     }
 
     pub(super) fn report(
@@ -194,7 +197,7 @@ impl Health {
         context: &mut Context<'_>,
     ) {
         if let Some(failing) = self.failing.get_mut(&activity) {
-            failing.report_at = context.now + period(context);
+            failing.streak.reported(context.now);
         }
         self.reported = Some(activity);
         context.push(Effect::Report(error));
@@ -208,8 +211,8 @@ impl Health {
     ) {
         for (activity, failing) in &mut self.failing {
             // A lookup that a rebalance interrupted still counts as failing since its first failure.
-            let resumes =
-                *activity == Activity::Lookup && context.now < failing.failed_at + period(context);
+            let resumes = *activity == Activity::Lookup
+                && context.now < failing.streak.last_failure() + period(context);
             failing.is_dormant = !is_background(*activity) || (failing.is_dormant && !resumes);
         }
         while let Some((at, activity)) = self.next(context)
@@ -236,7 +239,7 @@ impl Health {
         self.failing
             .iter()
             .filter(|(_, failing)| !failing.is_dormant && (!is_joining || failing.includes_join))
-            .map(|(activity, failing)| (failing.report_at, *activity))
+            .map(|(activity, failing)| (failing.streak.next_report(), *activity))
             .min()
     }
 }

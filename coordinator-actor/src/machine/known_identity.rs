@@ -88,7 +88,7 @@ mod tests {
 
     #[test]
     fn the_visible_identity_is_that_of_the_last_poll() {
-        let start = tokio::time::Instant::now().into_std();
+        let start = actor_kit::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut known = KnownIdentity::new(member(-1), start);
         let mut change = |polled, revoked: Option<u64>, now, generation, is_subscribed| {
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn a_poll_makes_the_new_generation_visible() {
-        let start = tokio::time::Instant::now().into_std();
+        let start = actor_kit::now();
         let later = start + Duration::from_secs(1);
         let mut known = KnownIdentity::new(member(1), start);
         known.change(later, Some(later), member(2), true);

@@ -67,7 +67,7 @@ impl fmt::Debug for World {
 
 impl World {
     pub(super) fn new(config: GroupConfig) -> Self {
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         Self {
             machine: CoordinatorMachine::new(config.clone(), now, MEMBER.into(), 7).unwrap(),
             now,
