@@ -1,0 +1,134 @@
+//! Compares the Rust decoder with libzstd.
+
+use std::io::Write;
+
+use proptest::prelude::*;
+use zstd::stream::Encoder;
+use zstd::zstd_safe::CParameter;
+
+use super::rust::Zstd;
+use crate::codec::CodecError;
+
+const CAP: usize = 4 << 20;
+
+fn decode(input: &[u8], cap: usize) -> Result<Vec<u8>, CodecError> {
+    let mut output = Vec::new();
+    Zstd::new()?.decompress(input, 0, cap, &mut output)?;
+    Ok(output)
+}
+
+/// Bytes that do not compress.
+fn noise(length: usize) -> Vec<u8> {
+    let states = std::iter::successors(Some(1_u64), |state| {
+        Some(
+            state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1),
+        )
+    });
+    states
+        .map(|state| (state >> 56) as u8)
+        .take(length)
+        .collect()
+}
+
+fn compress(plain: &[u8], level: i32, parameters: &[CParameter], declares_size: bool) -> Vec<u8> {
+    let mut encoder = Encoder::new(Vec::new(), level).unwrap();
+    for parameter in parameters {
+        encoder.set_parameter(*parameter).unwrap();
+    }
+    let size = declares_size.then_some(plain.len() as u64);
+    encoder.set_pledged_src_size(size).unwrap();
+    encoder.write_all(plain).unwrap();
+    encoder.finish().unwrap()
+}
+
+/// A content and its frame, with any combination of header fields.
+fn frames() -> impl Strategy<Value = (Vec<u8>, Vec<u8>)> {
+    let pieces = prop::collection::vec(("[a-h]{1,60}", 1..20_usize), 0..30);
+    (pieces, -3..8, 10..20_u32, any::<(bool, bool)>()).prop_map(
+        |(pieces, level, window_log, (has_checksum, declares_size))| {
+            let plain: String = pieces
+                .iter()
+                .map(|(text, count)| text.repeat(*count))
+                .collect();
+            let parameters = [
+                CParameter::WindowLog(window_log),
+                CParameter::ChecksumFlag(has_checksum),
+            ];
+            let frame = compress(plain.as_bytes(), level, &parameters, declares_size);
+            (plain.into_bytes(), frame)
+        },
+    )
+}
+
+proptest! {
+    #[test]
+    fn frames_of_libzstd_decode_exactly_within_the_cap(frames in prop::collection::vec(frames(), 1..4)) {
+        let skippable = b"\x5a\x2a\x4d\x18\x02\0\0\0xy";
+        let plain: Vec<u8> = frames.iter().flat_map(|(plain, _)| plain.clone()).collect();
+        let input: Vec<u8> = frames.iter().flat_map(|(_, frame)| [frame, &skippable[..]].concat()).collect();
+        prop_assert_eq!(&decode(&input, plain.len()).unwrap(), &plain);
+        if let Some(smaller) = plain.len().checked_sub(1) {
+            prop_assert!(matches!(decode(&input, smaller), Err(CodecError::TooLarge)));
+        }
+    }
+
+    #[test]
+    fn damaged_frame_never_yields_other_bytes_than_with_libzstd(
+        (_, frame) in frames(),
+        damage in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 40),
+    ) {
+        for (index, byte) in damage {
+            let mut damaged = frame.clone();
+            *index.get_mut(&mut damaged) = byte;
+            // The decoders need not reject the same frames, since neither checks every rule of the format.
+            if let (Ok(ours), Ok(theirs)) = (decode(&damaged, CAP), zstd::bulk::decompress(&damaged, CAP)) {
+                prop_assert_eq!(ours, theirs);
+            }
+            let cut = index.index(frame.len()).max(1);
+            prop_assert!(matches!(decode(&frame[..cut], CAP), Err(CodecError::Corrupt(_))));
+        }
+    }
+}
+
+#[test]
+fn matches_reach_back_across_the_declared_window() {
+    let plain = noise(900 << 10).repeat(4);
+    for declares_size in [false, true] {
+        let frame = compress(&plain, 6, &[CParameter::WindowLog(20)], declares_size);
+        assert!(frame.len() < plain.len() / 2, "{}", frame.len());
+        assert!(decode(&frame, CAP).unwrap() == plain);
+    }
+}
+
+#[test]
+fn wrong_checksum_is_rejected() {
+    let mut frame = compress(b"abc", 1, &[CParameter::ChecksumFlag(true)], true);
+    *frame.last_mut().unwrap() ^= 1;
+    assert!(
+        matches!(decode(&frame, CAP), Err(CodecError::Corrupt(reason)) if reason.contains("checksum"))
+    );
+}
+
+#[test]
+fn declared_window_allocates_nothing() {
+    let frame = compress(b"abc", 1, &[CParameter::WindowLog(27)], false);
+    let memory = allocation_counter::measure(|| {
+        assert_eq!(decode(&frame.repeat(2), CAP).unwrap(), b"abcabc")
+    });
+    assert!(memory.bytes_max < 512 << 10, "{memory:?}");
+}
+
+#[test]
+fn bomb_with_the_largest_window_costs_at_most_three_times_the_cap() {
+    let run = [0x02, 0x00, 0x10, b'x'];
+    let bomb = [&b"\x28\xb5\x2f\xfd\x00\xf8"[..], &run.repeat(32 << 10)].concat();
+    let memory = allocation_counter::measure(|| {
+        assert!(matches!(decode(&bomb, CAP), Err(CodecError::TooLarge)))
+    });
+    assert!(
+        memory.bytes_max <= 3 * CAP as u64 + (64 << 10),
+        "{memory:?}"
+    );
+}
