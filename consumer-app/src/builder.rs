@@ -2,7 +2,7 @@
 
 mod sasl;
 mod share;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-core")]
 mod tls;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -12,7 +12,7 @@ impl Feature {
     /// Whether this build includes the feature.
     pub(super) const fn is_built(self) -> bool {
         match self {
-            Self::Tls => cfg!(feature = "tls"),
+            Self::Tls => cfg!(feature = "tls-core"),
             Self::Sasl => true,
             Self::Tokens => cfg!(any(
                 feature = "aws-msk-iam",
@@ -22,13 +22,13 @@ impl Feature {
         }
     }
 
-    /// Describes the feature for an error message.
+    /// The reason to reject its keys in a build without it.
     pub(super) const fn describe(self) -> &'static str {
         match self {
-            Self::Tls => "TLS, which requires the Cargo feature `tls`",
+            Self::Tls => "TLS requires the Cargo feature `tls`, or `tls-pem` for PEM files only",
             Self::Sasl => "authentication (SASL)",
             Self::Tokens => {
-                "OIDC token retrieval, which requires the Cargo feature `oidc`; or use `ConsumerBuilder::token_source`"
+                "OIDC token retrieval requires the Cargo feature `oidc`; or use `ConsumerBuilder::token_source`"
             }
         }
     }

@@ -2,6 +2,9 @@
 //!
 //! They are trait methods and functions, because `consumer-app` re-exports [`ConsumerConfig`] with all its inherent methods.
 
+#[cfg(feature = "tls-core")]
+use kafka_wire::connect::tls::SuppliedProvider;
+
 use crate::sasl::kinds::Handler;
 #[cfg(feature = "schema-registry")]
 pub use crate::security::registry::{build as build_registry, builder as registry_builder};
@@ -42,6 +45,9 @@ pub trait ConfigExt {
     fn use_oidc(&mut self, token_endpoint: &str, client_id: &str, client_secret: &str);
     /// Selects tokens from Google's Application Default Credentials.
     fn use_google(&mut self);
+    /// Sets the source of cryptography for all TLS connections.
+    #[cfg(feature = "tls-core")]
+    fn set_crypto_provider(&mut self, provider: SuppliedProvider);
 }
 
 impl ConfigExt for ConsumerConfig {
@@ -108,6 +114,11 @@ impl ConfigExt for ConsumerConfig {
 
     fn use_google(&mut self) {
         self.set_login_handler(Handler::Google);
+    }
+
+    #[cfg(feature = "tls-core")]
+    fn set_crypto_provider(&mut self, provider: SuppliedProvider) {
+        self.crypto = provider;
     }
 }
 

@@ -96,6 +96,9 @@ pub struct ConsumerConfig {
     skipped: BTreeSet<String>,
     findings: BTreeMap<&'static str, source::Finding>,
     source: source::Source,
+    /// Set by the builder; it has no key.
+    #[cfg(feature = "tls-core")]
+    crypto: kafka_wire::connect::tls::SuppliedProvider,
 }
 
 impl ConsumerConfig {

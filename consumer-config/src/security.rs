@@ -6,9 +6,9 @@ mod kerberos;
 #[cfg(feature = "schema-registry")]
 pub(crate) mod registry;
 mod sasl;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-core")]
 mod store;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-core")]
 mod tls;
 
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub fn secured(
 ) -> Result<Arc<dyn Connect>, ConfigErrors> {
     let protocol = config.security_protocol();
     let mut errors = ConfigErrors::new();
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-core")]
     if protocol.uses_tls() {
         match tls::around(Arc::clone(&connector), config) {
             Ok(encrypted) => connector = encrypted,

@@ -327,6 +327,10 @@ impl ConsumerConfig {
     #[must_use]
     pub fn overridden_by(mut self, later: &Self) -> Self {
         self.source.end();
+        #[cfg(feature = "tls-core")]
+        if later.crypto.get().is_some() {
+            self.crypto = later.crypto.clone();
+        }
         let replaced = STORE_KEYS
             .iter()
             .filter(|names| names.iter().any(|name| later.is_given(name)));

@@ -155,7 +155,7 @@ impl ConsumerConfig {
     }
 
     /// The entries of `ssl.enabled.protocols` that are skipped.
-    #[cfg(feature = "tls")]
+    #[cfg(feature = "tls-core")]
     pub(crate) fn obsolete_tls_versions(&self) -> &[&'static str] {
         &self.tls.ssl_enabled_protocols.obsolete
     }

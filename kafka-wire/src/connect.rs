@@ -7,7 +7,7 @@ mod authenticated;
 mod refusal;
 mod rotation;
 mod tcp;
-#[cfg(feature = "tls")]
+#[cfg(feature = "tls-core")]
 pub mod tls;
 
 pub use adaptive::{Adaptive, SetupHistory};

@@ -1,8 +1,10 @@
 //! Typed TLS settings.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use consumer_config::internal::ConfigExt;
+use kafka_wire::connect::tls::{CryptoProvider, SuppliedProvider};
 
 use super::ConsumerBuilder;
 use crate::config::ConfigError;
@@ -26,7 +28,7 @@ use crate::config::ConfigError;
 impl ConsumerBuilder {
     /// Sets `security.protocol` to `SSL`, or to `SASL_SSL` if it uses SASL. The system trust store is the default.
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -47,7 +49,7 @@ impl ConsumerBuilder {
 
     /// Trusts the certificates in a PEM, PKCS12 or JKS file, or in a directory of PEM files.
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -64,7 +66,7 @@ impl ConsumerBuilder {
 
     /// Trusts the certificates in a PEM text.
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -80,7 +82,7 @@ impl ConsumerBuilder {
 
     /// Authenticates with a key and certificate chain from one PEM, PKCS12 or JKS file (mTLS).
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -96,7 +98,7 @@ impl ConsumerBuilder {
 
     /// Authenticates with a certificate chain and a key from two PEM files (mTLS).
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     ///
     /// ```
     /// # use consumer_app::Consumer;
@@ -119,7 +121,7 @@ impl ConsumerBuilder {
 
     /// Authenticates with a certificate chain and a key given as PEM texts (mTLS).
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     #[must_use]
     pub fn tls_client_certificate_pem(mut self, chain: &str, key: &str) -> Self {
         self.config.reset_key_store(None);
@@ -130,7 +132,7 @@ impl ConsumerBuilder {
 
     /// The password of an encrypted PEM key, or of a JKS key if it differs from the store's.
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     #[must_use]
     pub fn tls_key_password(mut self, password: &str) -> Self {
         self.config.set_key_password(password);
@@ -139,10 +141,28 @@ impl ConsumerBuilder {
 
     /// Checks brokers' certificates against the certificate revocation lists in a PEM or DER file.
     ///
-    /// Requires the feature `tls`.
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
     #[must_use]
     pub fn tls_revocation_list(self, path: impl AsRef<Path>) -> Self {
         self.tls_path("ssl.crl.location", path.as_ref())
+    }
+
+    /// Takes the cryptography of TLS from a rustls 0.23 provider, such as a FIPS-validated one. It applies to brokers, to the OIDC
+    /// token endpoint, and to a schema registry that is configured from [`config`](crate::ConsumerHandle::config).
+    ///
+    /// The default is the provider that is installed for the process, or else aws-lc-rs, which the feature `tls-core` lacks.
+    ///
+    /// Requires the feature `tls`, `tls-pem` or `tls-core`.
+    ///
+    /// ```
+    /// let provider = rustls::crypto::aws_lc_rs::default_provider();
+    /// let builder = consumer_app::Consumer::builder().tls_crypto_provider(provider);
+    /// ```
+    #[must_use]
+    pub fn tls_crypto_provider(mut self, provider: impl Into<Arc<CryptoProvider>>) -> Self {
+        self.config
+            .set_crypto_provider(SuppliedProvider::new(provider.into()));
+        self.tls()
     }
 
     fn tls_path(mut self, key: &'static str, path: &Path) -> Self {

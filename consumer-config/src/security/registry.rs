@@ -147,7 +147,7 @@ fn in_tls_settings(error: ConfigError) -> ConfigError {
 
 /// The registry's `ssl.*` keys without their prefix. The brokers' settings do not apply.
 fn tls_settings(config: &ConsumerConfig) -> Result<ConsumerConfig, ConfigError> {
-    let mut settings = ConsumerConfig::default();
+    let mut settings = tls::https_defaults(config);
     for (key, value) in [
         (
             "ssl.truststore.location",

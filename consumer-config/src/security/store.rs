@@ -1,24 +1,34 @@
 //! Parses key stores, trust stores and CRLs. The format is detected from the content.
 
+#[cfg(feature = "tls")]
+mod all_formats;
+#[cfg(feature = "tls")]
 mod encrypted;
 mod files;
+#[cfg(feature = "tls")]
 mod jks;
-#[cfg(test)]
+#[cfg(not(feature = "tls"))]
+mod pem_only;
+#[cfg(all(test, feature = "tls"))]
 mod tests;
 
 use kafka_wire::connect::tls::pem::{self, PemObject};
 use kafka_wire::connect::tls::{
     CertificateDer, CertificateRevocationListDer, Identity, PrivateKeyDer,
 };
-use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12Archive, Pkcs12ImportPolicy};
 
+#[cfg(feature = "tls")]
+use self::all_formats as formats;
 pub(super) use self::files::{read, system_roots};
-use self::jks::Jks;
+#[cfg(not(feature = "tls"))]
+use self::pem_only as formats;
 
 const BEGIN: &str = "-----BEGIN ";
 /// The first byte of a PKCS12 store or a DER-encoded CRL.
 const DER_SEQUENCE: u8 = 0x30;
-const NO_KEY: &str = "no key with a certificate found";
+const JKS_MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
+/// The first bytes of a JCEKS store, which is rare with Kafka and not supported.
+const JCEKS_MAGIC: [u8; 4] = [0xce, 0xce, 0xce, 0xce];
 
 /// Passwords of a store and of the key in it.
 #[derive(Clone, Copy, Default)]
@@ -27,17 +37,28 @@ pub(super) struct Passwords<'a> {
     pub(super) key: Option<&'a str>,
 }
 
+impl<'a> Passwords<'a> {
+    fn of_key(self) -> Option<&'a str> {
+        self.key.or(self.store)
+    }
+}
+
 enum Form {
     Pem(String),
+    Binary(Binary),
+}
+
+#[derive(Clone, Copy)]
+enum Binary {
     Pkcs12,
     Jks,
 }
 
 fn form(store: &[u8]) -> Result<Form, String> {
-    if store.starts_with(&jks::MAGIC) {
-        return Ok(Form::Jks);
+    if store.starts_with(&JKS_MAGIC) {
+        return Ok(Form::Binary(Binary::Jks));
     }
-    if store.starts_with(&jks::JCEKS) {
+    if store.starts_with(&JCEKS_MAGIC) {
         return Err(
             "JCEKS stores are not supported; convert to PKCS12: keytool -importkeystore -srckeystore OLD -destkeystore \
              NEW.p12 -deststoretype PKCS12"
@@ -48,7 +69,7 @@ fn form(store: &[u8]) -> Result<Form, String> {
         return pem_text(store).map(Form::Pem);
     }
     match store.first() {
-        Some(&DER_SEQUENCE) => Ok(Form::Pkcs12),
+        Some(&DER_SEQUENCE) => Ok(Form::Binary(Binary::Pkcs12)),
         _ => Err("the store is neither PEM nor PKCS12 nor JKS".to_owned()),
     }
 }
@@ -96,47 +117,19 @@ pub(super) fn trusted(
 ) -> Result<Vec<CertificateDer<'static>>, String> {
     let certificates = match form(store)? {
         Form::Pem(text) => certificates(&text)?,
-        Form::Pkcs12 => {
-            let store = Pkcs12Archive::from_pkcs12(store, pkcs12_password(passwords));
-            let store = store.map_err(pkcs12_error)?;
-            let has_key = !store.keys.is_empty();
-            let certificates = store.certs.iter().filter(|entry| {
-                // OpenSSL does not set Java's trust attribute, so a store without a key is trusted as a whole. In a
-                // store with a key, the other certificates are the key's issuers and not CAs for brokers. As in Java,
-                // only the key's own certificate and those with the attribute are then trusted.
-                !has_key || entry.trusted || entry.local_key_id.is_some()
-            });
-            certificates.map(|entry| der(&entry.cert)).collect()
-        }
-        Form::Jks => Jks::read(store, passwords.store)?.trusted,
+        Form::Binary(format) => formats::trusted(format, store, passwords)?,
     };
     at_least_one(certificates, "no certificate found")
 }
 
 /// The keys of a store with their certificate chains; at least one.
 pub(super) fn identities(store: &[u8], passwords: Passwords<'_>) -> Result<Vec<Identity>, String> {
-    let key_password = passwords.key.or(passwords.store);
     match form(store)? {
         Form::Pem(text) => Ok(vec![Identity {
-            key: private_key(&text, key_password)?,
+            key: private_key(&text, passwords.of_key())?,
             chain: certificates(&text)?,
         }]),
-        Form::Pkcs12 => {
-            let password = pkcs12_password(passwords);
-            let store = KeyStore::from_pkcs12(store, password, Pkcs12ImportPolicy::Strict);
-            let store = store.map_err(pkcs12_error)?;
-            let found = store.entries().filter_map(|(_, entry)| match entry {
-                KeyStoreEntry::PrivateKeyChain(entry) => Some(Identity {
-                    chain: entry.certs().iter().map(der).collect(),
-                    key: PrivateKeyDer::Pkcs8(entry.key().as_der().to_vec().into()),
-                }),
-                _ => None,
-            });
-            at_least_one(found.collect(), NO_KEY)
-        }
-        Form::Jks => {
-            Jks::read(store, passwords.store)?.identities(key_password.unwrap_or_default())
-        }
+        Form::Binary(format) => formats::identities(format, store, passwords),
     }
 }
 
@@ -155,19 +148,6 @@ fn at_least_one<T>(found: Vec<T>, otherwise: &str) -> Result<Vec<T>, String> {
         return Err(otherwise.to_owned());
     }
     Ok(found)
-}
-
-fn der(certificate: &p12_keystore::Certificate) -> CertificateDer<'static> {
-    CertificateDer::from(certificate.as_der().to_vec())
-}
-
-/// The password of a PKCS12 store. As in `keytool`, its key has the same one.
-fn pkcs12_password(passwords: Passwords<'_>) -> &str {
-    passwords.store.or(passwords.key).unwrap_or_default()
-}
-
-fn pkcs12_error(error: p12_keystore::error::Error) -> String {
-    format!("the store cannot be read as PKCS12 with the configured password ({error})")
 }
 
 /// The certificates of a PEM text; at least one.
@@ -201,7 +181,7 @@ pub(super) fn private_key(
     text: &str,
     password: Option<&str>,
 ) -> Result<PrivateKeyDer<'static>, String> {
-    if let Some(key) = encrypted::decrypt(text, password).map_err(|error| error.to_string())? {
+    if let Some(key) = formats::decrypt(text, password)? {
         return Ok(key);
     }
     match PrivateKeyDer::from_pem_slice(text.as_bytes()) {

@@ -44,6 +44,15 @@ pub(super) fn around(
     Ok(connector)
 }
 
+/// The starting point for an HTTPS client's settings. Of the brokers' settings, only the crypto provider applies to it.
+#[cfg(any(feature = "oidc", feature = "schema-registry"))]
+pub(super) fn https_defaults(config: &ConsumerConfig) -> ConsumerConfig {
+    ConsumerConfig {
+        crypto: config.crypto.clone(),
+        ..ConsumerConfig::default()
+    }
+}
+
 /// The same settings for an HTTPS client.
 #[cfg(feature = "schema-registry")]
 pub(super) fn client_config(
@@ -130,12 +139,16 @@ impl Settings {
         if let Some(groups) = config.ssl_curves_list() {
             builder = builder.key_exchange_groups(groups.split(':').map(str::trim));
         }
+        if let Some(provider) = config.crypto.get() {
+            builder = builder.crypto_provider(Arc::clone(provider));
+        }
         finish(builder).map_err(|error| {
             let key = match &error {
                 TlsOptionsError::NothingTrusted => self.trust.key(),
                 TlsOptionsError::Identity(_) => self.keys.key(),
                 TlsOptionsError::RevocationList(_) => "ssl.crl.location",
                 TlsOptionsError::KeyExchangeGroup(_) => "ssl.curves.list",
+                TlsOptionsError::NoCryptoProvider => "security.protocol",
                 _ => "ssl.cipher.suites",
             };
             unusable(key, error.to_string())

@@ -4,6 +4,7 @@ mod certificate;
 mod ciphertext;
 mod client_keys;
 mod explain;
+mod provider;
 mod rejection;
 mod stream;
 mod suites;
@@ -20,12 +21,15 @@ use rustls::SupportedProtocolVersion;
 use tokio_rustls::TlsConnector;
 
 pub use rustls::ClientConfig;
+pub use rustls::crypto::CryptoProvider;
 pub use rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, pem,
 };
 
 use self::ciphertext::Ciphertext;
 use self::client_keys::{ClientKeys, Withheld};
+#[doc(hidden)]
+pub use self::provider::SuppliedProvider;
 use self::stream::TlsStream;
 use self::trust::Trust;
 use self::verifier::BrokerVerifier;
@@ -108,6 +112,21 @@ pub enum TlsOptionsError {
     /// An unknown or unsupported key exchange group.
     #[error("{0} is not a supported key exchange group; use X25519, P-256 or P-384")]
     KeyExchangeGroup(String),
+    /// The provider of [`TlsConnectBuilder::crypto_provider`] lacks a cipher suite, or its name is unknown.
+    #[error("{name} is not one of the crypto provider's cipher suites: {supported}")]
+    #[non_exhaustive]
+    CipherSuiteNotProvided {
+        /// The name as configured.
+        name: String,
+        /// The provider's suites.
+        supported: String,
+    },
+    /// The build has no cryptography of its own, and the application supplied none.
+    #[error(
+        "TLS needs a rustls CryptoProvider; pass one to ConsumerBuilder::tls_crypto_provider, install one for the process, or enable \
+         the Cargo feature `tls-pem`"
+    )]
+    NoCryptoProvider,
 }
 
 /// Adds TLS to another connector.
@@ -135,6 +154,7 @@ impl TlsConnect {
             identities: Vec::new(),
             crls: Vec::new(),
             groups: Vec::new(),
+            provider: SuppliedProvider::NONE,
         }
     }
 
@@ -186,6 +206,7 @@ pub struct TlsConnectBuilder {
     identities: Vec<Identity>,
     crls: Vec<CertificateRevocationListDer<'static>>,
     groups: Vec<String>,
+    provider: SuppliedProvider,
 }
 
 impl TlsConnectBuilder {
@@ -213,6 +234,12 @@ impl TlsConnectBuilder {
         self
     }
 
+    /// Takes all cryptography from `provider`, in place of the process's default provider or aws-lc-rs.
+    pub fn crypto_provider(mut self, provider: Arc<CryptoProvider>) -> Self {
+        self.provider = SuppliedProvider::new(provider);
+        self
+    }
+
     /// Wraps `below`.
     ///
     /// # Errors
@@ -228,7 +255,7 @@ impl TlsConnectBuilder {
     /// The settings are invalid.
     pub fn client_config(self) -> Result<ClientConfig, TlsOptionsError> {
         let options = self.options;
-        let provider = suites::provider(&options.cipher_suites, &self.groups)?;
+        let provider = suites::provider(self.provider.get(), &options.cipher_suites, &self.groups)?;
         let algorithms = provider.signature_verification_algorithms;
         let verifier = BrokerVerifier {
             trust: Trust::new(options.trusted, &self.crls, algorithms.all)?,

@@ -137,7 +137,7 @@ pub(super) fn endpoint(
     request: TokenRequest,
     ssl: Vec<(String, String)>,
 ) -> Result<Endpoint, ConfigError> {
-    let mut settings = ConsumerConfig::default();
+    let mut settings = tls::https_defaults(config);
     for (name, value) in ssl {
         settings
             .set(&format!("ssl.{name}"), &value)

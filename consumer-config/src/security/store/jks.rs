@@ -9,11 +9,6 @@ use pkcs8::der::{Reader as _, SliceReader};
 use pkcs8::spki::AlgorithmIdentifierRef;
 use sha1::{Digest, Sha1};
 
-/// The first bytes of a store.
-pub(super) const MAGIC: [u8; 4] = [0xfe, 0xed, 0xfe, 0xed];
-/// The first bytes of a JCEKS store, which is rare with Kafka and not supported.
-pub(super) const JCEKS: [u8; 4] = [0xce, 0xce, 0xce, 0xce];
-
 const HASH: usize = 20;
 /// The object identifier of the JKS key protection algorithm.
 const KEY_PROTECTOR: &str = "1.3.6.1.4.1.42.2.17.1.1";
@@ -50,7 +45,7 @@ impl Jks {
 
     fn entries(mut content: &[u8]) -> Option<Self> {
         let mut found = Self::default();
-        content = content.strip_prefix(&MAGIC)?;
+        content = content.strip_prefix(&super::JKS_MAGIC)?;
         let version = content.try_get_u32().ok()?;
         for _ in 0..content.try_get_u32().ok()? {
             let kind = content.try_get_u32().ok()?;
@@ -78,7 +73,7 @@ impl Jks {
 
     /// The keys that `password` decrypts; at least one.
     pub(super) fn identities(self, password: &str) -> Result<Vec<Identity>, String> {
-        let (mut found, mut error) = (Vec::new(), super::NO_KEY);
+        let (mut found, mut error) = (Vec::new(), super::all_formats::NO_KEY);
         for entry in self
             .keys
             .into_iter()

@@ -2,16 +2,30 @@
 
 mod cipher_list;
 
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use std::sync::Arc;
+
+use rustls::crypto::CryptoProvider;
 use rustls::{NamedGroup, SupportedCipherSuite};
 
+use super::provider::default_provider;
 use super::{LOG_TARGET, TlsOptionsError};
 
 pub(super) fn provider(
+    supplied: Option<&Arc<CryptoProvider>>,
     suites: &[String],
     groups: &[String],
 ) -> Result<CryptoProvider, TlsOptionsError> {
-    let mut provider = installed_provider();
+    let mut provider = match supplied {
+        Some(supplied) => CryptoProvider::clone(supplied),
+        None => default_provider().ok_or(TlsOptionsError::NoCryptoProvider)?,
+    };
+    let unsupported = |name| match supplied {
+        Some(supplied) => TlsOptionsError::CipherSuiteNotProvided {
+            name,
+            supported: suite_names(supplied),
+        },
+        None => TlsOptionsError::CipherSuite { name },
+    };
     let is_iana = |name: &String| without_prefix(name).is_some() && !name.contains(':');
     if suites.iter().any(is_iana) {
         let find = |name: &str| {
@@ -21,11 +35,11 @@ pub(super) fn provider(
                 .copied()
                 .find(|suite| iana_name(suite) == name)
         };
-        provider.cipher_suites = usable_subset("ssl.cipher.suites", suites, find, is_suite)
-            .map_err(|name| TlsOptionsError::CipherSuite { name })?;
+        provider.cipher_suites =
+            usable_subset("ssl.cipher.suites", suites, find, is_suite).map_err(unsupported)?;
     } else if !suites.is_empty() {
-        provider.cipher_suites = cipher_list::select(&suites.join(":"), &provider.cipher_suites)
-            .map_err(|name| TlsOptionsError::CipherSuite { name })?;
+        provider.cipher_suites =
+            cipher_list::select(&suites.join(":"), &provider.cipher_suites).map_err(unsupported)?;
     }
     if !groups.is_empty() {
         let find = |name: &str| {
@@ -43,17 +57,17 @@ pub(super) fn provider(
     Ok(provider)
 }
 
-/// The process's provider, which may be FIPS-validated; by default the one that rustls recommends.
-fn installed_provider() -> CryptoProvider {
-    let chosen = CryptoProvider::get_default();
-    chosen.map_or_else(aws_lc_rs::default_provider, |chosen| {
-        CryptoProvider::clone(chosen)
-    })
+/// The cipher suites of the default provider.
+pub(super) fn supported() -> String {
+    default_provider()
+        .as_ref()
+        .map(suite_names)
+        .unwrap_or_default()
 }
 
-pub(super) fn supported() -> String {
-    let suites = installed_provider().cipher_suites;
-    suites.iter().map(iana_name).collect::<Vec<_>>().join(", ")
+fn suite_names(provider: &CryptoProvider) -> String {
+    let names: Vec<_> = provider.cipher_suites.iter().map(iana_name).collect();
+    names.join(", ")
 }
 
 /// Skips names that exist but are unsupported. Fails with a misspelt name, or with the first name if none is supported.
