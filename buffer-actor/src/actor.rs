@@ -152,7 +152,7 @@ impl BufferActor {
             &mut Vec<Effect<FetchedRecords>>,
         ) -> R,
     ) -> R {
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         let mut effects = mem::take(&mut self.effects);
         self.account(&mut effects);
         if let Some(take) = self.shared.takes().collect() {

@@ -35,7 +35,7 @@ mod tests {
 
     #[test]
     fn total_includes_finished_and_current_periods() {
-        let start = tokio::time::Instant::now().into_std();
+        let start = actor_kit::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut depletion = Depletion::default();
         depletion.observe(at(1), true);

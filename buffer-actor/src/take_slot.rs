@@ -87,7 +87,7 @@ mod tests {
     use crate::model::TakeRequest;
 
     fn now() -> Instant {
-        tokio::time::Instant::now().into_std()
+        actor_kit::now()
     }
 
     fn take(until: Option<Instant>) -> Take {

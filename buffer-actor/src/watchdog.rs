@@ -119,7 +119,7 @@ mod tests {
     const LIMIT: Duration = Duration::from_secs(40);
 
     fn start() -> Instant {
-        tokio::time::Instant::now().into_std()
+        actor_kit::now()
     }
 
     fn unasked(slot: u32) -> Unasked {

@@ -64,7 +64,7 @@ pub struct Demand {
 
 impl Demand {
     /// `limits` cover all brokers together. `received` counts the [`Event::Fetched`] that the caller has taken, so that nothing
-    /// more is acquired while one is on its way.
+    /// more is acquired while one is in transit.
     pub const fn new(limits: FetchLimits, deadline: Instant, received: u64) -> Self {
         Self {
             limits,

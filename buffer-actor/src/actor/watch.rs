@@ -15,7 +15,7 @@ const MAX_LOGGED_PARTITIONS: usize = 10;
 impl BufferActor {
     /// Runs the watchdog's check if it is due, and logs the findings.
     pub(super) fn watch(&mut self) {
-        let now = tokio::time::Instant::now().into_std();
+        let now = actor_kit::now();
         if self.watchdog.poll_timeout().is_none_or(|at| at > now) {
             return;
         }

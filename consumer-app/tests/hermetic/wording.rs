@@ -37,13 +37,10 @@ const BANNED: &[(&str, &str)] = &[
 
 /// Each text that may contain a banned word, and the reason. The text is case-sensitive. Only the text itself is exempt,
 /// not the rest of its line.
-const EXCEPTIONS: &[(&str, &str)] = &[
-    (
-        "goes_on(",
-        "a released method of `coordinator-actor`'s poll clock",
-    ),
-    ("c_void", "Rust's name for C's `void`"),
-];
+const EXCEPTIONS: &[(&str, &str)] = &[(
+    "goes_on(",
+    "a released method of `coordinator-actor`'s poll clock",
+)];
 
 /// Finds banned words in any case. A word ends at anything but a letter, so this includes the parts of `snake_case` names.
 struct Search(Regex);

@@ -189,7 +189,7 @@ mod tests {
     use crate::run::Run;
     use crate::sample;
 
-    fn told(runs: &[Run]) -> Vec<String> {
+    fn verdict_lines(runs: &[Run]) -> Vec<String> {
         let verdicts = verdicts(&Results::of(runs));
         let word = |verdict: &Verdict| if verdict.reached { "reached" } else { "MISSED" };
         verdicts
@@ -208,7 +208,7 @@ mod tests {
             sample::run(1, topic, JAVA, 400.0, 300.0),
             sample::run(1, topic, "franz-pools", 320.0, 400.0),
         ];
-        let good = told(&runs);
+        let good = verdict_lines(&runs);
         // The memory target requires strictly less, and all sample runs use the same amount.
         let missed: Vec<&String> = good
             .iter()
@@ -226,7 +226,7 @@ mod tests {
         bad[1].fetches = 106.0;
         bad[2].bytes_out *= 1.006;
         bad[3].passes[0].max_rss *= 2;
-        let bad = told(&bad);
+        let bad = verdict_lines(&bad);
         let reached: Vec<&String> = bad
             .iter()
             .filter(|line| line.starts_with("reached"))
@@ -263,7 +263,7 @@ mod tests {
         let mut floor = sample::run(1, SINGLE, FLOOR, 10.0, 1.0);
         floor.fetches = 1000.0;
         assert_eq!(
-            told(&[run, floor]),
+            verdict_lines(&[run, floor]),
             [
                 "MISSED: single, CPU per fetch of one record, ours-backlog of floor: 2.000, at most 1.8",
             ]
