@@ -42,9 +42,12 @@ impl<D> BufferMachine<D> {
         }
         match outcome {
             Outcome::Reply(replies) => {
-                self.find_passed_over(&live, &replies);
                 let has_records = |reply: &&PartitionReply<D>| reply.fetched.is_some();
-                live.origin.parts = replies.iter().filter(has_records).count() as u32;
+                let served = replies.iter().filter(has_records).count();
+                live.origin.parts = served as u32;
+                if (1..replies.len()).contains(&served) {
+                    self.find_passed_over(&live, &replies);
+                }
                 for reply in replies {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
