@@ -84,6 +84,7 @@ impl Budget {
         partitions: usize,
         fetch_max: u32,
         partition_max: u32,
+        fetch_min: u32,
         largest: u64,
     ) -> SizeRange {
         let share = (self.limit / (2 * nodes.max(1) as u64)).max(1);
@@ -100,7 +101,7 @@ impl Budget {
             .max(1);
         // A node whose batches exceed its share would starve the other nodes if it reserved a whole batch. Its
         // responses wait for the extra memory instead, once their length is known.
-        let floor = largest.min(share).max(1);
+        let floor = largest.max(u64::from(fetch_min)).min(share).max(1);
         let most = most.max(floor);
         let least = if self.free_for(partitions) < self.limit / 2 {
             most.min(SMALLEST_USEFUL).max(floor)
@@ -118,6 +119,19 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
+    fn only_a_batch_above_the_share_shrinks_a_request() {
+        let budget = Budget::new(8 * MIB);
+        let most = |fetch_min, largest| {
+            budget
+                .size_range(1, 100, 50 << 20, 1 << 20, fetch_min, largest)
+                .most
+        };
+        assert_eq!(most(1, 4 * MIB), 4 * MIB);
+        assert_eq!(most(1, 8 * MIB), 2 * MIB);
+        assert_eq!(most(8 << 20, 0), 4 * MIB, "fetch.min.bytes is no batch");
+    }
+
+    #[test]
     fn request_size_is_the_minimum_of_fetch_limit_partition_limits_and_budget_share() {
         // Columns: budget, nodes, partitions, `fetch.max.bytes`, `max.partition.fetch.bytes`, expected size.
         let table = [
@@ -128,7 +142,7 @@ mod tests {
             (MIB, 2, 4, 50 << 20, 1 << 20, MIB / 4),
         ];
         for (limit, nodes, partitions, fetch, partition, most) in table {
-            let sizes = Budget::new(limit).size_range(nodes, partitions, fetch, partition, 0);
+            let sizes = Budget::new(limit).size_range(nodes, partitions, fetch, partition, 1, 0);
             assert_eq!((sizes.most, sizes.least), (most, most));
         }
     }
@@ -137,17 +151,17 @@ mod tests {
     fn request_shrinks_at_half_budget_but_not_below_one_mib_or_the_largest_batch() {
         let mut budget = Budget::new(64 * MIB);
         budget.reserve(33 * MIB);
-        let sizes = budget.size_range(1, 8, 50 << 20, 1 << 20, 0);
+        let sizes = budget.size_range(1, 8, 50 << 20, 1 << 20, 1, 0);
         assert_eq!((sizes.most, sizes.least), (8 * MIB, MIB));
         assert_eq!(
-            budget.size_range(1, 8, 50 << 20, 1 << 20, 3 * MIB).least,
+            budget.size_range(1, 8, 50 << 20, 1 << 20, 1, 3 * MIB).least,
             3 * MIB
         );
         assert_eq!(budget.free(), 31 * MIB);
         // With exactly half of the budget in use, a share of one half does not fit, because the framing comes on top.
         let mut half = Budget::new(64 * MIB);
         half.reserve(32 * MIB);
-        assert_eq!(half.size_range(1, 64, 50 << 20, 1 << 20, 0).least, MIB);
+        assert_eq!(half.size_range(1, 64, 50 << 20, 1 << 20, 1, 0).least, MIB);
     }
 
     #[test]
@@ -163,7 +177,7 @@ mod tests {
     #[test]
     fn extreme_limits_do_not_overflow_the_request_size() {
         let budget = Budget::new(u64::MAX);
-        let sizes = budget.size_range(0, usize::MAX, u32::MAX, u32::MAX, u64::MAX);
+        let sizes = budget.size_range(0, usize::MAX, u32::MAX, u32::MAX, 1, u64::MAX);
         assert!(sizes.most >= sizes.least);
     }
 }

@@ -448,8 +448,8 @@ impl<D> BufferMachine<D> {
             partitions,
             self.config.fetch_max_bytes,
             self.largest_fetch(asks),
-            node.largest_batch
-                .max(u64::from(self.config.fetch_min_bytes)),
+            self.config.fetch_min_bytes,
+            node.largest_batch,
         );
         let free = self.budget.free_for(partitions);
         let was_held_back = node.wait(lane) == Some(Wait::Budget);
