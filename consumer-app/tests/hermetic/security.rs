@@ -3,6 +3,7 @@
 
 mod check;
 mod credentials;
+mod crypto_provider;
 mod damage;
 #[cfg(feature = "oidc")]
 mod oidc;

@@ -39,3 +39,60 @@ pub(super) fn decrypt(
     }
     Ok(None)
 }
+
+/// `.ci/lean` runs these with the feature `tls-core` alone.
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use kafka_wire::connect::{TcpConnect, TcpOptions};
+
+    use crate::ConsumerConfig;
+    use crate::security::secured;
+
+    fn error(key: &str, fixture: &str) -> String {
+        let path = |name| {
+            format!(
+                "{}/src/security/store/fixtures/{name}",
+                env!("CARGO_MANIFEST_DIR")
+            )
+        };
+        let mut config = ConsumerConfig::from_properties("security.protocol=SSL").unwrap();
+        config
+            .set("ssl.truststore.location", &path("ca.pem"))
+            .unwrap();
+        config.set(key, &path(fixture)).unwrap();
+        let tcp = Arc::new(TcpConnect::new(TcpOptions::default()));
+        secured(tcp, &config, None)
+            .err()
+            .expect(fixture)
+            .to_string()
+    }
+
+    #[test]
+    fn other_formats_name_the_missing_feature() {
+        for (key, fixture) in [
+            ("ssl.truststore.location", "keytool-trust.jks"),
+            ("ssl.truststore.location", "keytool-trust.p12"),
+            ("ssl.keystore.location", "keytool.jks"),
+            ("ssl.keystore.location", "openssl.p12"),
+            ("ssl.keystore.location", "encrypted.pem"),
+            ("ssl.keystore.location", "old-encrypted.pem"),
+        ] {
+            let error = error(key, fixture);
+            assert!(
+                error.contains(key) && error.contains("requires the Cargo feature `tls`"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn valid_pem_stores_lack_only_a_crypto_provider() {
+        let error = error("ssl.keystore.location", "plain.pem");
+        assert!(
+            error.contains("security.protocol: TLS needs a rustls CryptoProvider"),
+            "{error}"
+        );
+    }
+}
