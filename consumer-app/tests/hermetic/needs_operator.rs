@@ -20,11 +20,11 @@ fn classify(fault: Fault) -> (bool, bool) {
 #[test]
 fn missing_acl_needs_an_operator_and_an_outage_does_not() {
     assert_eq!(
-        classify(Fault::error(ResponseError::TopicAuthorizationFailed)),
+        classify(Fault::error(ResponseError::TopicAuthorizationFailed).partition("t", 0)),
         (true, true)
     );
     assert_eq!(
-        classify(Fault::error(ResponseError::NotLeaderOrFollower)),
+        classify(Fault::error(ResponseError::NotLeaderOrFollower).partition("t", 0)),
         (true, false)
     );
     assert_eq!(classify(Fault::close()), (true, false));
