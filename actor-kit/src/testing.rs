@@ -1,6 +1,7 @@
 //! A mock neighbour and a paused-clock runtime for actor tests.
 
 use std::any::{Any, type_name};
+use std::pin::Pin;
 use std::time::Duration;
 
 use actix::{Actor, Context, Handler, Message, Recipient};
@@ -20,8 +21,15 @@ pub fn paused_runtime() -> Runtime {
 
 /// Runs `test` in a `LocalSet` on a [`paused_runtime`]. Call it from `#[test]`, not from `#[tokio::test]`.
 pub fn run<F: Future>(test: F) -> F::Output {
+    let mut output = None;
+    block_on(Box::pin(async { output = Some(test.await) }));
+    output.expect("the test has completed")
+}
+
+/// Not generic, so that Tokio's scheduler is compiled once and not for each test.
+fn block_on(test: Pin<Box<dyn Future<Output = ()> + '_>>) {
     let runtime = paused_runtime();
-    LocalSet::new().block_on(&runtime, test)
+    LocalSet::new().block_on(&runtime, test);
 }
 
 /// Records messages of any type in place of an actor. Clones share the messages.
