@@ -1,5 +1,7 @@
 //! Reads a million records in each codec.
 
+use std::fmt::Write;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -37,6 +39,51 @@ async fn b018_b076_a_million_records_lz4() -> Result<()> {
 #[tokio::test]
 async fn b018_b076_a_million_records_zstd() -> Result<()> {
     every_offset_once_and_in_order(Codec::Zstd).await
+}
+
+/// The reference is this program's consumer, which the tests above compare with Java's.
+#[tokio::test]
+#[ignore = "`.ci/lean` builds the service and runs this test"]
+async fn service_without_c_reads_every_codec() -> Result<()> {
+    const COUNT: u64 = 20_000;
+    let service = std::env::var("SERVICE_WITHOUT_C").context("SERVICE_WITHOUT_C")?;
+    for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
+        let topic = format!("without-c-{codec:?}").to_lowercase();
+        KAFKA.create_topic(&topic, 1, 1, &[])?;
+        KAFKA.produce(ProduceSpec {
+            values: vec![Value::Text(100)],
+            codec,
+            batch_size: 1 << 19,
+            linger_ms: 20,
+            ..ProduceSpec::new(topic.as_str(), COUNT)
+        })?;
+        let (mut consumer, mut expected) = (consumer().build().await?, String::new());
+        let ends = KAFKA.end_offsets(&topic)?;
+        read_to(&mut consumer, &topic, &ends, |_, records: &Records| {
+            for record in records {
+                writeln!(expected, "{} {:?}", record.offset(), record.value()).unwrap();
+            }
+        })
+        .await?;
+        assert_eq!(expected.lines().count() as u64, COUNT);
+
+        let arguments = [
+            KAFKA.bootstrap_servers().to_string(),
+            topic,
+            COUNT.to_string(),
+        ];
+        let output = Command::new(&service).args(arguments).output()?;
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        assert!(
+            output.stdout == expected.as_bytes(),
+            "{codec:?}: the records differ"
+        );
+    }
+    Ok(())
 }
 
 async fn every_offset_once_and_in_order(codec: Codec) -> Result<()> {

@@ -132,3 +132,35 @@ fn bomb_with_the_largest_window_costs_at_most_three_times_the_cap() {
         "{memory:?}"
     );
 }
+
+#[test]
+#[cfg(feature = "libzstd")]
+#[ignore = "a measurement for docs/benchmarks.md"]
+fn speed_of_both_decoders() {
+    type Decompress<'a> = &'a mut dyn FnMut(&[u8], &mut Vec<u8>) -> Result<(), CodecError>;
+    let (mut c, mut rust) = (super::libzstd::Zstd::new().unwrap(), Zstd::new().unwrap());
+    let order = |id: &[u8]| {
+        format!(
+            r#"{{"id":"{id:02x?}","status":"paid","cents":{},"currency":"EUR"}}"#,
+            u16::from(id[0]) * 97
+        )
+    };
+    let text: String = noise(1 << 16).chunks(4).map(order).collect();
+    for size in [1 << 10, 16 << 10, 512 << 10] {
+        let plain = &text.as_bytes()[..size];
+        let frame = compress(plain, 3, &[], false);
+        let speed = |decompress: Decompress<'_>| {
+            let (mut output, rounds) = (Vec::with_capacity(size), (256 << 20) / size);
+            let start = std::time::Instant::now();
+            (0..rounds).for_each(|_| decompress(&frame, &mut output).unwrap());
+            assert!(output == plain);
+            (rounds * size) as f64 / 1e6 / start.elapsed().as_secs_f64()
+        };
+        let c = speed(&mut |frame, output| c.decompress(frame, size, CAP, output));
+        let rust = speed(&mut |frame, output| rust.decompress(frame, size, CAP, output));
+        println!(
+            "{size} bytes: libzstd {c:.0} MB/s, Rust {rust:.0} MB/s, ratio {:.1}",
+            c / rust
+        );
+    }
+}
