@@ -35,9 +35,10 @@ use crate::watchdog::Watchdog;
 /// The actors that the buffer sends messages to.
 #[derive(Debug, Clone)]
 pub struct Neighbours {
-    /// The planner, which receives the granted requests.
+    /// The address to which the buffer sends each granted Fetch request. It belongs to the planner.
     pub granted: Recipient<Granted>,
-    /// The planner, which learns which replica to read from.
+    /// The address to which the buffer reports that a partition must be read from another replica. It belongs to the
+    /// planner.
     pub read_from: Recipient<ReadFrom>,
     /// The planner and the metadata actor, which learn of assignment changes.
     pub assignment: Vec<Recipient<AssignmentChanged>>,
@@ -56,14 +57,14 @@ pub struct BufferActor {
     memory: Memory,
     shared: SharedState,
     neighbours: Neighbours,
-    /// The source of the partitions' topic ids.
+    /// The latest cluster metadata, from which the partitions get their topic ids.
     cluster: Arc<ClusterSnapshot>,
     abandoned: Option<Recipient<Abandoned>>,
-    /// The shared state of each assigned partition, indexed by [`PartitionId::slot`].
+    /// The shared state of each assigned partition, at the index that [`PartitionId::slot`] returns for it.
     states: Vec<Option<(PartitionId, Arc<PartitionState>)>>,
     waiting: BTreeMap<TakeId, oneshot::Sender<Vec<LeasedItem>>>,
     sessions: BTreeMap<TicketId, Recipient<MemoryDecision>>,
-    /// The callers that wait for a position that is being looked up.
+    /// For each partition whose position is being looked up, the channels of the callers that wait for that position.
     awaited: BTreeMap<TopicPartition, Vec<oneshot::Sender<i64>>>,
     effects: Vec<Effect<FetchedRecords>>,
     alarm: Alarm,
@@ -74,7 +75,7 @@ pub struct BufferActor {
     takes: u64,
     expected_reader: ExpectedReader,
     messages: u64,
-    /// `buffer.memory`.
+    /// The size of the budget in bytes (`buffer.memory`).
     memory_limit: u64,
     budget_depleted: Depletion,
     credit_depleted: Depletion,
@@ -121,7 +122,8 @@ impl BufferActor {
         self
     }
 
-    /// Queues in `ends` the partitions that a Fetch response or a resume finds at their end, and wakes the reader for them.
+    /// Enables end-of-partition signals. When a Fetch response or a resume shows that a partition's position is at the
+    /// end of its log, the actor queues the partition in `ends` and wakes the reader.
     #[must_use]
     pub fn reporting_ends(mut self, ends: EndWatch) -> Self {
         self.ends = Some(ends);
@@ -141,8 +143,9 @@ impl BufferActor {
         self.step(ctx, event)
     }
 
-    /// Runs one event. The machine first learns of the memory charged and released since the last event, and of a take
-    /// left in the slot. After the event, this performs the effects and sets the timer.
+    /// Passes one event to the state machine, then performs the machine's effects and sets the timer. Before the event,
+    /// the machine receives the bytes charged and released since the last event, and any take that the reader has left
+    /// in the `TakeSlot` instead of sending it.
     fn step<R>(
         &mut self,
         ctx: &mut Context<Self>,
@@ -186,7 +189,7 @@ impl BufferActor {
         result
     }
 
-    /// Gives the take an id and stores its response channel.
+    /// Assigns an id to the reader's take, and stores the channel through which its result will be sent.
     fn admit(&mut self, take: Take) -> TakeRequest<FetchedRecords> {
         self.takes += 1;
         let id = TakeId(self.takes);
@@ -216,7 +219,8 @@ impl BufferActor {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Granted(grant) => {
-                    // Pending replica changes are sent first, so that the planner sees them in the machine's order.
+                    // Changes of a read replica that precede this grant are sent before it, so that the planner
+                    // receives the messages in the order in which the machine produced them.
                     self.redirect(std::mem::take(&mut redirected));
                     let Some(abandoned) = self.abandoned.clone() else {
                         continue;
@@ -387,7 +391,8 @@ impl BufferActor {
                 }
             })
             .collect();
-        // A failure can be ignored, because a dropped reader sends `ReaderGone`.
+        // Sending fails only if the reader was dropped. That can be ignored, because the reader's `ReaderGone` message
+        // ends its leases.
         let _ = reply.send(leased);
     }
 
@@ -410,7 +415,8 @@ impl Actor for BufferActor {
 
 impl Drop for BufferActor {
     fn drop(&mut self) {
-        // A take left in the slot is dropped, so that its reader does not wait for a response that cannot come.
+        // The reader may have left a take in the `TakeSlot`. Dropping that take closes its result channel, so that the
+        // reader does not wait for an actor that has ended.
         self.shared.takes().collect();
         self.vital.dropped(&self.machine);
     }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use actor_kit::{Sampled, Samples};
 
-/// How long the counters of an unassigned topic are kept. By then its samples no longer count in any rate.
+/// How long a topic's delivery counters are kept after the topic was unassigned. Rate metrics do not look back further
+/// than this.
 const RETENTION: Duration = Duration::from_secs(60);
 
 /// The counters of one topic's delivered records.
@@ -28,9 +29,9 @@ struct Counts {
 pub struct Portion {
     /// The record count.
     pub records: u64,
-    /// Their size, decompressed.
+    /// The size of the delivered records in bytes, after decompression.
     pub bytes: u64,
-    /// Wire bytes of the batches decoded or skipped for them.
+    /// The size on the wire of the batches that were decoded or skipped in order to deliver the records.
     pub fetched_bytes: u64,
 }
 
@@ -75,11 +76,12 @@ impl Consumed {
     }
 }
 
-/// The counters of the topics that are assigned, or were within [`RETENTION`].
+/// The delivery counters of each topic that is assigned, or was unassigned less than [`RETENTION`] ago.
 #[derive(Debug, Default)]
 pub(crate) struct ConsumedByTopic {
     topics: BTreeMap<Arc<str>, Topic>,
-    /// The sum over all expired topics, so that the consumer's totals never decrease.
+    /// The summed counters of the topics that were removed from this table, so that the consumer's totals never
+    /// decrease.
     expired: Portion,
 }
 
@@ -90,14 +92,15 @@ struct Topic {
 }
 
 impl ConsumedByTopic {
-    /// The counters of a topic that is being assigned.
+    /// Marks a topic as assigned and returns its delivery counters, creating them if necessary.
     pub(crate) fn assign(&mut self, name: &str) -> Arc<Consumed> {
         let topic = self.topics.entry(name.into()).or_default();
         topic.unassigned_since = None;
         Arc::clone(&topic.consumed)
     }
 
-    /// Starts the retention of every topic that is not in `assigned`.
+    /// Records `now` as the time of unassignment for each topic that has just left `assigned`, and removes the counters
+    /// of topics that have been unassigned for a minute.
     pub(crate) fn reassigned(&mut self, now: Instant, assigned: &BTreeSet<&str>) {
         for (name, topic) in &mut self.topics {
             if !assigned.contains(&**name) {
@@ -107,7 +110,8 @@ impl ConsumedByTopic {
         self.expire(now);
     }
 
-    /// Removes the topics whose retention has ended. Returns the sum over all that were ever removed.
+    /// Removes the counters of topics that have been unassigned for a minute. Returns the sum of all counters removed
+    /// so far.
     pub(crate) fn expire(&mut self, now: Instant) -> Portion {
         let expired = self.topics.extract_if(.., |_, topic| {
             topic

@@ -1,8 +1,8 @@
-//! Measures for how long a resource, such as the budget, was exhausted.
+//! Measures for how long fetching was held up because the budget or a partition's credit was used up.
 
 use std::time::{Duration, Instant};
 
-/// The sum of the periods during which a resource was exhausted.
+/// A stopwatch that sums the periods during which the budget or a partition's credit was used up.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Depletion {
     since: Option<Instant>,
@@ -10,7 +10,7 @@ pub(crate) struct Depletion {
 }
 
 impl Depletion {
-    /// Records whether the resource is exhausted from `now` on.
+    /// Starts the stopwatch at `now` if the budget or credit is used up (`is_depleted`), and stops it otherwise.
     pub(crate) fn observe(&mut self, now: Instant, is_depleted: bool) {
         match (self.since, is_depleted) {
             (None, true) => self.since = Some(now),
@@ -22,7 +22,7 @@ impl Depletion {
         }
     }
 
-    /// The total time, including a period that has not ended yet.
+    /// The total time for which the budget or credit has been used up, including a period that still lasts at `now`.
     pub(crate) fn total(&self, now: Instant) -> Duration {
         let lasting = self.since.map(|since| now.saturating_duration_since(since));
         self.total + lasting.unwrap_or_default()
@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn total_includes_finished_and_current_periods() {
+    fn time_without_memory_sums_past_shortages_and_the_ongoing_one() {
         let start = actor_kit::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut depletion = Depletion::default();

@@ -27,11 +27,12 @@ pub enum PartitionError {
     LogTruncated {
         /// The partition.
         partition: TopicPartition,
-        /// The position.
+        /// The consumer's position, which lies beyond the point where the logs diverge.
         offset: i64,
-        /// Leader epoch of the last record before it, if that is known.
+        /// The leader epoch of the last record before the position, if known.
         leader_epoch: Option<i32>,
-        /// The divergence offset; `None` if the leader does not know that epoch.
+        /// The offset and epoch at which the leader's log diverges; `None` if the leader does not know the leader epoch
+        /// of the consumed records.
         end: Option<EpochEnd>,
     },
     /// There is no position and `auto.offset.reset` is `none`.
@@ -50,7 +51,7 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The broker found its own copy corrupt (CORRUPT_MESSAGE).
+    /// The broker found corrupt data in its log for the partition (CORRUPT_MESSAGE).
     #[error(
         "{partition}: Fetch at offset {offset} failed: CORRUPT_MESSAGE (2); seek past the batch, or repair the log"
     )]
@@ -67,7 +68,7 @@ pub enum PartitionError {
     RecordTooLarge {
         /// The partition.
         partition: TopicPartition,
-        /// The position.
+        /// The offset from which the consumer is fetching.
         offset: i64,
         /// The batch size in bytes.
         needed: u64,
@@ -81,10 +82,10 @@ pub enum PartitionError {
     NoProgress {
         /// The partition.
         partition: TopicPartition,
-        /// The position.
+        /// The offset from which the consumer is fetching.
         offset: i64,
     },
-    /// The brokers do not know the topic, or it has fewer partitions.
+    /// The brokers do not know the topic, or the topic has no partition with this index.
     #[error(
         "{partition}: no such topic or partition (UNKNOWN_TOPIC_OR_PARTITION); create it, or check its name (the consumer keeps retrying)"
     )]
@@ -118,24 +119,26 @@ pub enum PartitionError {
         /// The broker's error code.
         error_code: i16,
     },
-    /// Metadata has named no leader for most of `default.api.timeout.ms`. The consumer keeps retrying.
+    /// The cluster metadata has listed no leader for the partition during most of `default.api.timeout.ms`. The
+    /// consumer keeps retrying.
     #[error("{partition}: Metadata names no leader: {cause}; check the partition's replicas")]
     LeaderUnavailable {
         /// The partition.
         partition: TopicPartition,
         /// The last error code.
         error_code: i16,
-        /// That code with its Kafka name.
+        /// The last error code as text, with its Kafka name.
         cause: String,
     },
-    /// Fetch has returned errors that the consumer retries for most of `default.api.timeout.ms`. The consumer keeps retrying.
+    /// Fetch requests for the partition have failed with retriable errors during most of `default.api.timeout.ms`. The
+    /// consumer keeps retrying.
     #[error("{partition}: Fetch keeps failing: {cause}; check the partition's leader")]
     FetchFailed {
         /// The partition.
         partition: TopicPartition,
         /// The last error code.
         error_code: i16,
-        /// That code with its Kafka name.
+        /// The last error code as text, with its Kafka name.
         cause: String,
     },
     /// Looking up the position (ListOffsets) or validating it (OffsetForLeaderEpoch) has failed for most of
@@ -146,19 +149,20 @@ pub enum PartitionError {
         partition: TopicPartition,
         /// The last error code.
         error_code: i16,
-        /// The request, and that code with its Kafka name.
+        /// A text that names the failed request and its last error code.
         cause: String,
     },
-    /// The topic was recreated, or the bootstrap address now leads to another cluster (KIP-516). Returned once, before any record of
-    /// the new topic, under the reset policies that can skip its records: `latest` continues at the same position if that is in
-    /// range, and `by_duration` resets. Seek to continue elsewhere.
+    /// The topic's id changed, because the topic was recreated or the bootstrap address now leads to another cluster
+    /// (KIP-516). This error is returned once, before any record of the new topic, and only if `auto.offset.reset` can
+    /// skip records of that topic: with `latest` the consumer keeps its position if that is in range, and with
+    /// `by_duration` it resets the position. Seek to continue elsewhere.
     #[error(
         "{partition}: the topic id changed (the topic was recreated, or this is another cluster), so records may be skipped; seek to choose the offset, or poll again to continue"
     )]
     TopicIdChanged {
         /// The partition.
         partition: TopicPartition,
-        /// The position when the change was detected, if there was one.
+        /// The partition's position when the change of the topic id was detected, if it had one.
         position: Option<i64>,
     },
 }

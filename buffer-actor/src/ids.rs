@@ -29,8 +29,9 @@ impl fmt::Display for Lane {
     }
 }
 
-/// Identifies an assigned partition. A slot is reused after an unassignment, and the generation distinguishes its
-/// occupants.
+/// Identifies an assigned partition by its index (`slot`) in the buffer's partition table. An index is reused after an
+/// unassignment, so the id also holds a reuse count (`generation`) that distinguishes the old partition from the new
+/// one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct PartitionId {
     slot: u32,
@@ -38,17 +39,20 @@ pub struct PartitionId {
 }
 
 impl PartitionId {
-    /// The id of the `generation`th partition that occupies `slot`.
+    /// Creates an id from an index in the buffer's partition table (`slot`) and the number of times that index has been
+    /// used (`generation`).
     pub const fn new(slot: u32, generation: u32) -> Self {
         Self { slot, generation }
     }
 
-    /// A dense index, for tables with one entry per assigned partition.
+    /// The partition's index in the buffer's partition table. Indexes are small and reused, so they can index a vector
+    /// with one entry per assigned partition.
     pub const fn slot(self) -> usize {
         self.slot as usize
     }
 
-    /// Which occupant of the slot this is.
+    /// How many partitions, including this one, have used this index of the buffer's partition table. It is unrelated
+    /// to the generation of a consumer group.
     pub const fn generation(self) -> u32 {
         self.generation
     }
@@ -64,6 +68,6 @@ pub struct FetchEpoch(pub u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TicketId(pub u64);
 
-/// Identifies a `Take`, the reader's request for records, until it gets its response.
+/// Identifies a `Take`, the reader's request for records, until the buffer has returned its result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TakeId(pub u64);

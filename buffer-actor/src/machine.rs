@@ -38,7 +38,8 @@
 //!   fetched.
 //! - Read [`BufferMachine::poll_timeout`] after each input, and call [`BufferMachine::timeout`] at that time.
 
-/// Whether this fault is injected into the machine. Always false without the feature `mutants`.
+/// Evaluates to true if a test has injected the named fault into the state machine. It is always false without the
+/// feature `mutants`.
 #[cfg(feature = "mutants")]
 macro_rules! mutated {
     ($machine:expr, $fault:ident) => {
@@ -126,13 +127,13 @@ struct Ticket {
     max_wait: MaxWait,
     /// The request's byte limit, kept for error messages and retries.
     max_bytes: u32,
-    /// Describes the response, once it has arrived.
+    /// The size and partition count of the request's response, which are filled in when it arrives.
     origin: Origin,
 }
 
 impl Ticket {
-    /// The partitions that the request fetches, which excludes parked ones. A later event may have ended its custody of
-    /// some.
+    /// The partitions that the request fetches, without the parked ones. The request may have lost custody of some of
+    /// them since the grant, for example by a seek.
     fn asked(&self) -> impl Iterator<Item = &Ask> {
         self.asks.iter().filter(|ask| !ask.parked)
     }
@@ -147,11 +148,12 @@ pub struct BufferCounters {
     pub overdrawn_replies: u64,
     /// Completed fetches of paused partitions that were evicted to free memory for other partitions.
     pub dropped_paused: u64,
-    /// Partition responses that were dropped because their epoch was stale.
+    /// The number of times that a partition's part of a Fetch response was dropped because its fetch epoch was stale.
     pub stale_replies: u64,
 }
 
-/// The configured backoff may be 0. An error that repeats without any request would then starve all other events.
+/// The shortest interval between repeats of the error for a partition without a position. The configured backoff may be
+/// 0, and this error repeats without any request, so it would otherwise keep the actor permanently busy.
 const MIN_BACKOFF: Duration = Duration::from_millis(1);
 
 /// The buffer's state machine. See the [module's documentation](self) for its contract.
@@ -160,14 +162,16 @@ pub struct BufferMachine<D> {
     config: BufferConfig,
     partitions: Partitions<D>,
     nodes: BTreeMap<NodeId, Node>,
-    /// Scratch space for the standing reservations to examine, the oldest last. It is empty between events.
+    /// A reusable list of the nodes whose waiting reservations must be re-examined in the current event, sorted so that
+    /// the oldest reservation is popped first. It is empty between events.
     due: Vec<(u64, NodeId)>,
     tickets: BTreeMap<TicketId, Ticket>,
     budget: Budget,
     memory_queue: MemoryQueue,
-    /// The requests to repeat because their responses were discarded, oldest first.
+    /// The Fetch requests to repeat because their responses were discarded for lack of memory, oldest first.
     rooms: Vec<Room>,
-    /// Partitions that a broker skipped although they have records: at most one per node, oldest first.
+    /// Partitions for which a Fetch response contained no records although the broker has some: at most one per node,
+    /// oldest first.
     passed_over: Vec<PassedOver>,
     reader: Reader,
     /// Partitions that have records or an error for the reader, the least recently served first.
@@ -178,7 +182,8 @@ pub struct BufferMachine<D> {
     replicas: BTreeSet<(Instant, PartitionId)>,
     /// Partitions whose log was truncated. They resume once their buffered records have been delivered.
     diverged: BTreeSet<PartitionId>,
-    /// The last error reported for each slot, for diagnosis only. It may have been resolved.
+    /// The last error reported for each partition, keyed by the partition's table index. It serves diagnosis only, and
+    /// the error may have been resolved since.
     last_errors: Derived<BTreeMap<usize, (FetchEpoch, PartitionError)>>,
     jitter: Jitter,
     queued_bytes: u64,
@@ -249,7 +254,7 @@ impl<D> BufferMachine<D> {
         self.partitions.get(id).map(|partition| &partition.name)
     }
 
-    /// The assigned partitions, in the order of their slots.
+    /// The assigned partitions, in the order of their indexes in the partition table.
     pub fn assignment(&self) -> impl Iterator<Item = (PartitionId, &TopicPartition)> {
         self.partitions
             .iter()
@@ -400,8 +405,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Pauses or resumes partitions. A pause can also cause a grant, because a paused partition at its credit (its
-    /// prefetch limit) no longer holds up its node's session (I8).
+    /// Pauses or resumes partitions. A pause can cause a Fetch request to be granted: a partition that has used up its
+    /// credit blocks its node's lane 1, and pausing the partition removes that block (I8).
     ///
     /// # Errors
     /// One of the partitions is not assigned. Nothing is changed in that case.
@@ -441,8 +446,8 @@ impl<D> BufferMachine<D> {
         }
         if changed {
             self.notice_change(effects);
-            // The reader, not the queue, holds the error of an unreadable batch, so it is woken to return that error
-            // again.
+            // A resumed partition with an unreadable batch must fail the poll again. The reader stores that error, so
+            // the reader is woken.
             if repeats_error {
                 self.wake_reader(effects);
             }
@@ -463,8 +468,8 @@ impl<D> BufferMachine<D> {
         partition.blocked = true;
         partition.queue.clear();
         self.queued_bytes -= std::mem::take(&mut partition.queued_bytes);
-        // The reader keeps the error and drops the records. The lease ends here, so that no request waits for memory
-        // until the application seeks.
+        // The reader drops its records of the partition and keeps only the error. The lease therefore ends here;
+        // otherwise other requests could wait for its memory until the application seeks.
         self.leased_bytes -= std::mem::take(&mut partition.leased_bytes);
         // The request in flight is for offsets after the unreadable batch, so it becomes stale too.
         partition.epoch = epoch;
@@ -606,7 +611,7 @@ impl<D> BufferMachine<D> {
     }
 }
 
-/// How long a partition is not fetched after an error.
+/// Selects how long a partition's backoff lasts after an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BackoffKind {
     /// Starts at `retry.backoff.ms` and doubles, for errors that may end at any moment.

@@ -21,12 +21,15 @@ use crate::shared::PartitionState;
 
 /// Capacities are rounded up to a multiple of this, so that responses of similar size can reuse the same buffers.
 const GRAIN: usize = 16 * 1024;
-/// The pool may exceed `buffer.memory` by that limit divided by this. A request fetches up to half of the budget, and
-/// its framing comes on top. Without the margin, one of two such buffers would be reallocated for every response.
+/// The pool may allocate `buffer.memory / MARGIN_DIVISOR` bytes beyond `buffer.memory`. A response can be half of the
+/// budget plus its headers, so without this margin the pool could not keep two such buffers, and would reallocate one
+/// for every response.
 const MARGIN_DIVISOR: usize = 32;
-/// The unused capacity of buffers in use is limited to `buffer.memory` divided by this.
+/// Buffers in use may together have at most `buffer.memory / WASTE_DIVISOR` bytes of unused capacity. Beyond that, an
+/// oversized buffer is shrunk before it is reused.
 const WASTE_DIVISOR: usize = 16;
-/// A buffer is freed instead of trimmed if it would lose more than its capacity divided by this.
+/// When the pool is over its limit, a large idle buffer is shrunk by at most `capacity / TRIM_DIVISOR` bytes. If that
+/// is not enough, the buffer is not kept.
 const TRIM_DIVISOR: usize = 8;
 /// Buffers smaller than this are not worth keeping for reuse.
 const SMALLEST_KEPT: usize = GRAIN;
@@ -38,22 +41,25 @@ pub struct Memory(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// `buffer.memory`.
+    /// The size of the budget in bytes (`buffer.memory`).
     limit: usize,
     idle: Mutex<IdleBuffers>,
     /// The capacity of all buffers, in use or idle.
     allocated: AtomicU64,
-    /// The capacity of buffers in use beyond their counted bytes.
+    /// The total capacity of the buffers in use that is not charged to the budget, because their contents do not fill
+    /// them.
     wasted: AtomicU64,
-    /// The counted bytes of all buffers in use.
+    /// The bytes that the buffers in use are charged to the budget.
     alive: AtomicU64,
-    /// The part of `alive` that the consumer itself still needs.
+    /// The bytes in use that the consumer itself still needs, because their records are not delivered yet. The
+    /// application holds the rest.
     claimed: AtomicU64,
     /// Bytes reserved for requests in flight.
     reserved: AtomicU64,
-    /// Bytes released since the buffer actor's last `drain`.
+    /// The bytes of buffers that were dropped since the buffer actor last collected this counter with `drain`.
     released: AtomicU64,
-    /// Bytes outside any reservation that were charged since the last `drain`.
+    /// The bytes that were allocated without a reservation, for example for decompression, since the buffer actor last
+    /// collected this counter with `drain`.
     charged: AtomicU64,
     /// The buffer actor is waiting for memory, and must be woken by a release.
     wanted: AtomicBool,
@@ -63,7 +69,7 @@ struct Shared {
 }
 
 impl Memory {
-    /// `limit` is `buffer.memory`, in bytes.
+    /// Creates an empty buffer pool for a budget of `limit` bytes (`buffer.memory`).
     pub fn new(limit: u64) -> Self {
         Self(Arc::new(Shared {
             limit: usize::try_from(limit).unwrap_or(usize::MAX),
@@ -91,8 +97,9 @@ impl Memory {
         self.0.buffer(capacity)
     }
 
-    /// Counts bytes that no [`FetchDone`](crate::messages::FetchDone) reports, such as the response to a touch.
-    /// Dropping them releases them like any others, so they must be charged first.
+    /// Charges the budget for bytes that no [`FetchDone`](crate::messages::FetchDone) reports, such as the response to
+    /// a touch. Every pooled buffer is subtracted from the budget's usage when it is dropped, so its bytes must have
+    /// been added first.
     pub fn charge(&self, bytes: u64) {
         self.0.charged.fetch_add(bytes, Ordering::AcqRel);
     }
@@ -103,8 +110,8 @@ impl Memory {
         self.seal(filled, counted, None)
     }
 
-    /// Identifies the buffer's current wait for memory; `None` if it is not waiting. The value changes with each Fetch response, so
-    /// two equal results show that nothing was fetched in between.
+    /// Returns the number of Fetch responses received so far if the buffer actor is waiting for memory, and `None`
+    /// otherwise. If two calls return the same number, nothing was fetched between them.
     #[doc(hidden)]
     pub fn shortage(&self) -> Option<u64> {
         let is_waiting = self.0.wanted.load(Ordering::Relaxed);
@@ -135,14 +142,15 @@ impl Memory {
         })
     }
 
-    /// Bytes charged and bytes released since the last call.
+    /// Returns the bytes charged and the bytes released since the last call, and resets both counters.
     pub(crate) fn drain(&self) -> (u64, u64) {
         let charged = self.0.charged.swap(0, Ordering::AcqRel);
         let released = self.0.released.swap(0, Ordering::AcqRel);
         (charged, released)
     }
 
-    /// Sets whether the next release wakes the buffer actor. If so, returns whether a release is already pending.
+    /// Sets whether the next release of memory wakes the buffer actor. Returns true if `wanted` is set and bytes have
+    /// already been released since the last `drain`, in which case the actor must collect them instead of waiting.
     pub(crate) fn want(&self, wanted: bool) -> bool {
         self.0.wanted.store(wanted, Ordering::SeqCst);
         wanted && self.0.released.load(Ordering::SeqCst) > 0
@@ -160,7 +168,8 @@ impl Shared {
         if let Some(stale) = idle.pop_stale() {
             self.free(stale);
         }
-        // A buffer of more than twice the size is not reused, because most of it would be wasted.
+        // An idle buffer is reused only if it is at most twice the requested size, because most of a larger one would
+        // be wasted.
         if let Some(mut buffer) = idle.take(capacity, rounded.saturating_mul(2)) {
             drop(idle);
             let wasted = usize::try_from(self.wasted.load(Ordering::Relaxed)).unwrap_or(usize::MAX);
@@ -174,7 +183,8 @@ impl Shared {
             }
             return buffer;
         }
-        // The largest of the retired buffers is resized rather than freed, which saves faulting its pages in again.
+        // No idle buffer has a suitable size, so some are removed from the pool below. The largest of them is resized
+        // to become the new buffer, which avoids the page faults of a fresh allocation.
         let mut buffer = Vec::new();
         let mut retire = |mut other: Vec<u8>| {
             self.resized(other.capacity(), 0);
@@ -183,7 +193,7 @@ impl Shared {
             }
             deallocate(other);
         };
-        // Idle buffers are trimmed or retired until the new one fits within the limit.
+        // Idle buffers are shrunk or removed, oldest first, until the new buffer fits within the pool's limit.
         while self.allocated().saturating_add(rounded) > self.most_allocated()
             && let Some(mut oldest) = idle.pop()
         {
@@ -193,8 +203,8 @@ impl Shared {
             }
             retire(oldest);
         }
-        // The new buffer replaces smaller idle ones, because batches tend to grow while a producer learns its
-        // compression ratio.
+        // Smaller idle buffers are freed in exchange for the new one. They are unlikely to be needed again, because a
+        // producer's batches tend to grow as its estimate of the compression ratio improves.
         let mut room = 0;
         while room < rounded
             && let Some(smaller) = idle.pop_smaller(rounded)
@@ -221,8 +231,9 @@ impl Shared {
         }
     }
 
-    /// Shortens a large buffer so that `needed` more bytes fit the limit, if that takes only a small part of it. Freeing it would
-    /// make the next response fault all its pages in again.
+    /// Shrinks a large buffer so that `needed` more bytes fit within the pool's limit, and returns true. It does
+    /// nothing if the buffer would lose more than an eighth of its capacity. Shrinking is preferred to freeing, because
+    /// a new buffer would cause page faults for the next response.
     fn trim(&self, buffer: &mut Vec<u8>, needed: usize) -> bool {
         let capacity = buffer.capacity();
         let excess = (self.allocated() + needed).saturating_sub(self.most_allocated());
@@ -252,7 +263,8 @@ impl Shared {
         deallocate(buffer);
     }
 
-    /// The total capacity above which no buffer is kept for reuse.
+    /// The pool's limit: if the capacity of all its buffers exceeds this many bytes, a returned buffer is shrunk or
+    /// freed.
     const fn most_allocated(&self) -> usize {
         self.limit.saturating_add(self.limit / MARGIN_DIVISOR)
     }
@@ -291,8 +303,8 @@ impl Drop for Owner {
             .released
             .fetch_add(self.counted, Ordering::SeqCst)
             + self.counted;
-        // A batch that was both charged and dropped since the last `drain` frees nothing from the buffer actor's point
-        // of view, so it does not wake the actor.
+        // Dropping a decompressed batch wakes the actor only if more bytes were released than charged since the actor
+        // last collected both counters. Otherwise the actor would find no additional free memory.
         let frees_memory =
             self.lent.is_none() || released > self.shared.charged.load(Ordering::SeqCst);
         if frees_memory
@@ -347,12 +359,13 @@ mod tests {
             memory.0.give_back(buffer);
         }
         assert!(memory.0.allocated() <= (1 << 20) + (1 << 15));
-        // A large buffer replaces small idle ones.
+        // Allocating a large buffer frees smaller idle ones, so the pool stays within its limit.
         drop(memory.buffer(900 << 10));
         assert!(memory.0.allocated() <= (1 << 20) + (1 << 15));
     }
 
-    /// The application reads one response while the next one arrives.
+    /// Two response buffers are in use at once when the application reads one response while the next arrives. The pool
+    /// must keep both for reuse.
     #[test]
     fn two_response_buffers_of_half_the_budget_are_recycled() {
         for limit in [1 << 20, 64 << 20] {
@@ -383,13 +396,15 @@ mod tests {
         assert_eq!(memory.0.allocated(), GRAIN);
     }
 
-    /// Batches grow while a producer learns its compression ratio: here from 30 KiB to ten times that.
+    /// The decompressed batches grow from 30 KiB to ten times that, as they do while a producer's estimate of the
+    /// compression ratio improves. The pool must free the buffers that have become too small.
     #[test]
-    fn batches_that_grow_leave_no_small_buffers_behind() {
+    fn pool_frees_its_small_idle_buffers_when_batch_sizes_grow() {
         let memory = Memory::new(64 << 20);
         let mut replies: VecDeque<_> = (0..3).map(|_| filled(&memory, 4 << 20)).collect();
         for round in 0..3_000_usize {
-            // Each new response reuses the buffer of the oldest of the three.
+            // Three response buffers are in use at a time. The oldest is returned to the pool, and the next response
+            // must reuse it.
             if round % 50 == 0 {
                 memory.0.give_back(replies.pop_front().unwrap());
                 let next = memory.buffer(4 << 20);
@@ -405,7 +420,7 @@ mod tests {
         assert!(memory.0.allocated() <= most, "{}", memory.0.allocated());
     }
 
-    /// This imitates two nodes, one with a large backlog and one with little traffic.
+    /// The two buffer sizes imitate responses from two brokers, one with a large backlog and one with little traffic.
     #[test]
     fn alternating_large_and_small_response_buffers_are_recycled() {
         let memory = Memory::new(64 << 20);
@@ -420,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_response_buffer_stays_while_the_batches_of_another_are_decompressed() {
+    fn pool_keeps_an_idle_response_buffer_while_many_small_batches_are_decompressed() {
         let memory = Memory::new(64 << 20);
         memory.0.give_back(filled(&memory, 32 << 20));
         for _ in 0..(32 << 20) / GRAIN {
@@ -430,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_small_excess_does_not_free_a_response_buffer() {
+    fn pool_slightly_over_its_limit_shrinks_an_idle_response_buffer_instead_of_freeing_it() {
         for is_idle_first in [true, false] {
             let memory = Memory::new(64 << 20);
             let _in_use = memory.buffer(32 << 20);
@@ -474,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_for_memory_detects_an_earlier_release() {
+    fn memory_released_just_before_the_actor_starts_waiting_is_not_missed() {
         let memory = Memory::new(1 << 20);
         drop(memory.seal_reply(vec![0; 10]));
         assert!(memory.want(true));

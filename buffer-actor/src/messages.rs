@@ -23,8 +23,8 @@ use crate::model::{
 use crate::records::{FetchedRecords, LeasedItem};
 use crate::ticket::Ticket;
 
-/// Planner -> Buffer: offers an idle lane for fetching these partitions. The buffer responds with [`Granted`], now or
-/// as soon as a request can be granted. Until then the offer stands. It replaces any earlier offer for the lane.
+/// Planner -> Buffer: offers an idle lane for fetching these partitions. The buffer keeps the offer until it can grant
+/// a request, and then responds with [`Granted`]. A new offer replaces any earlier one for the same lane.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Reserve {
@@ -32,8 +32,8 @@ pub struct Reserve {
     pub node: NodeId,
     /// The idle lane of that broker.
     pub lane: Lane,
-    /// The planner's number for this list of candidates. The grant returns it, so that an outdated grant can be
-    /// recognized.
+    /// The version number of the planner's partition list. The grant repeats it, so that the planner can recognize a
+    /// grant for an outdated list.
     pub plan: u64,
     /// The partitions to fetch from this broker.
     pub candidates: Candidates,
@@ -42,7 +42,7 @@ pub struct Reserve {
     pub refused: bool,
 }
 
-/// Planner -> Buffer: withdraws the standing [`Reserve`] of a lane.
+/// Planner -> Buffer: cancels a lane's [`Reserve`] that has not been granted yet.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Withdraw {
@@ -63,31 +63,33 @@ pub struct LeadersChanged(pub Vec<PartitionId>);
 #[rtype(result = "()")]
 pub struct TopicsRecreated(pub Vec<PartitionId>);
 
-/// Metadata -> Buffer: like [`TopicsRecreated`], for a change that may predate the assignment.
+/// Metadata -> Buffer: the id of these partitions' topic has changed. Unlike [`TopicsRecreated`], this message can also
+/// report a change that may have happened before the partitions were assigned.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct TopicIdChanged {
     /// The assigned partitions of the topic.
     pub partitions: Vec<PartitionId>,
-    /// When the id changed.
+    /// Whether the topic id changed while the partitions were assigned, or possibly before.
     pub change: IdChange,
 }
 
 impl TopicIdChanged {
-    /// Creates the message.
+    /// Creates the message that the topic id of `partitions` has changed.
     pub const fn new(partitions: Vec<PartitionId>, change: IdChange) -> Self {
         Self { partitions, change }
     }
 }
 
-/// When a topic id changed.
+/// When a topic's id changed, relative to the assignment of its partitions to this consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum IdChange {
-    /// After the assignment: the positions belong to the old topic.
+    /// The topic id changed after the partitions were assigned, so their positions belong to the old topic.
     WhileAssigned,
-    /// Before or just after the assignment: the positions belong to the old topic only if a fetch from it succeeded.
+    /// The topic id changed before or just after the partitions were assigned. Their positions are taken to belong to
+    /// the old topic only if a Fetch for them has already succeeded.
     AroundAssignment,
 }
 
@@ -97,7 +99,7 @@ pub enum IdChange {
 pub struct Granted {
     /// The partitions, offsets and limits to request.
     pub grant: Grant,
-    /// The exclusive right to fetch those partitions.
+    /// The guard that holds the exclusive right to fetch the granted partitions.
     pub ticket: Ticket,
 }
 
@@ -159,12 +161,14 @@ pub struct MemoryDecision {
 #[rtype(result = "()")]
 pub struct MemoryReleased;
 
-/// Reader -> Buffer: requests records. The reader keeps the receiver of `reply` across polls, so a cancelled poll loses
-/// no records. A take that need not wake the buffer is left in the [`TakeSlot`](crate::TakeSlot) instead of being sent.
+/// Reader -> Buffer: requests records. The reader keeps the receiving end of `reply` across polls, so a cancelled poll
+/// loses no records. If the buffer has nothing to deliver, the reader may store this message in the
+/// [`TakeSlot`](crate::TakeSlot) instead of sending it, which avoids waking the actor.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Take {
-    /// The records that the reader still holds, and how long it waits. The buffer assigns the id.
+    /// The partitions of which the reader still holds records, and the take's deadline. The buffer overwrites the `id`
+    /// field with a new take id.
     pub request: TakeRequest<FetchedRecords>,
     /// The channel for the leased records and errors.
     pub reply: oneshot::Sender<Vec<LeasedItem>>,
@@ -186,9 +190,9 @@ pub struct Block {
 #[rtype(result = "()")]
 pub struct ReaderGone;
 
-/// Handle, Coordinator -> Buffer, *call*: replaces the assignment, and completes when the new one is in effect. A
-/// handle sends it only after the coordinator has ended any subscription and released the group's assignment
-/// ([`Commands`](crate::Commands)).
+/// Handle, Coordinator -> Buffer, *call*: replaces the assignment, and completes when the new one is in effect. For a
+/// manual assignment, the handle first waits until the coordinator has ended any subscription and released the group's
+/// partitions ([`Commands`](crate::Commands)).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Assign(pub Vec<(TopicPartition, Start)>);
@@ -206,7 +210,7 @@ pub struct Seek {
 /// The target of a [`Seek`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SeekTo {
-    /// This offset.
+    /// Seek to the given offset.
     Offset(i64),
     /// An offset, and the leader epoch of the record before it. The position is first validated against the leader's
     /// log (KIP-320).
@@ -352,7 +356,7 @@ pub struct Throttled {
 }
 
 impl Throttled {
-    /// `node` accepts no request before `until`.
+    /// Creates the message that the broker `node` throttles this client until `until`.
     pub const fn new(node: NodeId, until: Instant) -> Self {
         Self { node, until }
     }

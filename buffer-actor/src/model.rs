@@ -15,7 +15,7 @@ use crate::policy::Policy;
 pub struct BufferConfig {
     /// `buffer.memory`: the budget in bytes for all fetched data (KIP-81).
     pub buffer_memory: u64,
-    /// `fetch.min.bytes`.
+    /// `fetch.min.bytes`: the amount of data that a broker waits for before it responds to a long poll.
     pub fetch_min_bytes: u32,
     /// `fetch.max.bytes`: the byte limit of one request.
     pub fetch_max_bytes: u32,
@@ -35,7 +35,7 @@ pub struct BufferConfig {
     pub policy: Policy,
 }
 
-/// `auto.offset.reset`.
+/// The value of `auto.offset.reset`: where a partition without a valid position starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ResetPolicy {
     /// Start at the first offset of the log.
@@ -62,7 +62,7 @@ pub enum ResetTo {
 /// Where a newly assigned partition starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Start {
-    /// At this offset.
+    /// The partition starts at the given offset.
     Offset(i64),
     /// At the group's committed offset, or by the reset policy if there is none. This requires a group, because the
     /// partition has no position until [`LookUpCommitted`](crate::messages::LookUpCommitted) gets its response.
@@ -76,7 +76,7 @@ pub enum Start {
 pub struct CommittedOffset {
     /// The next offset to read. A negative value means that nothing was committed.
     pub offset: i64,
-    /// Leader epoch of the last record before it, if the commit named one (KIP-320).
+    /// The leader epoch of the last record before the committed offset, if the commit included one (KIP-320).
     pub leader_epoch: Option<i32>,
 }
 
@@ -103,11 +103,12 @@ pub struct Ask {
     pub leader_epoch: i32,
     /// The partition's byte limit to send.
     pub max_bytes: i32,
-    /// The other lane has custody of the partition. It is listed only to stay in the session, at its high watermark and
-    /// with a limit of 0. Any records that the broker sends for it are discarded.
+    /// The partition is not fetched by this request, because the other lane has custody. It is listed at its high
+    /// watermark with a byte limit of 0, only to keep it in the fetch session. Any records that the broker sends for it
+    /// are discarded.
     pub parked: bool,
-    /// A sequence number of the last response with records for the partition. A full request lists lower numbers first,
-    /// for fairness (KIP-74).
+    /// The sequence number of the last response that had records for the partition. A full Fetch request lists
+    /// partitions in ascending order of this number, so that the least recently served come first (KIP-74).
     pub served: u64,
 }
 
@@ -120,9 +121,9 @@ pub enum MaxWait {
     Short,
     /// `fetch.max.wait.ms`: a long poll.
     Full,
-    /// Longer than `fetch.max.wait.ms` if the request turns out to be sessionless, since such a request lists every
-    /// partition. It is granted only where it delays no record: a single byte ends the wait, and lane 2 serves
-    /// partitions that become fetchable meanwhile.
+    /// The broker may wait longer than `fetch.max.wait.ms` if the request is sent without a fetch session. That saves
+    /// traffic, because each such request lists every partition. The buffer chooses this wait only if it delays no
+    /// record: `fetch.min.bytes` is at most 1, and lane 2 serves partitions that become fetchable meanwhile.
     #[doc(alias = "Extended")]
     Patient,
 }
@@ -136,13 +137,14 @@ pub struct Grant {
     pub node: NodeId,
     /// The node's connection to use.
     pub lane: Lane,
-    /// The plan number of the reservation. The planner drops a grant whose plan is not the latest.
+    /// The version number of the planner's partition list for which the request was granted. The planner drops the
+    /// grant if it has built a newer list since.
     pub plan: u64,
     /// For how long the broker may wait for data.
     pub max_wait: MaxWait,
     /// The request's byte limit to send.
     pub max_bytes: u32,
-    /// Bytes reserved for the response, including its framing.
+    /// The bytes of the budget that are reserved for the response, including its headers.
     pub reserved: u64,
     /// The partitions to request, shared with the buffer's own record of the request.
     pub asks: Arc<Vec<Ask>>,
@@ -153,11 +155,12 @@ pub struct Grant {
 /// How a grant for lane 1 differs from the previous one. Partitions in neither list are unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Changes {
-    /// The previous grant.
+    /// The ticket of lane 1's previous grant, to which these changes are relative.
     pub since: TicketId,
     /// The entries of [`Grant::asks`] that may be new or changed.
     pub asks: Vec<Ask>,
-    /// Partitions that are not in this grant. Some may not have been in the previous one either.
+    /// Partitions that are not in this grant and must leave the fetch session. The list may include partitions that
+    /// were not in the previous grant either.
     pub gone: Vec<PartitionId>,
 }
 
@@ -206,7 +209,7 @@ pub struct Fetched<D> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[doc(alias = "BatchDefect")]
 pub enum Flaw {
-    /// Nothing is wrong.
+    /// The scan of the batch headers found no defect.
     None,
     /// The scan found bytes that are not a valid batch. The reader reports the error when it reaches them, and nothing
     /// after them is fetched.
@@ -228,7 +231,8 @@ pub enum Outcome<D> {
     Failed,
     /// The response waited too long for memory, and was read and discarded.
     Discarded,
-    /// No request was sent: the offer was outdated, or the ticket's owner was dropped.
+    /// No request was sent, because the planner's partition list had changed since the grant, or because the ticket was
+    /// dropped unused.
     Abandoned,
 }
 
@@ -277,12 +281,14 @@ pub enum Item<D> {
 /// The reader's request for records.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct TakeRequest<D> {
-    /// Identifies the take in its response.
+    /// Identifies the take, so that its result can be matched to it.
     pub id: TakeId,
-    /// How many responses the reader has received. Leases in later responses still count as held, although the reader
-    /// does not know of them yet. Treating them as finished would deliver later records first.
+    /// How many take results the reader has received. A lease that the buffer has sent but the reader has not yet
+    /// received is missing from `holding`, so the buffer uses this count to keep that lease open. Otherwise later
+    /// records could be delivered first.
     pub received: u64,
-    /// Partitions of which the reader still has unread records. It gets no second completed fetch of them.
+    /// The partitions of which the reader still has unread records. The buffer leases no further records of these
+    /// partitions.
     pub holding: Vec<PartitionId>,
     /// Unread records of paused partitions, which the reader returns to the buffer.
     pub returned: Vec<Completed<D>>,
@@ -290,7 +296,7 @@ pub struct TakeRequest<D> {
     pub until: Option<Instant>,
 }
 
-/// The response to a [`TakeRequest`]: at most one completed fetch per partition, the least recently served partition
+/// The result of a [`TakeRequest`]: at most one completed fetch per partition, the least recently served partition
 /// first.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Lease<D> {
@@ -304,17 +310,17 @@ pub struct Lease<D> {
 pub enum Sought {
     /// An offset such as the start or end of the log (ListOffsets).
     End(ResetTo),
-    /// The end offset of this leader epoch (OffsetForLeaderEpoch, KIP-320). A position after records of that epoch is
-    /// valid up to that offset.
+    /// The end offset of the given leader epoch (OffsetForLeaderEpoch, KIP-320). It validates a position whose
+    /// preceding record has that epoch: a position beyond the end offset means that the log was truncated.
     EpochEnd(i32),
 }
 
 /// The end of a leader epoch in the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct EpochEnd {
-    /// The log's largest epoch at or below the requested one.
+    /// The largest leader epoch in the leader's log that does not exceed the requested epoch.
     pub leader_epoch: i32,
-    /// The offset after its last record.
+    /// The offset after the last record of that leader epoch.
     pub offset: i64,
 }
 
@@ -322,11 +328,12 @@ pub struct EpochEnd {
 #[doc(alias = "OffsetForLeaderEpoch")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum EpochAnswer {
-    /// The epoch's records end at this offset.
+    /// The leader knows the requested epoch or an older one, and returned that epoch's end offset.
     Ends(EpochEnd),
     /// The leader does not know the epoch.
     Undefined,
-    /// The leader cannot validate positions: OffsetForLeaderEpoch before version 3 is not for consumers.
+    /// The leader cannot validate positions, because it lacks OffsetForLeaderEpoch version 3, the first that consumers
+    /// may use.
     Unsupported,
 }
 
@@ -335,23 +342,24 @@ pub enum EpochAnswer {
 pub struct Lookup {
     /// The partition.
     pub partition: PartitionId,
-    /// Its name.
+    /// The partition's topic and index.
     pub name: TopicPartition,
-    /// The result applies only while the partition is in this fetch epoch, so a later seek takes precedence.
+    /// The partition's fetch epoch when the lookup began. The result is ignored if that epoch has changed, for example
+    /// by a seek.
     pub epoch: FetchEpoch,
     /// The offset to look up.
     pub sought: Sought,
 }
 
-/// A committed position that must be looked up.
+/// A request to look up the group's committed offset for one partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct LookupCommitted {
     /// The partition.
     pub partition: PartitionId,
-    /// Its name.
+    /// The partition's topic and index.
     pub name: TopicPartition,
-    /// The result applies only while the partition is in this data epoch, so a later seek takes precedence. A leader
-    /// change does not invalidate it, because the result comes from the coordinator.
+    /// The partition's data epoch when the lookup began. The result is ignored if that epoch has changed, for example
+    /// by a seek. A leader change keeps the data epoch, so it does not invalidate the coordinator's result.
     pub epoch: FetchEpoch,
 }
 
@@ -367,7 +375,7 @@ pub enum Effect<D> {
         /// The partitions that are no longer assigned.
         removed: Vec<PartitionId>,
     },
-    /// To the reader: the response to its take.
+    /// To the reader: the records and errors that its take receives, which may be none.
     Answer(TakeId, Lease<D>),
     /// To the metadata actor: send this lookup to the partition's leader.
     Lookup(Lookup),
@@ -385,11 +393,11 @@ pub enum Effect<D> {
     Position {
         /// The partition.
         partition: PartitionId,
-        /// Records of an older epoch are stale.
+        /// The partition's new data epoch. Records fetched under an older epoch are stale.
         data_epoch: FetchEpoch,
         /// The next offset to deliver; `None` while it is being looked up.
         offset: Option<i64>,
-        /// Leader epoch of the last record before it, if that is known.
+        /// The leader epoch of the last record before the new position, if known.
         leader_epoch: Option<i32>,
     },
     /// For the shared state: whether the partition is paused.
@@ -408,18 +416,18 @@ pub enum Effect<D> {
     /// To the planner: fetch this partition from a follower (KIP-392), or from its leader again. It is not fetched
     /// until the planner offers a node for it.
     ReadFrom(PartitionId, Option<NodeId>),
-    /// For the log: the leader's log diverges below the position. The application gets no error, because the position
-    /// is reset.
+    /// The shell must log a warning that the leader's log was truncated below the partition's position. The application
+    /// gets no error, because the buffer moves the position itself.
     Truncated {
         /// The partition.
         name: TopicPartition,
-        /// The position.
+        /// The partition's fetch position when the truncation was detected.
         offset: i64,
         /// The divergence offset; `None` if the leader does not know the epoch of the fetched records.
         end: Option<EpochEnd>,
     },
-    /// For the log: a partition's fetch returned an error that the buffer handles without reporting it to the
-    /// application.
+    /// The shell must log a warning that a partition's fetch returned an error. The buffer handles that error without
+    /// reporting it to the application.
     #[doc(alias = "FetchError")]
     Troubled {
         /// The partition.
@@ -431,5 +439,6 @@ pub enum Effect<D> {
     },
 }
 
-/// The candidates of a node, shared by planner and buffer.
+/// The list of partitions that the planner wants to fetch from one node. The planner and the buffer share one
+/// allocation of it.
 pub type Candidates = Arc<[Candidate]>;

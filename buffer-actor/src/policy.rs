@@ -12,13 +12,14 @@ pub enum Policy {
     /// (I5).
     #[default]
     ReadAhead,
-    /// Leave buffered partitions out of the request, so that the session forgets them (option 1, Java before 4.0).
+    /// Leave buffered partitions out of the request, so that the session forgets them (option 1 of KAFKA-17182, Java
+    /// before 4.0).
     OmitBuffered,
-    /// Send nothing to any node while anything is buffered (option 2).
+    /// Send nothing to any node while anything is buffered (option 2 of KAFKA-17182).
     StopWhileBuffered,
-    /// Request buffered partitions with a partition limit of one byte (option 3).
+    /// Request buffered partitions with a partition limit of one byte (option 3 of KAFKA-17182).
     MaxBytesOne,
-    /// Send nothing to a node that leads a buffered partition (option 4, Java from 4.0 on).
+    /// Send nothing to a node that leads a buffered partition (option 4 of KAFKA-17182, Java from 4.0 on).
     SkipNode,
 }
 
@@ -29,7 +30,8 @@ impl Policy {
         matches!(self, Self::ReadAhead)
     }
 
-    /// Whether the end of a lease can change what may be fetched.
+    /// Whether this policy holds back fetches while the reader has leased records, so that the end of a lease can allow
+    /// a new request.
     pub(crate) const fn depends_on_leases(self) -> bool {
         !matches!(self, Self::ReadAhead)
     }

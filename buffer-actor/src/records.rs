@@ -17,9 +17,10 @@ use crate::shared::PartitionState;
 pub struct FetchedRecords {
     /// A slice of the response's buffer, which counts against the budget for as long as the slice exists.
     pub bytes: Bytes,
-    /// The aborted transactions that overlap it (KIP-98).
+    /// The aborted transactions that overlap these records (KIP-98).
     pub aborted: Vec<AbortedTransaction>,
-    /// Marks the whole response as still needed by the consumer. The buffer sets it when the response arrives.
+    /// A guard that counts the response's memory as needed by the consumer, rather than as held by the application. The
+    /// buffer sets it when the response arrives.
     pub claim: Option<Claim>,
 }
 
@@ -38,12 +39,12 @@ impl fmt::Debug for FetchedRecords {
 pub enum LeasedItem {
     /// Records.
     Data {
-        /// The partition.
+        /// The shared state of the partition that the records belong to.
         state: Arc<PartitionState>,
-        /// Its records.
+        /// The partition's leased records.
         completed: Completed<FetchedRecords>,
     },
-    /// An error that the application must see.
+    /// A partition error that `poll` must return to the application.
     Error(LeasedError),
 }
 
@@ -52,7 +53,8 @@ pub enum LeasedItem {
 pub struct LeasedError {
     /// The partition.
     pub state: Arc<PartitionState>,
-    /// The partition's data epoch when the error was leased. The error becomes stale with the records of this epoch.
+    /// The partition's data epoch when the error was leased. A seek or reset raises that epoch, and the reader then
+    /// drops the error.
     pub epoch: FetchEpoch,
     /// The error for `poll` to return.
     pub error: PartitionError,

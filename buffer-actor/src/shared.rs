@@ -34,7 +34,8 @@ use crate::take_slot::TakeSlot;
 /// The node id that means "no follower", as in the Fetch protocol.
 const LEADER: i32 = -1;
 
-/// The data epoch of a partition that is no longer assigned.
+/// The data epoch given to a partition that is no longer assigned. It is the largest possible epoch, so all fetched
+/// records are stale.
 const RETIRED: FetchEpoch = FetchEpoch(u64::MAX);
 
 type ByTopic<T> = (Arc<str>, T);
@@ -42,7 +43,8 @@ type ByTopic<T> = (Arc<str>, T);
 /// The offsets of one partition that the application reads or commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offsets {
-    /// Records below this epoch are stale, and so are offsets reported for them.
+    /// The partition's data epoch. Records fetched under an older epoch are stale, and delivering them does not advance
+    /// the position.
     pub data_epoch: FetchEpoch,
     /// The consumed position: the next offset to deliver. `None` while it is being looked up.
     #[doc(alias = "position")]
@@ -73,7 +75,8 @@ struct LagSamples {
 #[derive(Debug)]
 pub struct PartitionState {
     name: TopicPartition,
-    /// A copy of the data epoch in `progress`, which can be read without the lock.
+    /// A copy of the partition's data epoch, so that the reader can check for stale records without taking the
+    /// `progress` lock.
     data_epoch: AtomicU64,
     paused: AtomicBool,
     progress: Mutex<Progress>,
@@ -171,7 +174,9 @@ impl PartitionState {
         self.consumed.add(now, portion);
     }
 
-    /// Samples the lag and lead of `position`. Each is skipped while its end of the log is unknown (F065).
+    /// Records a sample of the lag (from `position` to `end`) and of the lead (from the log start to `position`). The
+    /// lag is skipped if `end` is unknown, and the lead if the log start offset is unknown (F065 in
+    /// `docs/coverage.md`).
     pub fn observe_lag(&self, now: Instant, position: i64, end: i64) {
         let start = self.log_start_offset();
         let mut lags = self.lags.lock().unwrap_or_else(PoisonError::into_inner);
@@ -216,7 +221,8 @@ impl PartitionState {
         self.log_start_offset.store(start, Ordering::Relaxed);
         self.end_state().watermarks_received();
         if let Some(position) = self.offsets().given {
-            // Only the lead is sampled here. The lag depends on the isolation level, which the reader knows.
+            // Passing -1 as the log end records only the lead (the distance from the log start). The reader records the
+            // lag, because that depends on the isolation level.
             self.observe_lag(now, position, -1);
         }
     }
@@ -237,7 +243,8 @@ impl PartitionState {
     }
 }
 
-/// The state of all assigned partitions, and the change counter. It is cheap to clone.
+/// The shared state of all assigned partitions, and a counter that signals seeks, pauses and other changes to the
+/// reader. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct SharedState(Arc<Inner>);
 
@@ -247,7 +254,8 @@ struct Inner {
     /// Revoked partitions whose offsets the member may still commit.
     revoked: DashMap<TopicPartition, Arc<PartitionState>>,
     stores_manually: AtomicBool,
-    /// Offsets that this consumer committed for a topic whose name now stands for another.
+    /// Offsets that this consumer committed before their topic was deleted and recreated. If a later lookup returns
+    /// such an offset, it is ignored.
     stale_commits: DashMap<TopicPartition, i64>,
     consumed: Mutex<ConsumedByTopic>,
     changes: AtomicU64,
@@ -262,30 +270,34 @@ impl SharedState {
         &self.0.commands
     }
 
-    /// The slot in which the reader leaves a take that need not wake the buffer.
+    /// The place where the reader can store a take instead of sending it, to avoid waking the buffer actor when no
+    /// records are ready.
     pub fn takes(&self) -> &TakeSlot {
         &self.0.takes
     }
 
-    /// An assigned partition.
+    /// Returns the shared state of a partition, or `None` if it is not assigned.
     pub fn get(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
         self.0.partitions.get(name).map(|state| Arc::clone(&state))
     }
 
-    /// A partition whose offset may be committed: it is assigned, or revoked and not yet released.
+    /// Returns the shared state of a partition whose offset may be committed: one that is assigned, or whose revocation
+    /// has not completed yet.
     pub fn owned(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
         let revoked = || self.0.revoked.get(name).map(|state| Arc::clone(&state));
         self.get(name).or_else(revoked)
     }
 
-    /// Stops deliveries from an assigned partition at once. It stays [`owned`](Self::owned) until it is released.
+    /// Begins the revocation of a partition, which stops its deliveries at once. The partition stays
+    /// [`owned`](Self::owned), so that its offset can be committed, until `release` is called.
     pub fn revoke(&self, name: &TopicPartition) -> Option<Arc<PartitionState>> {
         let state = self.get(name).filter(|state| state.lock().revoke())?;
         self.0.revoked.insert(name.clone(), Arc::clone(&state));
         Some(state)
     }
 
-    /// The id of the partition's topic has changed. If the position was reset, a later assignment must not undo that.
+    /// Records that the partition's topic id has changed. If the position was reset, the last committed offset is
+    /// marked as stale, so that a later assignment does not resume from an offset of the deleted topic.
     pub(crate) fn topic_id_changed(&self, state: &PartitionState) {
         let mut progress = state.lock();
         let cause = match progress.offsets.given {
@@ -304,7 +316,8 @@ impl SharedState {
         self.0.stale_commits.get(name).as_deref() == Some(&offset)
     }
 
-    /// A commit has replaced whatever was committed for an earlier topic of this name.
+    /// Records a successful commit for the partition. It overwrote any offset committed for a deleted topic of the same
+    /// name, so committed offsets can be trusted again.
     pub fn committed(&self, name: &TopicPartition) {
         self.0.stale_commits.remove(name);
     }
@@ -314,7 +327,8 @@ impl SharedState {
         self.0.revoked.remove(name);
     }
 
-    /// Sets the position that a commit carries for a revoked partition. Returns false if there is no such partition.
+    /// Applies a seek to a partition that is being revoked, so that its final commit uses the new position. Returns
+    /// false if the partition is not being revoked.
     pub(crate) fn seek_revoked(
         &self,
         name: &TopicPartition,
@@ -351,15 +365,16 @@ impl SharedState {
         self.by_topic().list()
     }
 
-    /// Like [`consumed`](Self::consumed), without the topics that have been unassigned for a minute at `now`. Their sum is the second
-    /// value.
+    /// Returns the per-topic counters like [`consumed`](Self::consumed), after removing the topics that have been
+    /// unassigned for a minute at `now`. The second value is the sum of the counters of all topics removed so far.
     pub fn consumed_at(&self, now: Instant) -> (Vec<ByTopic<Arc<Consumed>>>, Portion) {
         let mut topics = self.by_topic();
         let expired = topics.expire(now);
         (topics.list(), expired)
     }
 
-    /// The assignment changed: the counters of topics that left it will expire.
+    /// Records an assignment change, so that the delivery counters of topics that are no longer assigned are removed
+    /// after a minute.
     pub(crate) fn reassigned(&self, now: Instant) {
         let states = self.all();
         let assigned = states.iter().map(|state| state.name.topic()).collect();
@@ -373,12 +388,14 @@ impl SharedState {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The change counter. When it has changed, the reader must check its state before it delivers another record.
+    /// A counter that rises with each seek, pause, rebalance or other event that concerns the reader. When it has
+    /// risen, the reader must check that its leases are still valid before it delivers another record.
     pub fn changes(&self) -> u64 {
         self.0.changes.load(Ordering::Acquire)
     }
 
-    /// Increments the change counter.
+    /// Increments the counter that makes the reader check for seeks, pauses and other events before it delivers another
+    /// record.
     pub fn notify(&self) {
         self.0.changes.fetch_add(1, Ordering::AcqRel);
     }
@@ -397,7 +414,8 @@ impl SharedState {
     }
 
     pub(crate) fn remove(&self, state: &Arc<PartitionState>) {
-        // A newer assignment of the same partition must not be removed.
+        // The entry is removed only if it is this very state, because the partition may have been assigned again with a
+        // new state.
         self.0
             .partitions
             .remove_if(&state.name, |_, current| Arc::ptr_eq(current, state));
@@ -410,7 +428,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_reported_under_an_old_epoch_does_not_undo_a_seek() {
+    fn delivering_records_fetched_before_a_seek_does_not_move_the_position() {
         let state = SharedState::default().partition(TopicPartition::new("t", 0));
         state.jump(FetchEpoch(1), Some(0), None);
         assert!(state.give(FetchEpoch(1), 10, Some(3)));
@@ -418,7 +436,8 @@ mod tests {
         assert!(!state.give(FetchEpoch(1), 20, Some(3)));
         assert_eq!(state.offsets().given, Some(5));
         assert!(!state.is_valid(FetchEpoch(1)));
-        // A leader change raises the fetch epoch above the data epoch, and records of that epoch are valid.
+        // Records of an epoch above the data epoch can be delivered too. They occur after a leader change, which raises
+        // only the fetch epoch.
         assert!(state.give(FetchEpoch(3), 7, None));
     }
 
@@ -434,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_a_partition_invalidates_it_but_keeps_a_newer_assignment() {
+    fn removing_a_partitions_old_state_keeps_the_state_of_its_newer_assignment() {
         let shared = SharedState::default();
         let name = TopicPartition::new("t", 0);
         let old = Arc::new(shared.partition(name.clone()));

@@ -1,19 +1,21 @@
-//! A slot in which the reader leaves a take that need not wake the buffer.
+//! The take slot: a shared cell in which the reader can store a take instead of sending it, so that the buffer actor is
+//! not woken.
 //!
-//! When the brokers have no backlog, a reader that requests more records finds the buffer empty, and its take only
-//! waits. Waking the actor thread for that is half the cost of a small fetch. So while only a later event can bring
-//! records, the take is left here, and the buffer handles it just before that event.
+//! When the brokers have no backlog, a take finds the buffer empty and only waits. Waking the actor thread for that is
+//! half the cost of a small fetch. So while the buffer has nothing to deliver, the reader stores its take here, and the
+//! buffer handles the take just before its next event, such as a Fetch response.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::messages::Take;
 
-/// The slot stays open for this long after the reader was leased records. The buffer then checks it once, so that the
-/// deadline of a take left there is kept.
+/// After a lease, the reader may store its next take in the `TakeSlot` for this long. A timer makes the buffer check
+/// the slot at the end of this period, so that a stored take cannot miss its deadline.
 const OPEN_PERIOD: Duration = Duration::from_millis(20);
 
-/// The slot that one reader and one buffer share. It is cheap to clone.
+/// A shared cell in which the reader stores a take that the buffer actor collects at its next event, which saves waking
+/// the actor. It is cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct TakeSlot(Arc<Mutex<Slot>>);
 
@@ -26,8 +28,9 @@ struct Slot {
 }
 
 impl TakeSlot {
-    /// Leaves a take in the slot, where it gets the same response as a message would. The reader must hold no records
-    /// and await no other response. Returns the take if it must be sent as a message instead.
+    /// Stores a take in the slot, from which the buffer will handle it like a message. The reader must hold no records
+    /// and have no other take outstanding. Returns the take if it must be sent as a message instead, because the slot
+    /// is closed or would be checked only after the take's deadline.
     pub fn leave(&self, take: Take) -> Option<Take> {
         let mut slot = self.lock();
         let deadlines = slot.checked_by.zip(take.request.until);
@@ -47,7 +50,8 @@ impl TakeSlot {
         slot.left.take()
     }
 
-    /// Opens the slot. The buffer calls this when a take would only wait, and guarantees an event by `checked_by`.
+    /// Lets the reader store a take in the slot, or prevents that if `checked_by` is `None`. The buffer opens the slot
+    /// when it has nothing to deliver, and guarantees to check it by `checked_by`.
     pub(crate) fn open(&self, checked_by: Option<Instant>) {
         self.lock().checked_by = checked_by;
     }
@@ -57,22 +61,24 @@ impl TakeSlot {
     }
 }
 
-/// The time until which the reader's next take is expected.
+/// The end of the short period after a lease during which the reader may store its next take in the `TakeSlot`.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReader(Option<Instant>);
 
 impl ExpectedReader {
-    /// Starts the period, unless it is running, because the reader was leased records.
+    /// Records that the reader was leased records. This starts the period during which it may store its next take in
+    /// the `TakeSlot`, unless that period is already running.
     pub(crate) fn answered(&mut self, now: Instant) {
         self.0.get_or_insert(now + OPEN_PERIOD);
     }
 
-    /// When to check the slot for the reader's take; `None` if no take is expected.
+    /// When the buffer must check whether the reader has stored a take in the `TakeSlot`; `None` if no take is expected
+    /// there.
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         self.0
     }
 
-    /// Ends the period if it has expired.
+    /// Ends the period during which the reader may store a take in the `TakeSlot`, if that period has expired at `now`.
     pub(crate) fn timeout(&mut self, now: Instant) {
         self.0.take_if(|by| *by <= now);
     }
@@ -104,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn slot_accepts_a_take_only_if_it_is_checked_by_the_takes_deadline() {
+    fn take_is_stored_without_waking_the_buffer_only_if_it_is_collected_by_its_deadline() {
         let (slot, by) = (TakeSlot::default(), now());
         let (before, after) = (by - Duration::from_millis(1), by + Duration::from_millis(1));
         // Columns: when the buffer checks the slot, the take's deadline, whether the take is left in the slot.
@@ -123,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn slot_holds_one_take_and_is_closed_during_an_event() {
+    fn take_slot_stores_one_take_and_accepts_none_while_the_buffer_handles_an_event() {
         let (slot, by) = (TakeSlot::default(), now());
         slot.open(Some(by));
         assert!(slot.leave(take(Some(by))).is_none());
@@ -134,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn open_period_starts_at_the_first_lease_and_is_not_extended() {
+    fn take_slot_opens_for_a_fixed_time_after_a_lease_and_later_leases_do_not_extend_it() {
         let (mut expected, begin) = (ExpectedReader::default(), now());
         assert_eq!(expected.poll_timeout(), None);
         expected.answered(begin);

@@ -1,4 +1,4 @@
-//! The right to have a request in flight.
+//! The ticket: a guard for a lane's exclusive right to fetch the partitions of one granted request.
 
 use actix::Recipient;
 
@@ -28,7 +28,8 @@ impl Ticket {
         self.id
     }
 
-    /// Consumes a ticket that was returned in a message, so that its drop reports nothing.
+    /// Consumes a ticket that a session has returned to the buffer, so that dropping it does not report the request as
+    /// abandoned.
     pub(crate) fn redeem(mut self) -> TicketId {
         self.buffer = None;
         self.id

@@ -9,10 +9,12 @@ use kafka_types::NodeId;
 use crate::ids::PartitionId;
 use crate::machine::Unasked;
 
-/// The number of checks within the time that a partition may go without a request.
+/// How many checks the watchdog runs within its limit, the time for which a fetchable partition may go without a
+/// request.
 const CHECKS_PER_LIMIT: u32 = 4;
 
-/// Checks all partitions periodically, so that it adds no cost to a fetch.
+/// Detects partitions that are fetchable but get no Fetch request. It checks all partitions on a timer, so that it adds
+/// no cost to a fetch.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     limit: Duration,
@@ -29,7 +31,7 @@ struct Suspect {
     is_reported: bool,
 }
 
-/// A partition to warn about.
+/// A partition that has been fetchable without a request for too long, and for which the watchdog logs a warning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Finding {
     pub(crate) unasked: Unasked,
@@ -64,18 +66,20 @@ impl Watchdog {
         }
     }
 
-    /// The partitions of `node` need no request before `until`.
+    /// Records that the broker `node` throttles the client until `until`, so that its partitions are not reported for
+    /// lacking requests meanwhile.
     pub(crate) fn throttled(&mut self, node: NodeId, until: Instant) {
         let end = self.throttled.entry(node).or_insert(until);
         *end = until.max(*end);
     }
 
-    /// Schedules the next check. A limit that overflows the clock sets no timer.
+    /// Schedules the watchdog's next check. No timer is set if the interval is so long that it overflows the clock.
     fn plan(&mut self, now: Instant) {
         self.next = now.checked_add(self.limit / CHECKS_PER_LIMIT);
     }
 
-    /// Records the result of a check. Returns the partitions that have exceeded the limit and were not reported before.
+    /// Records which partitions are now fetchable but in no request. Returns those that have been in that state for at
+    /// least the watchdog's time limit and were not reported before.
     pub(crate) fn check(&mut self, now: Instant, unasked: Vec<Unasked>) -> Vec<Finding> {
         self.plan(now);
         let before = std::mem::take(&mut self.suspects);
@@ -152,14 +156,14 @@ mod tests {
     }
 
     #[test]
-    fn stalled_partition_is_reported_once_within_one_and_a_half_limits() {
+    fn unfetched_partition_is_reported_once_within_one_and_a_half_times_the_time_limit() {
         let found = watch(400, |_| vec![unasked(3)]);
         assert_eq!(found, [(50, 3, LIMIT)]);
         assert!(50 <= LIMIT.as_secs() * 3 / 2);
     }
 
     #[test]
-    fn request_restarts_the_stall_timer() {
+    fn fetch_request_restarts_the_watchdogs_timer_for_its_partition() {
         let found = watch(400, |second| match second {
             40 => vec![],
             _ => vec![unasked(3)],
@@ -176,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn each_partition_is_timed_separately_and_counted_while_stalled() {
+    fn watchdog_times_each_partition_separately_and_counts_those_that_stay_unfetched() {
         let begin = start();
         let mut watchdog = Watchdog::new(LIMIT);
         let at = |seconds| begin + Duration::from_secs(seconds);
@@ -211,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn overflowing_limit_sets_no_timer() {
+    fn watchdog_sets_no_timer_if_its_time_limit_overflows_the_clock() {
         let begin = start();
         let beyond = begin + Duration::MAX / 4;
         let mut watchdog = Watchdog::new(Duration::MAX);

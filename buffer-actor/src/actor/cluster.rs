@@ -1,4 +1,5 @@
-//! Handles other actors' findings about the cluster: positions, leaders, errors and recreated topics.
+//! The buffer's handlers for messages about the cluster: looked-up positions, leader changes, partition errors and
+//! recreated topics.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::messages::{
 };
 
 impl BufferActor {
-    /// Labels the partitions' offsets with the topic ids of `cluster`. A changed id must have been reported by [`TopicIdChanged`].
+    /// Records which topic id each partition's offsets belong to, according to the metadata in `cluster`. If an id has
+    /// changed, the buffer must have handled [`TopicIdChanged`] for it before this call.
     pub fn identify_topics(&mut self, cluster: Arc<ClusterSnapshot>) {
         for (_, state) in self.states.iter().flatten() {
             state.identify(&cluster);

@@ -1,4 +1,4 @@
-//! Seeks, and the callers that wait for a position.
+//! The buffer's handlers for seeks, and for calls that wait until a partition's position is known.
 
 use std::future::ready;
 
@@ -27,7 +27,7 @@ impl BufferActor {
         };
         let name = state.name().clone();
         for found in self.awaited.remove(&name).into_iter().flatten() {
-            // The caller may have stopped waiting.
+            // A send error is ignored, because the caller that requested the position may have stopped waiting for it.
             let _ = found.send(offset);
         }
     }
@@ -68,7 +68,8 @@ impl Handler<Seek> for BufferActor {
         }
         let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
             SeekTo::Offset(offset) => {
-                // After a change of the topic id, the buffered records may be the old topic's.
+                // A forward seek reuses buffered records, except after a change of the topic id, when they may belong
+                // to the old topic.
                 if let Some(state) = state.filter(|state| !state.has_foreign_epochs())
                     && state.offsets().given < Some(offset)
                     && machine.skip_to(&name, offset, state.take_lease(), effects)
@@ -82,8 +83,8 @@ impl Handler<Seek> for BufferActor {
             }
             SeekTo::End(end) => machine.seek_to(now, &name, end, effects),
         });
-        // The next commit still covers a partition that is being revoked, and must not skip the records that this seek
-        // rewinds to.
+        // A seek also applies to a partition that is being revoked. The next commit still includes that partition, and
+        // must not skip the records that the seek rewinds to.
         let (offset, leader_epoch) = match message.to {
             SeekTo::Offset(offset) => (Some(offset), None),
             SeekTo::Behind(offset, leader_epoch) => (Some(offset), Some(leader_epoch)),

@@ -13,7 +13,7 @@ use crate::shared::PartitionState;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct BufferReport {
-    /// The assignment, unordered.
+    /// Each assigned partition's shared state and fetch state, in no particular order.
     pub partitions: Vec<(Arc<PartitionState>, FetchReport)>,
     /// Bytes of the budget in use.
     pub memory_used: u64,
@@ -25,7 +25,8 @@ impl Handler<Inspect<BufferReport>> for BufferActor {
     type Result = MessageResult<Inspect<BufferReport>>;
 
     fn handle(&mut self, _: Inspect<BufferReport>, ctx: &mut Context<Self>) -> Self::Result {
-        // This empty step accounts for the records that were dropped since the last message.
+        // Running the machine with an empty event updates the budget for records dropped since the last message, so
+        // that the reported memory use is current.
         self.step(ctx, |_, _, _| ());
         let report = |(id, _)| Some((Arc::clone(self.state(id)?), self.machine.fetch_report(id)?));
         MessageResult(BufferReport {

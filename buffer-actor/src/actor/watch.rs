@@ -55,8 +55,8 @@ impl Handler<Throttled> for BufferActor {
 impl Handler<GetStatus> for BufferActor {
     type Result = MessageResult<GetStatus>;
 
-    /// A status request does not count as a message, so that reading the metrics does not change them. The step
-    /// accounts for the records that were dropped since the last message.
+    /// Returns the buffer's status. The request is not added to the `messages` counter, so that reading the metrics
+    /// does not change them. The budget is first updated for records dropped since the last message.
     fn handle(&mut self, _: GetStatus, ctx: &mut Context<Self>) -> MessageResult<GetStatus> {
         let now = self.step(ctx, |_, now, _| now);
         let reasons = self

@@ -1,7 +1,7 @@
 //! The byte budget (KIP-81). It counts the reservations of requests in flight and the response bytes still in memory.
 
-/// A request waits rather than shrink below this size. Small requests waste traffic, because the broker truncates the
-/// last batch.
+/// The smallest size in bytes to which a Fetch request is reduced when memory is scarce; with less free memory, the
+/// request waits. Smaller requests waste traffic, because the broker truncates the last batch and must send it again.
 const SMALLEST_USEFUL: u64 = 1 << 20;
 
 /// An upper bound on a response's bytes other than records: a fixed part, plus each partition's fields, its share of
@@ -15,19 +15,19 @@ pub(super) struct Budget {
     limit: u64,
     /// Bytes reserved for requests in flight.
     reserved: u64,
-    /// Bytes in memory: buffered, leased, held by the application, or decompressed. Negative if a release was counted
-    /// first.
+    /// Bytes in memory: buffered, leased, held by the application, or decompressed. The value is briefly negative if a
+    /// response is dropped before its arrival has been counted.
     held: i64,
 }
 
-/// The acceptable sizes of a request in bytes, without the response's framing.
+/// The range of acceptable byte limits for a Fetch request. The limits cover records only, not the response's headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SizeRange {
     /// The preferred size.
     pub(super) most: u64,
     /// The smallest size that the request accepts instead of waiting for memory.
     pub(super) least: u64,
-    /// The lower bound, however scarce memory is.
+    /// The size below which the request is never reduced, even when it is granted although the budget is full.
     pub(super) floor: u64,
 }
 
@@ -67,12 +67,14 @@ impl Budget {
         self.held = self.held.saturating_add_unsigned(bytes);
     }
 
-    /// Frees the bytes of a buffer whose last slice was dropped. This may precede the `convert` of the same response.
+    /// Returns the bytes of a dropped buffer to the budget. A response may be dropped, and released here, before
+    /// `convert` has counted its arrival.
     pub(super) const fn release(&mut self, bytes: u64) {
         self.held = self.held.saturating_sub_unsigned(bytes);
     }
 
-    /// The bytes free for the records of a request with this many partitions, after the response's framing.
+    /// The free bytes of the budget that a request with this many partitions can use for records, after the response's
+    /// headers are subtracted.
     pub(super) fn free_for(&self, partitions: usize) -> u64 {
         self.free().saturating_sub(framing(partitions))
     }
@@ -88,8 +90,9 @@ impl Budget {
         largest: u64,
     ) -> SizeRange {
         let share = (self.limit / (2 * nodes.max(1) as u64)).max(1);
-        // The broker cuts a response's last batch at the limit, and sends it again. If the largest batch cannot fit anyway, a
-        // smaller request wastes less on it.
+        // The broker truncates a response's last batch at the byte limit, and sends that batch again in the next
+        // response. If the largest batch exceeds the node's share of the budget anyway, the request is made smaller, so
+        // that fewer bytes are sent twice.
         let share = if largest > share {
             share.min(largest.div_ceil(4))
         } else {
@@ -99,8 +102,9 @@ impl Budget {
             .min((partitions as u64).saturating_mul(u64::from(partition_max)))
             .min(share)
             .max(1);
-        // A node whose batches exceed its share would starve the other nodes if it reserved a whole batch. Its
-        // responses wait for the extra memory instead, once their length is known.
+        // The minimum size is capped at the node's share of the budget, because reserving a whole batch that exceeds
+        // the share would starve the other nodes. An oversized response instead waits for the extra memory once its
+        // length is known.
         let floor = largest.max(u64::from(fetch_min)).min(share).max(1);
         let most = most.max(floor);
         let least = if self.free_for(partitions) < self.limit / 2 {
@@ -119,7 +123,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn only_a_batch_above_the_share_shrinks_a_request() {
+    fn request_size_is_reduced_only_if_a_batch_exceeds_the_nodes_share_of_the_budget() {
         let budget = Budget::new(8 * MIB);
         let most = |fetch_min, largest| {
             budget
@@ -148,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn request_shrinks_at_half_budget_but_not_below_one_mib_or_the_largest_batch() {
+    fn request_may_shrink_to_one_mib_or_the_largest_batch_once_half_the_budget_is_used() {
         let mut budget = Budget::new(64 * MIB);
         budget.reserve(33 * MIB);
         let sizes = budget.size_range(1, 8, 50 << 20, 1 << 20, 1, 0);
@@ -158,14 +162,15 @@ mod tests {
             3 * MIB
         );
         assert_eq!(budget.free(), 31 * MIB);
-        // With exactly half of the budget in use, a share of one half does not fit, because the framing comes on top.
+        // With exactly half of the budget in use, a request for the other half does not fit, because the response's
+        // headers need memory too. The request must therefore accept a smaller size.
         let mut half = Budget::new(64 * MIB);
         half.reserve(32 * MIB);
         assert_eq!(half.size_range(1, 64, 50 << 20, 1 << 20, 1, 0).least, MIB);
     }
 
     #[test]
-    fn release_before_the_request_ends_is_still_counted() {
+    fn budget_balances_if_a_response_is_freed_before_its_arrival_is_counted() {
         let mut budget = Budget::new(100);
         budget.reserve(60);
         budget.release(40);

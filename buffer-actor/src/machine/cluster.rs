@@ -1,4 +1,5 @@
-//! Applies other actors' findings about the cluster: positions, leaders, errors and recreated topics.
+//! Applies what other actors report about the cluster: looked-up positions, leader changes, partition errors and
+//! recreated topics.
 
 use std::time::Instant;
 
@@ -83,7 +84,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Queues an error that another actor found for a partition. That actor reports it again for as long as it lasts.
+    /// Queues, for the application, a partition error that the metadata actor or the coordinator found. The sender
+    /// repeats the error while its cause lasts.
     pub fn report_error(
         &mut self,
         now: Instant,
@@ -92,7 +94,8 @@ impl<D> BufferMachine<D> {
         effects: &mut Effects<D>,
     ) {
         if let Some(id) = self.partitions.find(name) {
-            // A seek may have made the lookup unnecessary.
+            // A lookup error is dropped if the partition no longer waits for a lookup, for example because a seek has
+            // set its position.
             if matches!(error, PartitionError::LookupFailed { .. }) && !self.awaits_lookup(id) {
                 return;
             }
@@ -119,8 +122,8 @@ impl<D> BufferMachine<D> {
         for id in moved {
             let mut epoch = self.next_epoch();
             let known = self.partitions.get(id);
-            // A partition without a position sends no request. Its backoff only spaces out the repeated error, so it
-            // continues.
+            // A leader change ends a partition's backoff, unless the partition has no position. In that case the
+            // backoff is the timer that repeats the missing-position error, and must keep running.
             let without_position =
                 known.filter(|partition| partition.position == Position::Missing);
             let next_report = without_position.and_then(|partition| partition.backoff_until);
@@ -147,15 +150,15 @@ impl<D> BufferMachine<D> {
             }
             self.check_partition(id);
             self.read_from_leader(id, effects);
-            // The old leader's standing offer still lists the partition, so no node fetches it until the new leader is
-            // offered.
+            // The old leader's pending reservation still lists the partition. Clearing the partition's node prevents
+            // any fetch until the planner offers a lane of the new leader.
             self.set_home(id, None);
         }
         self.settle(effects);
     }
 
-    /// The id of these partitions' topic changed. Returns whether records of the new topic may be skipped, which the application
-    /// must learn.
+    /// Handles a change of the topic id of these partitions. Returns true if the reset policy may skip records of the
+    /// new topic, in which case the caller must report an error to the application.
     pub(crate) fn topic_id_changed(
         &mut self,
         now: Instant,
@@ -170,8 +173,8 @@ impl<D> BufferMachine<D> {
             return false;
         }
         if self.config.reset == ResetPolicy::Latest {
-            // Keeping the position skips no more records than a reset to the log end, and none on a standby cluster
-            // with the same offsets.
+            // With `auto.offset.reset=latest` the position is kept. That skips no more records than a reset to the log
+            // end would, and skips none after a failover to a standby cluster with the same offsets.
             for id in partitions {
                 self.forget_leader_epochs(id);
             }
@@ -185,8 +188,8 @@ impl<D> BufferMachine<D> {
         )
     }
 
-    /// Repeats the lookup of committed offsets, which the coordinator may have returned just before it deleted them
-    /// with the old topic. A position that the application set by a seek stays.
+    /// Looks up the committed offsets again after a topic id change, because the first lookup may have returned offsets
+    /// of the deleted topic. Partitions whose position comes from a seek or a reset are left unchanged.
     fn look_up_commits_again(
         &mut self,
         now: Instant,
@@ -204,7 +207,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// The leader epochs of the old topic cannot be validated against the new one.
+    /// Clears the leader epochs recorded for a partition after its topic id changed, because epochs of the old topic
+    /// cannot be validated against the new topic's log.
     fn forget_leader_epochs(&mut self, id: PartitionId) {
         self.diverged.remove(&id);
         let Some(partition) = self.partitions.get_mut(id) else {

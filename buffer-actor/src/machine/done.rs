@@ -11,7 +11,8 @@ use crate::error::PartitionError;
 use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Completed, Effect, Fetched, Flaw, Item, Outcome, PartitionReply, ResetPolicy};
 
-/// After this many consecutive responses without a whole batch, the application gets an error.
+/// The application gets an error after this many consecutive Fetch responses that contain bytes but no whole batch for
+/// a partition.
 const TRIES_WITHOUT_PROGRESS: u32 = 3;
 
 impl<D> BufferMachine<D> {
@@ -52,12 +53,13 @@ impl<D> BufferMachine<D> {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
             }
-            // The partitions were not served, so they are as urgent for lane 2 as before the request.
+            // The request delivered nothing for its partitions, so they are marked again for an immediate fetch on lane
+            // 2.
             Outcome::Abandoned | Outcome::Discarded => {
                 self.update_partitions_of(&live, |partition| partition.eager = true);
             }
-            // Lane 1 takes over the partitions of a failed lane 2, so that a broken second connection cannot stall
-            // them.
+            // If a request on lane 2 failed, lane 1 takes over its partitions, so that a broken second connection
+            // cannot stall them.
             Outcome::Failed => {
                 if live.lane == Lane::Quick {
                     self.update_partitions_of(&live, |partition| {
@@ -69,7 +71,8 @@ impl<D> BufferMachine<D> {
             }
         }
         match live.lane {
-            // Only partitions that moved to another node are released. The others stay in the session's custody.
+            // When a request of lane 1 ends, only partitions that moved to another node leave its custody. The others
+            // stay in lane 1's custody for its next request.
             Lane::Session => self.release_moved(live.node),
             Lane::Quick => {
                 for ask in live.asked() {
@@ -77,7 +80,8 @@ impl<D> BufferMachine<D> {
                         && partition.custody == Custody::Request(ticket)
                     {
                         partition.release();
-                        // Another node may lead the partition by now.
+                        // The partition may have moved to another node during the request, so the reservations of its
+                        // current node are re-examined.
                         self.check_partition(ask.partition);
                     }
                 }
@@ -98,7 +102,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Whether a partition's response is still valid. Epochs are compared, not offsets (I3).
+    /// Whether a partition's part of a Fetch response still applies: the request must still have custody, and the fetch
+    /// epoch must be unchanged. Comparing offsets would miss a seek to the same offset (I3).
     fn is_valid_reply(&self, ticket: TicketId, reply: &PartitionReply<D>) -> bool {
         self.partitions
             .get(reply.partition)
@@ -161,7 +166,8 @@ impl<D> BufferMachine<D> {
             partition.log_start_offset = reply.log_start_offset;
         }
         if reply.preferred_replica.is_some() {
-            // The leader has read no records, so its watermarks are published with the follower's response.
+            // A leader that redirects to a follower returns no records. The leader's watermarks are only stored here,
+            // and are published when the follower responds.
             partition.leader_end = Some(LeaderEnd {
                 high_watermark: reply.high_watermark,
                 last_stable_offset: reply.last_stable_offset,
@@ -204,13 +210,14 @@ impl<D> BufferMachine<D> {
         };
         if let Some(needed) = needed {
             partition.fetch_limit = FetchLimit::NONE;
-            // The retry fetches the partition on lane 2, apart from the session. A broker that implements KIP-74
-            // returns the first batch of a response whole.
+            // The response had no whole batch, so the partition is retried on lane 2, outside the fetch session. There
+            // it can be first in the response, and a broker always returns the first batch whole (KIP-74).
             if partition.failures + 1 >= TRIES_WITHOUT_PROGRESS {
                 let partition = partition.name.clone();
                 let allowed = live.max_bytes.min(self.config.max_partition_fetch_bytes);
                 let error = match needed {
-                    // The batch size is unknown, so the error cannot suggest raising a limit.
+                    // The size of the truncated batch is unknown, so the error is `NoProgress` instead of
+                    // `RecordTooLarge`, which would advise raising a limit.
                     0 => PartitionError::NoProgress { partition, offset },
                     needed => PartitionError::RecordTooLarge {
                         partition,
@@ -237,7 +244,8 @@ impl<D> BufferMachine<D> {
         let bytes = fetched.bytes;
         let completed = Completed {
             partition: id,
-            // A seek within the buffer raises only the data epoch.
+            // The records get the greater of the two epochs. A seek to an already buffered offset raises the data epoch
+            // above the fetch epoch, and these records must not look stale after it.
             epoch: partition.epoch.max(partition.data_epoch),
             from: offset,
             from_epoch,
@@ -266,7 +274,8 @@ impl<D> BufferMachine<D> {
         error_code: i16,
         effects: &mut Effects<D>,
     ) {
-        // A preferred replica that expired while the request was in flight still counts as a follower.
+        // The responding node counts as a follower even if its time as the preferred read replica expired while the
+        // request was in flight.
         let home = self.partitions.get(id).and_then(|found| found.home);
         let follows = self.follows(id, live.node) || home != Some(live.node);
         let Some(name) = self.name(id).cloned() else {
@@ -288,14 +297,14 @@ impl<D> BufferMachine<D> {
             // (KIP-392).
             ErrorCode::OFFSET_OUT_OF_RANGE if follows => {
                 self.read_from_leader(id, effects);
-                // No backoff follows, and without this flag lane 2 would never retry a partition that is recovering
-                // from an error.
+                // The partition is marked for an immediate fetch. Lane 2 retries a failing partition only when it has
+                // this mark, and no backoff timer will set the mark here.
                 if let Some(partition) = self.partitions.get_mut(id) {
                     partition.eager = true;
                 }
             }
-            // Buffered records are delivered before the reset, as after a truncation. Meanwhile the same offset is
-            // retried with backoff.
+            // The position is not reset while the partition has undelivered records, so that the application still
+            // receives them. Until then, the out-of-range offset is retried with backoff.
             ErrorCode::OFFSET_OUT_OF_RANGE
                 if self.config.reset != ResetPolicy::None
                     && self.partitions.get(id).is_some_and(Partition::has_unread) =>
@@ -345,7 +354,8 @@ impl<D> BufferMachine<D> {
                 self.read_from_leader(id, effects);
                 self.back_off(now, id, BackoffKind::Maximum);
             }
-            // The broker will soon learn of the leader epoch that the metadata already has.
+            // The consumer's metadata is newer than the broker's, so the fetch is retried after a backoff, without a
+            // metadata refresh.
             ErrorCode::UNKNOWN_LEADER_EPOCH => self.back_off(now, id, BackoffKind::Exponential),
             ErrorCode::UNKNOWN_SERVER_ERROR => {
                 effects.push(Effect::Troubled {

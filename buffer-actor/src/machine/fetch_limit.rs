@@ -1,24 +1,27 @@
 //! Smaller fetches for partitions whose prefetched records were evicted while they were paused.
 //!
-//! If the application pauses partitions in turn and their prefetch exceeds the budget, each resume evicts what the next one needs.
-//! So an eviction limits the paused partitions to a share of the budget at which all assigned partitions fit.
+//! If the application pauses and resumes partitions in turn, and their prefetched records together exceed the budget,
+//! then fetching for one partition evicts the records of the next one to be resumed. After an eviction, the paused
+//! partitions therefore get a fetch size small enough for all assigned partitions to fit in the budget.
 
 use super::BufferMachine;
 use crate::ids::PartitionId;
 use crate::model::Ask;
 
-/// A partition holds up to three fetches: two queued and one leased. The fourth is room for requests in flight.
+/// A partition's share of the budget is divided by this number to get its reduced fetch size. The share must hold two
+/// queued fetches, one leased fetch and one request in flight.
 const FETCHES_PER_SHARE: u64 = 4;
-/// The limit is at least `max.partition.fetch.bytes` divided by this.
+/// A partition's reduced fetch size is never less than `max.partition.fetch.bytes` divided by this number.
 const MAX_REDUCTION: u64 = 16;
-/// After this many leases without a pause, each further one doubles the limit.
+/// A partition's reduced fetch size starts to recover after the reader has taken this many of its fetches without a
+/// pause. Each further lease then doubles the size.
 const STEADY_LEASES: u8 = 8;
 
 /// An upper bound on a partition's fetch size, in addition to `max.partition.fetch.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct FetchLimit {
     bytes: u32,
-    /// The number of leases since the last pause.
+    /// How many times the reader has taken records of the partition since it was last paused or resumed.
     leases: u8,
 }
 
@@ -32,7 +35,8 @@ impl FetchLimit {
         full_fetch.min(self.bytes.into())
     }
 
-    /// Makes room for a batch of this size. A broker exceeds the limit only for the first partition of a response (KIP-74).
+    /// Raises the partition's fetch limit to at least `batch` bytes. A larger batch than the limit could stall the
+    /// partition, because a broker exceeds the limit only for the first partition of a response (KIP-74).
     pub(super) fn fit(&mut self, batch: u32) {
         self.bytes = self.bytes.max(batch);
     }
@@ -55,7 +59,7 @@ impl FetchLimit {
 }
 
 impl<D> BufferMachine<D> {
-    /// The partition's current fetch size in bytes, from which its credit also follows.
+    /// The partition's current fetch size in bytes. Its credit is twice this size.
     pub fn fetch_bytes(&self, id: PartitionId) -> Option<u64> {
         Some(self.partitions.get(id)?.fetch_limit.cap(self.full_fetch()))
     }
@@ -76,13 +80,14 @@ impl<D> BufferMachine<D> {
         largest
     }
 
-    /// Limits all paused partitions after an eviction.
+    /// Reduces the fetch size of every paused partition. It is called after records of paused partitions were evicted,
+    /// so that their next fetches fit in the budget.
     pub(super) fn limit_paused(&mut self) {
         let assigned = self.partitions.iter().count().max(1) as u64;
         let share = (self.config.buffer_memory / (FETCHES_PER_SHARE * assigned))
             .max(self.full_fetch() / MAX_REDUCTION);
-        // The limit is rounded to whole batches, because the broker truncates the last one. A limit below
-        // `fetch.min.bytes` would delay the response.
+        // The fetch limit is rounded down to whole batches, because the broker would truncate a partial one. It is at
+        // least `fetch.min.bytes`, because the broker would otherwise delay its response.
         let batch = self
             .nodes
             .values()

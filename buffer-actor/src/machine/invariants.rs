@@ -19,7 +19,7 @@ pub enum Violation {
         /// The ticket.
         ticket: TicketId,
     },
-    /// I2: a live ticket is not the one that its lane has recorded.
+    /// I2 is violated: a request is in flight on a lane, but the lane's state does not name that request's ticket.
     #[error("I2 one per node and lane: {ticket:?}")]
     Lane {
         /// The ticket.
@@ -44,23 +44,25 @@ pub enum Violation {
 pub enum Reason {
     /// The partition does have a request in flight.
     InFlight,
-    /// The application paused it.
+    /// The application has paused the partition.
     Paused,
-    /// Its position is being looked up, or must be set by the application.
+    /// The partition's position is being looked up, or must be set by the application.
     NoPosition,
-    /// Its position is being validated against the leader's log, or was found to diverge from it (KIP-320).
+    /// The partition's position is being validated against the leader's log, or was found to diverge from that log
+    /// (KIP-320).
     Validation,
     /// A batch cannot be read; the application must seek.
     Blocked,
-    /// It is backing off after an error.
+    /// The partition is backing off after an error.
     Backoff,
-    /// It has reached its credit (its prefetch limit), or another partition has and the node has no lane left for it.
+    /// The partition has used up its credit (its prefetch limit). Or another partition of the same node has, which
+    /// blocks lane 1, and lane 2 is not available.
     Credit,
-    /// It waits for memory.
+    /// The partition's next request waits for free memory in the budget.
     Budget,
-    /// The node's lanes are busy with other partitions. The next request of lane 1 will include it.
+    /// The node's lanes are busy with other partitions. The next request of lane 1 will include this partition.
     NextRequest,
-    /// Its leader is unknown, or its node cannot take a request now.
+    /// The partition's leader is unknown, or the planner has offered no lane of its node.
     NoNode,
 }
 
@@ -168,7 +170,8 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// Checks I1. It compares counts first, because searching each partition in its ticket's list takes quadratic time.
+    /// Checks that each partition in a request's custody is listed in that request (I1). The usual case is decided by
+    /// comparing two counts, because searching for each partition in its request would take quadratic time.
     fn check_custody(&self) -> Result<(), Violation> {
         let is_held = |ticket, id, epoch| {
             let partition = self.partitions.get(id);

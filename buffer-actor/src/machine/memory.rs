@@ -26,7 +26,7 @@ struct WaitingReply {
     deadline: Instant,
 }
 
-/// How a response gets its memory.
+/// Whether the memory for a response fits in the budget, or is granted beyond it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Admission {
     Fits,
@@ -69,7 +69,8 @@ impl<D> BufferMachine<D> {
         if !self.tickets.contains_key(&ticket) || self.memory_queue.contains(ticket) {
             return;
         }
-        // A retry that overdraws must not wait for itself if its response has grown.
+        // A repeated request may already hold the only permission to exceed the budget. If its response is larger
+        // still, that permission is cleared here, because the response would otherwise wait for its own end.
         self.memory_queue
             .overdrawn
             .take_if(|overdrawn| *overdrawn == ticket);
@@ -81,7 +82,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Admits waiting responses, in order.
+    /// Reserves memory for the responses that wait for it, oldest first, and lets their sessions read them. It stops at
+    /// the first response that must keep waiting.
     pub(super) fn serve_waiting_replies(&mut self, effects: &mut Effects<D>) {
         let mut dropped = 0;
         while let Some(&WaitingReply { ticket, more, .. }) = self.memory_queue.waiting.front()
@@ -97,11 +99,12 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Whether a response may take `bytes` more. One at a time may overdraw the budget, as soon as no records are
-    /// buffered or leased. Reservations do not prevent that, because two nodes that waited for each other's
-    /// reservations would deadlock.
+    /// Decides whether a response may use `bytes` more memory; `None` means that it must wait. When no records are
+    /// buffered or leased, one response at a time may exceed the budget. Memory reserved for other requests does not
+    /// prevent that, because two nodes that waited for each other's reservations would deadlock.
     ///
-    /// `dropped` sums the bytes of paused partitions that were dropped to make room and are about to be released.
+    /// `dropped` accumulates the bytes evicted from paused partitions, which count as free although their release is
+    /// still to come.
     pub(super) fn admission(&mut self, bytes: u64, dropped: &mut u64) -> Option<Admission> {
         loop {
             let free = self.budget.free() + *dropped;
@@ -119,10 +122,12 @@ impl<D> BufferMachine<D> {
                 return None;
             }
             let queued = self.queued_bytes;
-            // No request is granted before this response is admitted, so every partition waits for it.
+            // All partitions are checked for starvation, not only those of this response, because no new request is
+            // granted while the response waits for memory.
             let all = self.partitions.iter().map(|(id, _)| id).collect();
             let made = self.make_room(all, bytes - free);
-            // Once the last records of paused partitions are evicted, the response may overdraw.
+            // If the eviction emptied the buffer, the loop runs again, because a response may exceed the budget once
+            // nothing is buffered or leased.
             let emptied = queued > 0 && self.queued_bytes == 0;
             if made == 0 && !emptied {
                 return None;
@@ -141,9 +146,9 @@ impl<D> BufferMachine<D> {
     /// Evicts buffered records of paused partitions, newest first, if an unpaused partition in `asked` has nothing
     /// buffered. The evicted records are fetched again later. Returns how many bytes this is certain to free.
     ///
-    /// The partitions of one response share its buffer, so it is freed only when all of them are dropped. The reader or
-    /// the application may still hold a part that was leased. That memory counts as free only at its release, which
-    /// re-examines the standing reservations.
+    /// The partitions of one response share one allocation, which is freed only when all of their records are dropped.
+    /// If some of those records were leased, the reader or the application may still hold them. Such memory counts as
+    /// free only when it is released, and the waiting reservations are re-examined then.
     pub(super) fn make_room(&mut self, asked: Vec<PartitionId>, lacking: u64) -> u64 {
         let starving = asked.into_iter().any(|id| {
             let partition = self.partitions.get(id);
@@ -173,8 +178,8 @@ impl<D> BufferMachine<D> {
         newest.max_by_key(|origin| origin.ticket)
     }
 
-    /// Evicts this response's completed fetch from each paused partition where it is the newest. Returns how many of
-    /// the evicted fetches were never leased.
+    /// Evicts the records that came from the response `origin` from each paused partition whose newest records they
+    /// are. Returns how many of the evicted fetches had never been leased to the reader.
     fn drop_paused_of(&mut self, origin: Origin) -> u32 {
         let sharing = self
             .partitions
@@ -196,7 +201,8 @@ impl<D> BufferMachine<D> {
         let Some(index) = partition.queue.iter().rposition(is_data) else {
             return false;
         };
-        // The position rewinds to the start of the evicted fetch, so everything queued after it is dropped too.
+        // The fetch position rewinds to the start of the evicted records, so any error queued after them is dropped
+        // too.
         let dropped = partition.queue.split_off(index);
         let Some(Item::Data(completed)) = dropped.front() else {
             return false;
@@ -207,7 +213,7 @@ impl<D> BufferMachine<D> {
         partition.blocked = false;
         partition.queued_bytes -= bytes;
         self.queued_bytes -= bytes;
-        // The request in flight continues after the evicted records, so it becomes stale.
+        // A request in flight starts at an offset after the evicted records, so it is made stale to avoid a gap.
         partition.epoch = epoch;
         partition.release();
         self.counters.dropped_paused += 1;

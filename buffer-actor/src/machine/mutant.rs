@@ -1,31 +1,34 @@
-//! Faults that tests inject into the machine, to show that the explorer of `fetch-actor` finds them. They are compiled
-//! only with the feature `mutants`, which only tests enable.
+//! Faults that tests inject into the state machine, to show that the interleaving explorer in the tests of
+//! `fetch-actor` detects them. They are compiled only with the feature `mutants`, which only tests enable.
 
 /// A fault to inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Mutant {
-    /// A grant takes no custody (I1).
+    /// Injected fault: a granted request does not take custody of its partitions (I1).
     NoCustody,
-    /// A session partition at its credit is left out of lane 1's request (I5).
+    /// Injected fault: lane 1 sends a request that omits a partition whose credit is used up, instead of waiting (I5).
     LeavesOutAtCredit,
-    /// No response may overdraw the budget.
+    /// Injected fault: an oversized response is never allowed to exceed the budget.
     NoOverdraw,
     /// A response may overdraw the budget only if no other request has a reservation.
     OverdrawWaitsForReservations,
-    /// A pause does not re-examine the standing reservations (I8).
+    /// Injected fault: after a pause, the waiting reservations are not checked for a possible grant (I8).
     PauseLooksNotAgain,
-    /// A lease that brings a partition below its credit does not re-examine the standing reservations.
+    /// Injected fault: after a lease has freed a partition's credit, the waiting reservations are not checked for a
+    /// possible grant.
     LeaseLooksNotAgain,
-    /// A release of memory does not re-examine the standing reservations.
+    /// Injected fault: after a release of memory, the waiting reservations are not checked for a possible grant.
     ReleaseLooksNotAgain,
-    /// A seek does not re-examine the standing reservations.
+    /// Injected fault: after a seek, the waiting reservations are not checked for a possible grant.
     SeekLooksNotAgain,
     /// A resume does not make lane 2 fetch the partition at once.
     ResumeIsNoEvent,
-    /// After an empty response, lane 2 leaves a partition to lane 1, however long lane 1's poll lasts.
+    /// Injected fault: after an empty response, lane 2 stops polling for a partition, which then waits until lane 1's
+    /// long poll ends.
     LeavesToLongPoll,
-    /// Lane 2 does not substitute for lane 1 during an extended long poll.
+    /// Injected fault: lane 2 does not poll for the remaining partitions while lane 1 is in a poll longer than
+    /// `fetch.max.wait.ms`.
     NobodyStandsIn,
     /// A response is matched by its requested offset instead of its epoch (I3).
     JudgesByOffset,
@@ -43,8 +46,10 @@ pub enum Mutant {
     PausedDataStays,
     /// A discarded response leaves its ticket live (I4).
     DiscardKeepsTicket,
-    /// A take may wait in the take slot although records are ready (I8).
+    /// Injected fault: the reader may leave a take in the `TakeSlot`, without waking the buffer, although records are
+    /// ready (I8).
     TakesWaitThoughReady,
-    /// A take may wait in the take slot although a request needs the memory of the reader's leases (I8).
+    /// Injected fault: the reader may leave a take in the `TakeSlot`, without waking the buffer, although a request
+    /// waits for the memory of the leases that this take would end (I8).
     TakesWaitThoughMemoryIsShort,
 }

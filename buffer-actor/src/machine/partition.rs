@@ -10,7 +10,7 @@ use super::fetch_limit::FetchLimit;
 use crate::ids::{FetchEpoch, PartitionId, TicketId};
 use crate::model::{Effect, EpochEnd, Item, Origin, ResetTo};
 
-/// Where the partition is fetched next.
+/// The partition's fetch position, or the reason why it has none yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Position {
     /// The committed offset is being looked up at the group's coordinator.
@@ -42,7 +42,7 @@ pub(super) struct Replica {
     pub(super) until: Instant,
 }
 
-/// The end of the leader's log when it last named a follower to read from.
+/// The leader's watermarks from the response in which it last redirected the consumer to a follower.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LeaderEnd {
     pub(super) high_watermark: i64,
@@ -52,7 +52,7 @@ pub(super) struct LeaderEnd {
 /// Whether a request may include the partition now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Readiness {
-    /// No request may include the partition, and it is removed from its fetch session.
+    /// No request may include the partition, for example because it is paused, so it is removed from its fetch session.
     Excluded,
     /// A request in flight has custody (I1).
     Held(TicketId),
@@ -69,8 +69,8 @@ pub(super) enum Custody {
     Free,
     /// This request of lane 2 has custody.
     Request(TicketId),
-    /// Whichever request is in flight on this node's lane 1 has custody. Each request of the session includes the
-    /// partition until its state changes.
+    /// Lane 1 of this node has custody, through whichever request it has in flight. Custody passes from one request of
+    /// the fetch session to the next until the partition's state changes.
     Session(NodeId),
 }
 
@@ -79,8 +79,8 @@ pub(super) struct Partition<D> {
     pub(super) name: TopicPartition,
     /// The fetch epoch. Requests of an older epoch are stale.
     pub(super) epoch: FetchEpoch,
-    /// Records of an older epoch are stale. A leader change raises only `epoch`, so records from the old leader stay
-    /// valid.
+    /// The data epoch: records fetched under an older epoch are stale. A leader change raises only the fetch epoch, so
+    /// records from the old leader stay valid.
     pub(super) data_epoch: FetchEpoch,
     pub(super) position: Position,
     /// Leader epoch of the last record before the fetch position, if that is known.
@@ -92,18 +92,19 @@ pub(super) struct Partition<D> {
     pub(super) fetch_limit: FetchLimit,
     /// The request that has custody in the current epoch.
     pub(super) custody: Custody,
-    /// The partition became fetchable or returned records on lane 2, and has not been requested since. Lane 2 then
-    /// fetches it at once, without a long poll.
+    /// The partition should be fetched at once: it has just become fetchable or returned records on lane 2, and has not
+    /// been requested since. Lane 2 then fetches it with a maximum wait of zero if lane 1 is busy.
     pub(super) eager: bool,
-    /// The partition's last request on lane 2 failed. Lane 1 takes it over unless it becomes `eager` again, so that a
-    /// broken second connection is not retried endlessly.
+    /// The partition's last request on lane 2 failed. The partition then waits for lane 1, until an event such as a
+    /// seek or a resume sets `eager`, so that a broken second connection is not retried endlessly.
     pub(super) quick_failed: bool,
     /// The partition was in a request since the watchdog's last check.
     pub(super) asked: bool,
-    /// The partition got an error and has had no successful response since. Only lane 2 fetches it, because an error
-    /// returns at once and would end the long poll of the other partitions.
+    /// The partition got a Fetch error and has had no successful response since. Only lane 2 fetches it, because a
+    /// broker responds to an error at once, which would cut short lane 1's long poll for the healthy partitions.
     pub(super) is_recovering: bool,
-    /// The queue may hold an error that recovery makes stale.
+    /// The partition's queue may hold a temporary error, such as a missing leader, which is removed undelivered if a
+    /// fetch succeeds first.
     pub(super) has_transient_error: bool,
     /// The partition is not fetched before this time.
     pub(super) backoff_until: Option<Instant>,
@@ -120,14 +121,16 @@ pub(super) struct Partition<D> {
     pub(super) leased_bytes: u64,
     /// The reader holds unread records of the partition.
     pub(super) held_by_reader: bool,
-    /// A scratch flag for one take: the take lists the partition as still held.
+    /// True only while a take is being handled, if that take says that the reader still has unread records of the
+    /// partition.
     pub(super) still_held: bool,
-    /// The partition is in the machine's `ready` queue.
+    /// The partition is already in the machine's queue of partitions that have records or an error for the reader.
     pub(super) listed: bool,
-    /// The node that the partition is fetched from: the one whose latest candidates include it. `None` if there is no
-    /// such node, and between a leader or replica change and the next node's first offer.
+    /// The node that the partition is fetched from, according to the planner's latest partition lists. It is `None` if
+    /// no list contains the partition, and after a leader or replica change until the planner offers a lane of the new
+    /// node.
     pub(super) home: Option<NodeId>,
-    /// The leader epoch from the latest candidates, or -1 if unknown.
+    /// The partition's leader epoch as the planner last reported it, or -1 if unknown.
     pub(super) leader_epoch: i32,
     /// The follower that the partition is fetched from, if any.
     pub(super) replica: Option<Replica>,
@@ -137,14 +140,17 @@ pub(super) struct Partition<D> {
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
     pub(super) log_start_offset: i64,
-    /// The machine's response count when the partition last returned records.
+    /// The sequence number of the last Fetch response that had records for the partition. It lets a request list the
+    /// least recently served partitions first.
     pub(super) served: u64,
-    /// The partition is already listed as changed, in `Partitions` or in its home node's session view.
+    /// The partition is already queued for an update of its entry in lane 1's next request. The flag prevents queuing
+    /// it twice.
     pub(super) changed: Derived<bool>,
 }
 
 impl<D> Partition<D> {
-    /// Drops the queued error of a failure that may have ended. A failure that lasts is reported again.
+    /// Removes an undelivered temporary error, such as a missing leader, from the partition's queue. If the failure
+    /// persists, it is reported again later.
     pub(super) fn withdraw_transient_error(&mut self) {
         if std::mem::take(&mut self.has_transient_error) {
             self.queue.retain(|item| !matches!(item, Item::Error(_)));
@@ -221,7 +227,8 @@ impl<D> Partition<D> {
         self.queued_bytes > 0 || self.leased_bytes > 0
     }
 
-    /// Like `is_buffered`, but also true while the reader holds an item whose bytes are not counted.
+    /// Whether the partition has buffered records, or the reader still holds a lease on it, even one that counts as
+    /// zero bytes.
     pub(super) fn has_unread(&self) -> bool {
         self.is_buffered() || self.held_by_reader
     }
@@ -234,7 +241,8 @@ impl<D> Partition<D> {
         })
     }
 
-    /// Publishes the ends of the log, which are at least the leader's.
+    /// Builds the effect that publishes the partition's watermarks. If a lagging follower reported lower ones than the
+    /// leader did, the leader's are used.
     pub(super) fn watermarks(&self, id: PartitionId) -> Effect<D> {
         let (high, stable) = self
             .leader_end
@@ -247,9 +255,10 @@ impl<D> Partition<D> {
         }
     }
 
-    /// Ends the custody of any request.
+    /// Frees the partition from the custody of whichever request has it.
     pub(super) fn release(&mut self) {
-        // Otherwise the watchdog's next check would miss that the partition was in a request.
+        // The flag records that the partition was in a request. Without it, the watchdog's next check could report the
+        // partition as never requested.
         self.asked |= self.custody != Custody::Free;
         self.custody = Custody::Free;
     }

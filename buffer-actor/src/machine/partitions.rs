@@ -14,13 +14,15 @@ struct Slot<D> {
     partition: Option<Partition<D>>,
 }
 
-/// A slab with generations, so that the id of an unassigned partition finds nothing.
+/// The assigned partitions, in a vector whose entries are reused. Each entry counts its reuses and a `PartitionId`
+/// includes that count, so the id of an unassigned partition never finds its successor.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Partitions<D> {
     slots: Vec<Slot<D>>,
     free: Vec<u32>,
     by_name: BTreeMap<TopicPartition, PartitionId>,
-    /// The partitions that have changed since they were last popped.
+    /// The partitions that were modified and that `pop_changed` has not returned yet. Their entries in lane 1's next
+    /// request must be recomputed.
     changed: Derived<Vec<PartitionId>>,
 }
 
@@ -66,7 +68,7 @@ impl<D> Partitions<D> {
             .flatten()
     }
 
-    /// Returns a partition for modification, and lists it as changed.
+    /// Returns a partition for modification, and queues it so that its entry in lane 1's next request is recomputed.
     pub(super) fn get_mut(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
         let partition = find_in_slots(&mut self.slots, id)?;
         if !std::mem::replace(&mut *partition.changed, true) {
@@ -75,12 +77,13 @@ impl<D> Partitions<D> {
         Some(partition)
     }
 
-    /// Like `get_mut`, but does not list the partition as changed. Use it only for state that no request depends on.
+    /// Returns a partition for modification, without queuing a recomputation of its entry in lane 1's next request. Use
+    /// it only for fields that do not affect that entry.
     pub(super) fn get_mut_untracked(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
         find_in_slots(&mut self.slots, id)
     }
 
-    /// Removes and returns one of the partitions that are listed as changed.
+    /// Removes and returns a modified partition whose entry in lane 1's next request must be recomputed.
     pub(super) fn pop_changed(&mut self) -> Option<PartitionId> {
         self.changed.pop()
     }

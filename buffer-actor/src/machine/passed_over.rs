@@ -1,8 +1,10 @@
-//! Fetches a partition alone when the broker has passed it over for the backlog of others.
+//! Fetches a partition in a request of its own when the broker returned no records for it, although it has some,
+//! because other partitions came first in the response.
 //!
-//! A broker sends a batch that exceeds a limit only for the first partition with records (KIP-74), and the client cannot reorder a
-//! session. Waiting for the broker's rotation would take a fetch of every other partition, or two. So lane 2 requests the partition
-//! alone, before any other request gets memory.
+//! A broker returns a batch that exceeds a byte limit only for the first partition with records (KIP-74), and the
+//! client cannot reorder the partitions of a fetch session. The broker does rotate them, but the skipped partition
+//! would wait until every other one had been served once or twice. So lane 2 requests the partition alone, before any
+//! other request gets memory.
 
 use std::sync::Arc;
 
@@ -14,7 +16,8 @@ use super::{BufferMachine, Effects, Position, Readiness, Ticket};
 use crate::ids::{FetchEpoch, Lane, PartitionId};
 use crate::model::{Ask, MaxWait, PartitionReply};
 
-/// A partition that has records at `offset`, none of which the node's last response contained.
+/// A partition that the broker skipped: it has records at `offset`, but the node's last Fetch response contained none
+/// of them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct PassedOver {
     node: NodeId,
@@ -24,8 +27,9 @@ pub(super) struct PassedOver {
 }
 
 impl<D> BufferMachine<D> {
-    /// Examines a response, in the broker's order, before its watermarks are applied. One partition per node is remembered, so that
-    /// a response causes at most one further request.
+    /// Searches a Fetch response for a partition that got no records although the broker has some. It must run before
+    /// the response's watermarks are stored, because it compares them with the previous ones. At most one partition per
+    /// node is remembered, so that a response causes at most one extra request.
     pub(super) fn find_passed_over(&mut self, request: &Ticket, replies: &[PartitionReply<D>]) {
         let mut served = 0;
         for reply in replies {
@@ -45,7 +49,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// A partition with a backlog of its own waits for its turn, unless `room` shows that its next batch exceeds its limit.
+    /// Returns the partition of `reply` if it needs a request of its own: the broker has records for it, but returned
+    /// none, and none are buffered. A partition that was already lagging qualifies only if the response had enough
+    /// unused bytes (`room`) for a full fetch, which shows that its next batch exceeds its limit.
     fn as_passed_over(
         &self,
         node: NodeId,
@@ -71,7 +77,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// The request for the node's passed-over partition, if it may be fetched now.
+    /// Builds the single-partition request for the partition that this node's broker skipped, if there is one and it
+    /// may be fetched now.
     pub(super) fn passed_over_request(&self, node: NodeId) -> Option<Arc<Vec<Ask>>> {
         let found = self.passed_over.iter().find(|found| found.node == node)?;
         let partition = self.partitions.get(found.partition)?;
@@ -88,8 +95,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Forgets the passed-over partition once its request on lane 2 got a response or failed. Another attempt could
-    /// keep the other partitions from being fetched.
+    /// Stops giving priority to a partition that the broker had skipped, once its own request on lane 2 got a response
+    /// or failed. Repeated priority requests could starve the other partitions.
     pub(super) fn end_passed_over(&mut self, request: &Ticket) {
         self.passed_over.retain(|found| {
             request.node != found.node
@@ -97,7 +104,8 @@ impl<D> BufferMachine<D> {
         });
     }
 
-    /// Grants the requests for passed-over partitions. Returns whether one waits for memory.
+    /// Grants a request on lane 2 for each partition that a broker skipped although it has records. Returns true if
+    /// such a request must wait for memory.
     pub(super) fn serve_passed_over(&mut self, effects: &mut Effects<D>) -> bool {
         !self.passed_over.is_empty() && self.serve_each_passed_over(effects)
     }
@@ -123,7 +131,9 @@ impl<D> BufferMachine<D> {
             self.wait(id, lane, Wait::Budget);
             return true;
         };
-        // The batch's size is unknown. If other requests took the free memory meanwhile, its response would wait for their records.
+        // The size of the skipped batch is unknown, so the request reserves all free memory, up to half of the budget.
+        // Otherwise other requests could take that memory, and a large response would have to wait until their records
+        // are consumed.
         let spare = self.budget.free_for(1).min(self.config.buffer_memory / 2);
         let size = Size {
             max_bytes: u32::try_from(size).unwrap_or(u32::MAX),
@@ -134,7 +144,8 @@ impl<D> BufferMachine<D> {
     }
 }
 
-/// The end of the records that both isolation levels can read; negative if unknown.
+/// The offset below which records are readable under both isolation levels: the last stable offset if known, otherwise
+/// the high watermark. It is negative if both are unknown.
 const fn readable_end(high_watermark: i64, last_stable_offset: i64) -> i64 {
     if last_stable_offset >= 0 {
         last_stable_offset

@@ -10,7 +10,8 @@ use super::{BackoffKind, BufferMachine, Effects, Ticket};
 use crate::ids::PartitionId;
 use crate::model::Effect;
 
-/// The Java client compares whole milliseconds, so a preferred replica is still valid during the last one.
+/// Added to the lifetime of a preferred read replica to match the Java client, which expires the replica only when more
+/// than `metadata.max.age.ms` whole milliseconds have passed.
 const LAST_MILLISECOND: Duration = Duration::from_millis(1);
 
 impl<D> BufferMachine<D> {
@@ -31,8 +32,8 @@ impl<D> BufferMachine<D> {
             return;
         };
         if partition.replica.is_some_and(|replica| replica.node == to) {
-            // The planner does not know the replica's address and still fetches from this node, so the metadata is
-            // refreshed.
+            // The leader named the same follower again, so the planner is still fetching from the leader because it
+            // lacks the follower's address. A metadata refresh supplies that address.
             effects.push(Effect::RefreshMetadata(partition.name.clone()));
             self.back_off(now, id, BackoffKind::Exponential);
             return;
@@ -70,7 +71,8 @@ impl<D> BufferMachine<D> {
         self.replicas.remove(&(replica.until, id))
     }
 
-    /// Stops fetching the partition until the planner offers a node for it. Its former node may continue without it.
+    /// Detaches the partition from its current node, so that it is not fetched until the planner offers a node for it.
+    /// The former node's reservations are re-examined, because the partition may have been blocking them.
     fn leave_home(&mut self, id: PartitionId) {
         self.check_partition(id);
         self.set_home(id, None);

@@ -7,7 +7,8 @@ use super::{BufferMachine, Reason};
 use crate::error::PartitionError;
 use crate::ids::PartitionId;
 
-/// A leader change causes fewer consecutive retriable errors than this.
+/// A partition is reported as persistently failing after this many consecutive errors. An ordinary leader change causes
+/// fewer.
 const LASTING_FAILURES: u32 = 4;
 
 /// The fetch state of one partition.
@@ -16,17 +17,19 @@ const LASTING_FAILURES: u32 = 4;
 pub struct FetchReport {
     /// The partition.
     pub id: PartitionId,
-    /// The broker that it is fetched from.
+    /// The broker that the partition is fetched from, if known.
     pub node: Option<NodeId>,
     /// The next offset to request.
     pub position: Option<i64>,
     /// Bytes of completed fetches, in the buffer or the reader.
     pub buffered_bytes: u64,
-    /// Why no request is in flight; [`Reason::Budget`] also if the response waits for memory.
+    /// Why the partition has no request in flight. It is also [`Reason::Budget`] if a request is in flight but its
+    /// response waits for memory.
     pub reason: Reason,
     /// The error that has not been resolved, whether or not a poll has returned it.
     pub error: Option<PartitionError>,
-    /// Several Fetch responses in a row had an error for it, reported or not.
+    /// Several consecutive Fetch responses had an error for the partition, whether or not the application received that
+    /// error.
     pub keeps_failing: bool,
 }
 
@@ -53,7 +56,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// A successful response does not remove the error, which would cost every fetch; it resets `failures`.
+    /// Returns the partition's last reported error, if the partition is still failing. Stored errors are filtered here
+    /// instead of being deleted on success, which would add a map lookup to every successful fetch.
     fn unresolved_error(
         &self,
         id: PartitionId,

@@ -1,8 +1,9 @@
 //! Reservations. The planner offers an idle lane, and the buffer chooses a request's partitions and takes custody of
 //! them in one step.
 //!
-//! A reservation that cannot be granted *stands*: every event that could make it grantable re-examines it in the same
-//! step (I8). The planner therefore gets no rejections, and no wake-up can be lost between the two actors.
+//! A reservation that cannot be granted yet *stands*, which means that the buffer keeps it. Every event that could make
+//! it grantable re-examines it at once (I8). The planner therefore never has to retry, and no wake-up can be lost
+//! between the two actors.
 
 use std::sync::Arc;
 
@@ -32,36 +33,38 @@ pub(super) struct Node {
 struct LaneState {
     standing: Option<Standing>,
     ticket: Option<TicketId>,
-    /// The standing reservation must be re-examined, because something has changed.
+    /// The lane's waiting reservation must be checked again, because an event may have made it grantable.
     check: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Standing {
-    /// The order of arrival, in which waiting nodes are served.
+    /// The reservation's sequence number. Waiting reservations are granted in this order, oldest first.
     order: u64,
-    /// The planner's number for the list of candidates, which the grant returns.
+    /// The version number of the planner's partition list. The grant repeats it, so that the planner can recognize a
+    /// grant for an outdated list.
     plan: u64,
-    /// The node has rejected the creation of a fetch session.
+    /// The broker has rejected the creation of a fetch session, so lane 1's requests list every partition.
     refused: bool,
     wait: Wait,
 }
 
-/// Why a standing reservation cannot be granted yet.
+/// Why a lane's reservation cannot be granted yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Wait {
     /// No partition is fetchable.
     Partitions,
-    /// A partition in the session has reached its credit (its prefetch limit), so it may neither be fetched nor be
-    /// omitted.
+    /// A partition in the fetch session has used up its credit (its prefetch limit). It must not be fetched, and
+    /// omitting it would make the broker fetch it at its old offset.
     Credit,
-    /// The other lane holds a session partition whose high watermark is unknown, so it cannot be parked.
+    /// Lane 2 has custody of a partition in lane 1's fetch session. Lane 1 cannot park that partition, because parking
+    /// needs its high watermark, which is unknown.
     Custody,
     /// The budget has too little free memory.
     Budget,
 }
 
-/// The result of [`BufferMachine::consider`]: the lane either waits or can send this request.
+/// The result of [`BufferMachine::consider`]: either the reason why a lane must wait, or the request that it can send.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Wait(Wait),
@@ -74,9 +77,9 @@ pub(super) enum Verdict {
 /// The size of a request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Size {
-    /// The limit to send.
+    /// The byte limit (`max_bytes`) to send in the Fetch request.
     pub(super) max_bytes: u32,
-    /// The bytes to reserve for its response.
+    /// The bytes of the budget to reserve for the Fetch response.
     pub(super) reserved: u64,
 }
 
@@ -128,10 +131,10 @@ impl Node {
 }
 
 impl<D> BufferMachine<D> {
-    /// Offers an idle lane of a node, with the partitions to fetch from that node. `plan` is the planner's number for
-    /// this list and is returned in the grant. `refused` means that the node has rejected a fetch session for lane 1.
-    /// The offer replaces any standing one for this lane. [`Effect::Granted`] follows, now or as soon as a request can
-    /// be granted.
+    /// Handles the planner's offer of an idle lane, with the partitions to fetch from its node. `plan` is the version
+    /// number of that partition list, and is repeated in the grant. `refused` means that the node has rejected a fetch
+    /// session for lane 1. The offer replaces any earlier one for this lane. [`Effect::Granted`] follows, now or as
+    /// soon as a request can be granted.
     pub fn reserve(
         &mut self,
         node: NodeId,
@@ -221,12 +224,14 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Serves the waiting reader, responses and reservations as far as possible. It is the last step of every event.
+    /// Does all the work that an event has made possible: it returns records to a waiting take, gives memory to waiting
+    /// Fetch responses, and grants waiting reservations. It is the last step of every event.
     pub(super) fn settle(&mut self, effects: &mut Effects<D>) {
         self.respond_to_reader(effects);
         self.serve_waiting_replies(effects);
-        // A response that waits for memory precedes any new request, and the first lane that waits for memory precedes
-        // the others. Otherwise small requests would starve large ones.
+        // Memory is handed out in order: first to responses that wait for it, then to the lane that has waited longest.
+        // Once one of them must wait, no later request is granted, because small requests would otherwise starve large
+        // ones.
         let mut scarce = !self.memory_queue.is_empty()
             || self.serve_rooms(effects)
             || self.serve_passed_over(effects);
@@ -282,7 +287,8 @@ impl<D> BufferMachine<D> {
         if let Some(standing) = &mut state.standing {
             standing.wait = wait;
         }
-        // Whether lane 2 substitutes for lane 1 depends on what lane 1 waits for.
+        // Lane 2's reservation is checked again, because lane 2 must poll for the other partitions when lane 1 is
+        // blocked by a partition's credit.
         if lane == Lane::Session {
             node.lane(Lane::Quick).check = true;
         }
@@ -311,14 +317,15 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Chooses lane 1's maximum wait. Its poll does not fetch a parked partition. So while lane 2 is polling for that
-    /// partition, lane 1 waits only briefly, in order to include it in its next long poll.
+    /// Chooses the maximum wait of lane 1's next request. The wait is short if lane 2 is polling for a partition that
+    /// this request parks, so that lane 1 can soon take that partition back into its own long poll.
     fn session_wait(&self, node: &Node, has_parked: bool) -> MaxWait {
         let quick = self.wait_of(node, Lane::Quick);
         let polls = matches!(quick, Some(MaxWait::Short | MaxWait::Full));
         match has_parked {
             true if polls => MaxWait::Short,
-            // Lane 2's partitions return to lane 1 with its next request, so this request's wait is not extended.
+            // Lane 1 can take its parked partitions back only with its next request, so the present request waits no
+            // longer than `fetch.max.wait.ms`.
             true => MaxWait::Full,
             false if self.may_extend_wait(node) => MaxWait::Patient,
             false => MaxWait::Full,
@@ -341,18 +348,18 @@ impl<D> BufferMachine<D> {
         Some(ticket.max_wait)
     }
 
-    /// Whether lane 2 substitutes for lane 1, by sending ordinary long polls for the partitions that lane 1 is not
-    /// fetching. It does so while lane 1 waits for a partition at its credit, or is in an extended long poll.
+    /// Whether lane 2 must send ordinary long polls for the partitions that lane 1 is not fetching. That is the case
+    /// while lane 1 is blocked by a partition whose credit is used up, or is in a poll longer than `fetch.max.wait.ms`.
     fn substitutes_for_session(&self, node: &Node) -> bool {
         node.wait(Lane::Session) == Some(Wait::Credit)
             || (self.wait_of(node, Lane::Session) == Some(MaxWait::Patient)
                 && !mutated!(self, NobodyStandsIn))
     }
 
-    /// Decides what lane 2 could request now. It immediately fetches partitions that became fetchable while lane 1 is
-    /// busy, and partitions that are recovering from an error. A partition without records cannot join lane 1's current
-    /// long poll, so lane 2 keeps polling for it. These polls are short, so that the next urgent partition does not
-    /// wait behind them, unless lane 2 substitutes for lane 1.
+    /// Decides what lane 2 could request now. Lane 2 fetches, without a wait, partitions that became fetchable while
+    /// lane 1 is busy and partitions that are retried after an error. If such a partition has no records, lane 2 keeps
+    /// polling for it until lane 1's current long poll ends. Those polls are short, so that they do not delay the next
+    /// urgent partition, except while lane 2 does the long polling in place of lane 1.
     fn consider_quick(&self, id: NodeId) -> Verdict {
         let Some(node) = self.nodes.get(&id) else {
             return Verdict::Wait(Wait::Partitions);
@@ -361,8 +368,8 @@ impl<D> BufferMachine<D> {
             let max_wait = MaxWait::Zero;
             return Verdict::Ask { asks, max_wait };
         }
-        // Unless lane 2 substitutes for lane 1, only changed and recovering partitions can need it, so the others are
-        // not scanned.
+        // Normally only partitions that have changed or are retried after an error can need lane 2, so only those are
+        // scanned. All partitions are scanned while lane 2 does the long polling in place of lane 1.
         let stale = node
             .view
             .stale()
@@ -395,9 +402,10 @@ impl<D> BufferMachine<D> {
                 continue;
             }
             if let Readiness::Ready(offset) = self.readiness(partition) {
-                // A recovering partition may fail at once, which would end the long poll of the others. A partition
-                // whose high watermark is unknown cannot be parked, so lane 1 would have to wait for the end of this
-                // poll.
+                // Lane 2's request uses no wait in three cases. A partition is being retried after an error, so the
+                // broker may respond at once anyway. Or a partition became fetchable while lane 1 is busy. Or it became
+                // fetchable and its high watermark is unknown, so lane 1 cannot park it and would be blocked until this
+                // request ends.
                 let is_event = lane_1_busy || partition.high_watermark < 0;
                 at_once |= partition.is_recovering || (partition.eager && is_event);
                 asks.push(self.ask(candidate, partition, offset));
@@ -417,7 +425,7 @@ impl<D> BufferMachine<D> {
         Verdict::Ask { asks, max_wait }
     }
 
-    /// Whether lane 2 should fetch a partition that is ready.
+    /// Whether lane 2, rather than lane 1's next request, should fetch a partition that is ready to be fetched.
     pub(super) fn is_for_quick(&self, node: &Node, partition: &Partition<D>) -> bool {
         if partition.is_recovering {
             return partition.eager;
@@ -430,8 +438,8 @@ impl<D> BufferMachine<D> {
             }
     }
 
-    /// Whether lane 1 still waits for a partition at its credit although there is none, which means a missed wake-up
-    /// (I8).
+    /// Detects a missed wake-up (I8): lane 1 is recorded as blocked by a partition's credit, although a fresh
+    /// computation shows that it could send a request.
     pub(super) fn missed_wake_up(&self, id: NodeId) -> bool {
         let rests = |node: &Node| node.wait(Lane::Session) == Some(Wait::Credit);
         self.nodes.get(&id).is_some_and(rests) && self.build_view(id).wait().is_none()
@@ -453,8 +461,8 @@ impl<D> BufferMachine<D> {
         );
         let free = self.budget.free_for(partitions);
         let was_held_back = node.wait(lane) == Some(Wait::Budget);
-        // A lane that has waited needs a quarter of its preferred size. Otherwise the first free bytes would cause a
-        // tiny request.
+        // A lane that has been waiting for memory resumes only when a quarter of its preferred request size is free.
+        // Otherwise the first few bytes released would cause a tiny request.
         let enough = if was_held_back {
             sizes.least.max(sizes.most / 4)
         } else {
@@ -470,8 +478,9 @@ impl<D> BufferMachine<D> {
         if free >= enough {
             return Some(free.min(sizes.most));
         }
-        // Records that the application holds after their lease may not be released for a long time. So they never stop
-        // a node's only request, which takes whatever memory is free.
+        // The application may keep delivered records for a long time, and that must not stop fetching. So if nothing is
+        // buffered or leased and the node has no request in flight, the request is granted with whatever memory is
+        // free, or with its minimum size.
         let drained = self.queued_bytes == 0 && self.leased_bytes == 0;
         (drained && idle).then(|| free.min(sizes.most).max(sizes.floor))
     }
@@ -498,8 +507,8 @@ impl<D> BufferMachine<D> {
             Lane::Session => Custody::Session(id),
             Lane::Quick => Custody::Request(ticket),
         };
-        // Only changed partitions need an update. The others are already in the session's custody, which passes to the
-        // new ticket.
+        // Custody is set only for the partitions that changed since lane 1's previous request. The others are already
+        // in lane 1's custody, which passes to the new request.
         let named = changes.as_ref().map_or(&*asks, |changes| &changes.asks);
         for ask in named.iter().filter(|ask| !ask.parked) {
             let found = match lane {

@@ -1,8 +1,9 @@
-//! Holds room for a response that was discarded for lack of memory.
+//! Repeats a Fetch request whose response was discarded for lack of memory. A *room* is the record of such a request
+//! and of the memory that it needs.
 //!
-//! Its length is known, so the request is repeated only when that much can be reserved, and no other request is granted
-//! first. A room delays other requests only while its node has an idle lane for it, so a broker that is down or
-//! throttling delays none.
+//! The length of the discarded response is known, so the request is repeated only when that many bytes can be reserved,
+//! and other requests wait until then. They wait only while the room's node has an idle lane for the retry, so a broker
+//! that is down or throttling delays no other broker.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,20 +16,22 @@ use super::{BufferMachine, Effects, Position, Ticket};
 use crate::ids::{Lane, TicketId};
 use crate::model::{Ask, Outcome};
 
-/// A request whose response was discarded.
+/// A Fetch request that must be repeated, with enough memory reserved, because its response was discarded for lack of
+/// memory.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Room {
     node: NodeId,
     asks: Arc<Vec<Ask>>,
     max_bytes: u32,
-    /// The length of the response.
+    /// The length in bytes of the discarded response, which the retry must reserve.
     length: u64,
     /// The repeated request, while it is in flight.
     retry: Option<TicketId>,
 }
 
 impl Room {
-    /// Creates the room for a response that was `more` bytes longer than the reservation of `request`.
+    /// Records that `request` must be repeated, because its response was discarded for being `more` bytes longer than
+    /// its reservation.
     pub(super) fn new(request: &Ticket, more: u64) -> Self {
         Self {
             node: request.node,
@@ -43,15 +46,17 @@ impl Room {
         self.asks.iter().filter(|ask| !ask.parked)
     }
 
-    /// Applies the outcome of the retry. Returns whether the large response is still to come.
+    /// Applies the outcome of the repeated request. Returns true if the oversized batch has not arrived yet, so that
+    /// another retry with the same amount of memory is needed.
     fn retried<D>(&mut self, outcome: &Outcome<D>, received: u64) -> bool {
         self.retry = None;
         match outcome {
             Outcome::Abandoned => true,
-            // Received bytes show that the request was rejected, not lost, for example by a quota or an evicted
-            // session.
+            // If the failed retry received bytes, the broker is reachable and only rejected the request, for example
+            // for a quota or an evicted fetch session. The retry is then attempted again.
             Outcome::Failed => received > 0,
-            // Other partitions came first, so the broker left out or cut off the large batch.
+            // The response is shorter than the discarded one, so the broker served other partitions first and omitted
+            // or truncated the large batch. The partitions that got no whole batch still need a retry.
             Outcome::Reply(replies) if received + framing(self.asks.len()) < self.length => {
                 let served: BTreeSet<_> = replies
                     .iter()
@@ -72,7 +77,8 @@ impl Room {
         }
     }
 
-    /// The partitions of a request become fetchable again together, so the first stands for all.
+    /// Whether a request for `asks` repeats the request whose response was discarded. Only the first partition is
+    /// compared, because all partitions of a request become fetchable again together.
     fn is_retried_by(&self, asks: &[Ask]) -> bool {
         self.asked().next().is_some_and(|first| {
             asks.iter()
@@ -82,7 +88,8 @@ impl Room {
 }
 
 impl<D> BufferMachine<D> {
-    /// Repeats the requests whose responses fit now, oldest first. Returns whether one still waits for memory.
+    /// Repeats the requests whose responses were discarded, oldest first, as far as memory allows. Returns true if one
+    /// of them still waits for memory.
     pub(super) fn serve_rooms(&mut self, effects: &mut Effects<D>) -> bool {
         !self.rooms.is_empty() && self.serve_each_room(effects)
     }
@@ -99,7 +106,9 @@ impl<D> BufferMachine<D> {
         waits
     }
 
-    /// The response was not read, so any of its partitions may have the large batch: a change to one of them releases the room.
+    /// Whether a request whose response was discarded must still be repeated with extra memory. The large batch could
+    /// belong to any of its partitions, so the retry is dropped as soon as one of them is paused, repositioned or
+    /// moved.
     fn is_needed(&self, room: &Room) -> bool {
         room.asked().all(|ask| {
             self.partitions.get(ask.partition).is_some_and(|partition| {
@@ -111,11 +120,13 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Returns whether memory is all that the room waits for.
+    /// Tries to grant the retry of a request whose response was discarded. Returns true if a lane is available for the
+    /// retry but memory is lacking.
     fn serve_room(&mut self, room: &mut Room, effects: &mut Effects<D>) -> bool {
         let mut lanes = Lane::ALL;
         if self.passed_over_request(room.node).is_some() {
-            // The session would pass the partition over again.
+            // Lane 2 is tried first if the broker has skipped a partition of this node, because a request in the fetch
+            // session would skip that partition again.
             lanes.reverse();
         }
         for lane in lanes {
@@ -126,7 +137,8 @@ impl<D> BufferMachine<D> {
             self.propagate_changes();
             match self.consider(room.node, lane) {
                 Verdict::Ask { asks, max_wait } if room.is_retried_by(&asks) => {
-                    // Unlike the discarded response, this one may list every partition.
+                    // The retry also reserves header bytes for every partition, because its response may list them all,
+                    // whereas the discarded response may have been incremental.
                     let reserved = room.length.saturating_add(framing(asks.len()));
                     let Some(admission) = self.admission(reserved, &mut 0) else {
                         self.wait(room.node, lane, Wait::Budget);
@@ -148,7 +160,8 @@ impl<D> BufferMachine<D> {
         false
     }
 
-    /// A request ended. If it was a retry, its room is released unless the large response is still to come.
+    /// Handles the end of a request that may have been the retry of a discarded response. The retry is forgotten,
+    /// unless the oversized batch has still not arrived.
     pub(super) fn end_retry(&mut self, ticket: TicketId, outcome: &Outcome<D>, received: u64) {
         self.rooms
             .retain_mut(|room| room.retry != Some(ticket) || room.retried(outcome, received));

@@ -21,28 +21,33 @@ use crate::policy::{Policy, Treatment};
 enum Part {
     /// The partition is left out of the session.
     Nothing,
-    /// The partition has reached its credit, so it may neither be fetched nor be omitted.
+    /// The partition has used up its credit, so lane 1 must wait: it may not fetch the partition, and omitting it would
+    /// make the broker fetch it at its old offset.
     AtCredit,
     /// Lane 2 has custody of the partition, and it cannot be parked because its high watermark is unknown.
     Unparkable,
     Ask(Ask),
 }
 
-/// The next request of one node's lane 1. See the [module's documentation](self).
+/// The partitions and offsets of the next request on one node's lane 1, updated incrementally. See the [module's
+/// documentation](self).
 #[derive(Debug, Clone)]
 pub(super) struct SessionView {
-    /// The request's entries, sorted by partition id. The entry of a partition that makes the lane wait is out of date.
+    /// The partitions of lane 1's next request, sorted by id. While a partition blocks the lane, for example by its
+    /// credit, its entry here is not updated.
     asks: Arc<Vec<Ask>>,
     /// The number of parked entries in `asks`.
     parked: usize,
     at_credit: BTreeSet<PartitionId>,
     unparkable: BTreeSet<PartitionId>,
-    /// The partitions whose entries must be recomputed. Those recovering from an error stay listed, because they will
-    /// change. The list may contain duplicates, and partitions that have left the node.
+    /// The partitions whose request entries must be recomputed. A partition that is being retried after an error stays
+    /// in the list, because its state will change again. The list may contain duplicates, and partitions that have left
+    /// the node.
     stale: Vec<PartitionId>,
-    /// All entries must be recomputed, because the node's candidates have changed.
+    /// All request entries must be recomputed, because the planner has sent a new partition list for the node.
     is_invalid: bool,
-    /// The partitions recomputed since the last grant; `None` stands for all of them.
+    /// The partitions whose request entries were recomputed since lane 1's last grant. `None` means that any entry may
+    /// have changed.
     visited: Option<Vec<PartitionId>>,
     last_grant: Option<TicketId>,
 }
@@ -62,7 +67,7 @@ impl Default for SessionView {
     }
 }
 
-/// The entries to add to a view and to remove from it, each sorted by partition id.
+/// The partitions to add to lane 1's next request and to remove from it, each sorted by id.
 #[derive(Debug, Default)]
 struct EntryChanges {
     added: Vec<Ask>,
@@ -70,12 +75,12 @@ struct EntryChanges {
 }
 
 impl SessionView {
-    /// Marks the entry of a partition that has changed or left the node.
+    /// Marks a partition's request entry for recomputation, because the partition has changed or left the node.
     pub(super) fn mark_stale(&mut self, id: PartitionId) {
         self.stale.push(id);
     }
 
-    /// Marks all entries as stale, because the node's candidates have changed.
+    /// Marks all request entries for recomputation, because the planner has sent a new partition list for the node.
     pub(super) const fn invalidate(&mut self) {
         self.is_invalid = true;
     }
@@ -111,7 +116,8 @@ impl SessionView {
         self.asks.binary_search_by_key(&id, |ask| ask.partition)
     }
 
-    /// Updates one partition's entry. Additions and removals are collected for [`apply`](Self::apply).
+    /// Updates one partition's entry in lane 1's next request. Partitions to add or remove are collected in `pending`
+    /// for [`apply`](Self::apply).
     fn set(&mut self, id: PartitionId, part: Part, pending: &mut EntryChanges) {
         if let Some(visited) = &mut self.visited {
             visited.push(id);
@@ -119,7 +125,8 @@ impl SessionView {
         self.at_credit.remove(&id);
         self.unparkable.remove(&id);
         match (part, self.place(id)) {
-            // The old entry can stay, because no request is granted while this partition waits.
+            // The partition's outdated request entry need not be removed, because lane 1 gets no grant while this
+            // partition blocks it.
             (Part::AtCredit, _) => {
                 self.at_credit.insert(id);
             }
@@ -144,14 +151,15 @@ impl SessionView {
         }
     }
 
-    /// Limits the growth of `visited`. While a lane waits, the same partitions may be recomputed many times, and beyond
-    /// some length the list saves nothing over treating all partitions as changed.
+    /// Discards the list of recomputed partitions once it is longer than the request, so that all partitions count as
+    /// changed. The list would otherwise grow without bound while the lane is blocked, because the same partitions are
+    /// recomputed repeatedly.
     fn bound_visited(&mut self) {
         let most = self.asks.len().max(64);
         self.visited.take_if(|visited| visited.len() > most);
     }
 
-    /// Adds and removes entries in one pass, because thousands may change together.
+    /// Adds partitions to lane 1's next request and removes others in one pass, because thousands may change together.
     fn apply(&mut self, EntryChanges { added, removed }: EntryChanges) {
         if added.is_empty() && removed.is_empty() {
             return;
@@ -163,7 +171,8 @@ impl SessionView {
         asks.sort_by_key(|ask| ask.partition);
     }
 
-    /// Records a grant and returns its changes from the previous one, if they are known.
+    /// Records that lane 1 was granted the request `ticket`. Returns how its partitions differ from those of the
+    /// previous request, if that is known.
     pub(super) fn grant(&mut self, ticket: TicketId) -> Option<Changes> {
         let since = self.last_grant.replace(ticket);
         let visited = self.visited.replace(Vec::new());
@@ -184,7 +193,8 @@ impl SessionView {
 }
 
 impl<D> BufferMachine<D> {
-    /// Marks each changed partition as stale in the session view of its node.
+    /// Passes each modified partition to its node, which will recompute the partition's entry in the next request of
+    /// lane 1.
     pub(super) fn propagate_changes(&mut self) {
         while let Some(id) = self.partitions.pop_changed() {
             let Some(partition) = self.partitions.get_mut_untracked(id) else {
@@ -205,21 +215,23 @@ impl<D> BufferMachine<D> {
         };
         let former = std::mem::replace(&mut partition.home, home);
         if former != home {
-            // The partition is listed as changed again, because the new node's view has not marked it yet.
+            // Clearing the flag and calling `get_mut` queues the partition as modified again, so that the new node adds
+            // it to its next request.
             *partition.changed = false;
             self.partitions.get_mut(id);
             self.leave(former, id);
         }
     }
 
-    /// Marks the partition as stale in the view of its former node, if it had one.
+    /// Makes `node`, from which the partition was fetched until now, remove the partition from the next request of its
+    /// lane 1.
     pub(super) fn leave(&mut self, node: Option<NodeId>, id: PartitionId) {
         if let Some(node) = node.and_then(|node| self.nodes.get_mut(&node)) {
             node.view.mark_stale(id);
         }
     }
 
-    /// Brings the session view of a node whose lane 1 is idle up to date.
+    /// Recomputes the outdated entries in the next request of the node's lane 1. That lane must be idle.
     pub(super) fn refresh_view(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -229,7 +241,8 @@ impl<D> BufferMachine<D> {
         for &partition in &stale {
             self.set_changed(id, partition, false);
         }
-        // Under the other policies, a partition's entry can depend on all other partitions.
+        // The whole request is rebuilt after a new partition list, and under any policy other than `ReadAhead`, because
+        // one partition's entry can then depend on all the others.
         if view.is_invalid || self.config.policy != Policy::ReadAhead {
             for ask in &*view.asks {
                 self.take_custody_back(ask.partition, id);
@@ -260,7 +273,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Records whether the partition is in the stale list of `node`, if that is still its home.
+    /// Sets the flag that says whether the partition's request entry is already queued for recomputation. It does
+    /// nothing if the partition is no longer fetched from `node`.
     fn set_changed(&mut self, node: NodeId, id: PartitionId, changed: bool) {
         if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.home == Some(node)
@@ -269,7 +283,7 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Computes a node's session view from scratch.
+    /// Computes the next request of the node's lane 1 from all of its partitions, without using earlier results.
     pub(super) fn build_view(&self, id: NodeId) -> SessionView {
         let mut view = SessionView {
             is_invalid: false,
@@ -289,8 +303,8 @@ impl<D> BufferMachine<D> {
         view
     }
 
-    /// After a request of lane 1 has ended, releases its partitions that have moved, so that their new nodes can fetch
-    /// them.
+    /// After a request of lane 1 has ended, ends its custody of the partitions that have moved to other nodes, so that
+    /// those nodes can fetch them.
     pub(super) fn release_moved(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get(&id) else {
             return;
@@ -310,7 +324,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Releases a partition from the custody of a session whose lane is idle, so that any lane may fetch it.
+    /// Ends the custody that the idle lane 1 of `node` still has of a partition from its previous request, so that
+    /// either lane may fetch the partition.
     fn take_custody_back(&mut self, id: PartitionId, node: NodeId) {
         if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.custody == Custody::Session(node)
@@ -329,9 +344,9 @@ impl<D> BufferMachine<D> {
             .is_some_and(|found| found.is_recovering)
     }
 
-    /// Computes a partition's entry. Lane 1 must account for *every* partition in its session, because the broker
-    /// fetches an omitted one again at the offset last sent for it (measured on Kafka 4.4). So the lane requests each
-    /// at a valid offset, or parks it, or sends no request at all (I5).
+    /// Decides how lane 1's next request treats one partition. In an incremental fetch, the broker fetches an unlisted
+    /// session partition again at the offset last sent for it (measured on Kafka 4.4). So each partition must be
+    /// requested at a valid offset, parked or removed from the session; otherwise the lane sends no request (I5).
     fn part_of(&self, id: NodeId, partition_id: PartitionId) -> Part {
         let policy = self.config.policy;
         let Some((node, partition)) = self.nodes.get(&id).zip(self.led(id, partition_id)) else {
@@ -354,8 +369,8 @@ impl<D> BufferMachine<D> {
                     ..self.ask(partition_id, partition, partition.high_watermark)
                 })
             }
-            // The partition's former node still has a request in flight. This node fetches it after that request has
-            // ended.
+            // The partition's former node still has a request for it in flight. The new node fetches the partition only
+            // after that request has ended.
             Readiness::Held(_) => Part::Nothing,
             Readiness::Ready(offset) => {
                 let any_buffered = self.queued_bytes > 0 || self.leased_bytes > 0;
@@ -386,7 +401,7 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Asserts that the incrementally updated view equals one computed from scratch.
+    /// Asserts that the incrementally updated next request of lane 1 equals one computed from scratch.
     #[cfg(debug_assertions)]
     fn assert_up_to_date(&self, id: NodeId, view: &SessionView) {
         let rebuilt = self.build_view(id);

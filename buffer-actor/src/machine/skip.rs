@@ -1,7 +1,8 @@
 //! A seek to an offset that is already buffered keeps the records from there on, and the request in flight.
 //!
-//! Like any seek it raises the data epoch, so that the reader drops its lease. What remains useful is queued again under the new
-//! epoch. The fetch position does not move, so the fetch epoch stays.
+//! Like any seek, such a seek raises the data epoch, so that the reader drops its lease. The records from the target
+//! offset on are queued again under the new data epoch. The fetch position does not move, so the fetch epoch is
+//! unchanged.
 
 use kafka_types::TopicPartition;
 
@@ -10,7 +11,8 @@ use super::{BufferMachine, Effects, completed_bytes};
 use crate::model::{Completed, Effect, Item};
 
 impl<D> Partition<D> {
-    /// The offsets that are queued, up to the fetch position. `None` in any state that a seek must clear.
+    /// The range of offsets in the partition's queue, which ends at the fetch position. Returns `None` if a seek cannot
+    /// reuse the queue: the partition has an error, no position, or a position that is not validated.
     fn queued_offsets(&self) -> Option<std::ops::Range<i64>> {
         let Position::At(end) = self.position else {
             return None;
@@ -27,8 +29,9 @@ impl<D> Partition<D> {
 }
 
 impl<D> BufferMachine<D> {
-    /// Seeks to `offset` if the queue or `leased`, a copy of the reader's completed fetch, has it. Otherwise changes nothing and
-    /// returns false; call [`seek`](Self::seek) then.
+    /// Seeks to `offset` without fetching again, if that offset is in the partition's queue or in `leased`, a copy of
+    /// the records that the reader holds. Otherwise it changes nothing and returns false, and the caller must use
+    /// [`seek`](Self::seek).
     pub fn skip_to(
         &mut self,
         name: &TopicPartition,
@@ -84,7 +87,8 @@ impl<D> BufferMachine<D> {
             offset: Some(offset),
             leader_epoch: None,
         });
-        // The watermarks are published again, because an incremental response would not repeat them.
+        // A seek marks the published watermarks as outdated. They are published again here, because an incremental
+        // Fetch response omits a partition that has not changed.
         effects.push(partition.watermarks(id));
         self.reader.forget(id);
         self.list(id);

@@ -7,24 +7,25 @@ use super::{BufferMachine, Effects};
 use crate::ids::{PartitionId, TakeId};
 use crate::model::{Completed, Effect, Item, Lease, TakeRequest};
 
-/// The reader is notified of new records for partitions that it does not hold at most once per this interval.
+/// The minimum time between two notifications to the reader that further partitions have records ready.
 const DATA_NOTICE_INTERVAL: Duration = Duration::from_millis(1);
 
 /// The machine's state for the reader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Reader {
     parked: Option<Parked>,
-    /// Partitions of which the reader has unread records, each with the number of the response that leased them.
+    /// The partitions of which the reader has unread records, each with the sequence number of the take result that
+    /// leased those records.
     holding: Vec<(PartitionId, u64)>,
-    /// The number of responses sent to the reader.
+    /// The number of take results that were sent to the reader.
     answers: u64,
     /// Records may have become deliverable, so a waiting take must be re-examined at the end of the event.
     due: bool,
-    /// The reader was notified and has not sent a take since. That take will return all new records, so they need no
-    /// further notification.
+    /// The reader was notified of a change and has not sent a take since. Its next take will collect any new records,
+    /// so they need no further notification.
     is_notified: bool,
-    /// The reader was woken while no take was waiting. Its next take must not wait, because it may have been sent
-    /// before the wake-up.
+    /// A wake-up arrived while no take was waiting. The next take must return at once, because the reader may have sent
+    /// it before the wake-up and would otherwise miss the event.
     woken: bool,
     /// When the reader was last notified of new records.
     last_data_notice: Option<Instant>,
@@ -54,8 +55,8 @@ impl Reader {
 }
 
 impl<D> BufferMachine<D> {
-    /// Handles the reader's request for records. The response comes at once if records are ready, otherwise when some
-    /// arrive, or empty at the deadline. A new take replaces a waiting one, which gets an empty response.
+    /// Handles the reader's request for records. The take returns at once if records are ready; otherwise it returns
+    /// when some arrive, or empty at its deadline. If an earlier take is still waiting, that take returns empty first.
     pub fn take(&mut self, now: Instant, request: TakeRequest<D>, effects: &mut Effects<D>) {
         self.end_parked(effects);
         self.reader.is_notified = false;
@@ -79,8 +80,9 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Whether a take from a reader that holds no records would only wait, with no other effect. That requires that
-    /// nothing is ready to deliver and nothing waits for the end of the reader's leases.
+    /// Whether a take from a reader that holds no records would only wait, so that the actor need not be woken for it.
+    /// That is the case if nothing is ready to deliver, and no request or truncation waits for the reader's leases to
+    /// end.
     pub fn take_would_wait(&self) -> bool {
         let has_nothing = self.ready.is_empty() || mutated!(self, TakesWaitThoughReady);
         let is_short = self.waits_for_memory() && !mutated!(self, TakesWaitThoughMemoryIsShort);
@@ -97,7 +99,7 @@ impl<D> BufferMachine<D> {
         effects.push(Effect::Answer(id, Lease { items }));
     }
 
-    /// Ends a waiting take with an empty response. Returns whether there was one.
+    /// Returns an empty result to the waiting take, if there is one. Returns true if a take was waiting.
     fn end_parked(&mut self, effects: &mut Effects<D>) -> bool {
         let parked = self.reader.parked.take();
         let waited = parked.is_some();
@@ -107,7 +109,8 @@ impl<D> BufferMachine<D> {
         waited
     }
 
-    /// Ends the reader's wait with an empty response, so that it notices an event outside the buffer.
+    /// Makes the reader's waiting or next take return empty, so that the reader notices an event outside the buffer,
+    /// such as a rebalance.
     pub fn wake_reader(&mut self, effects: &mut Effects<D>) {
         if !self.end_parked(effects) {
             self.reader.woken = true;
@@ -154,8 +157,8 @@ impl<D> BufferMachine<D> {
             false
         });
         self.reader.holding = held;
-        // The reader may list partitions whose leases had already become stale. The loop above did not clear their
-        // flags.
+        // The take may list partitions whose leases a seek has already ended. The loop above did not visit those
+        // partitions, so their `still_held` flags are cleared here.
         for &id in still_held {
             if let Some(partition) = self.partitions.get_mut(id) {
                 partition.still_held = false;
@@ -184,8 +187,8 @@ impl<D> BufferMachine<D> {
         self.check_partition(id);
     }
 
-    /// Leases the first item of each partition that is neither paused nor held by the reader, the least recently served
-    /// first.
+    /// Leases the next completed fetch or error of each partition, the least recently served partition first. It skips
+    /// partitions that are paused, or of which the reader still has unread records.
     fn lease(&mut self) -> Vec<Item<D>> {
         let mut items = Vec::new();
         let full_fetch = self.full_fetch();
@@ -229,8 +232,8 @@ impl<D> BufferMachine<D> {
         items
     }
 
-    /// Announces a new item of partition `id`. A waiting take will receive it, and a reader that is busy with other
-    /// partitions is notified.
+    /// Makes the reader aware of new records or a new error of partition `id`. A waiting take receives them at the end
+    /// of the event, and a reader that is busy with other partitions gets a notification.
     pub(super) fn notice_data(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let Some(partition) = self.partitions.get(id) else {
             return;
@@ -253,8 +256,9 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Notifies the reader that its records may be stale, so that it checks them before it delivers another. Every
-    /// change is notified, because the reader may have checked after the previous one without having sent its take yet.
+    /// Notifies the reader that its leased records may be stale, so that it checks them before it delivers another.
+    /// Notifications are never merged, because the reader may already have acted on the previous one, even if its next
+    /// take has not arrived.
     pub(super) fn notice_change(&mut self, effects: &mut Effects<D>) {
         if !(self.reader.is_notified && mutated!(self, TellsOfOneChange)) {
             self.notify_reader(effects);
@@ -268,8 +272,8 @@ impl<D> BufferMachine<D> {
         effects.push(Effect::Changed);
     }
 
-    /// Responds to the waiting take if items are ready. It runs at the end of an event, so that the reader gets all of
-    /// the event's records at once.
+    /// Completes the waiting take if records or errors are ready. It runs at the end of an event, so that the reader
+    /// gets all records of a Fetch response in one lease.
     pub(super) fn respond_to_reader(&mut self, effects: &mut Effects<D>) {
         if !std::mem::take(&mut self.reader.due) || !self.reader.is_waiting() {
             return;

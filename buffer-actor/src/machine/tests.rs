@@ -66,7 +66,8 @@ impl World {
         (world, first)
     }
 
-    /// Assigns `partitions` partitions at offset 0, and sends the take that follows the reader's notification.
+    /// Creates a test machine with `partitions` partitions at offset 0. It then sends one take, as the reader does
+    /// after an assignment, so that no notification is outstanding.
     pub(super) fn new(config: BufferConfig, partitions: i32) -> Self {
         let mut world = Self::empty(config);
         world.assign(partitions);
@@ -276,7 +277,7 @@ pub(super) fn error(ask: &Ask, error_code: i16) -> PartitionReply<u32> {
     }
 }
 
-/// (partition, from, next) of each completed fetch.
+/// Returns the partition index, first offset and next offset of each completed fetch in `items`.
 pub(super) fn spans(world: &World, items: &[Item<u32>]) -> Vec<(i32, i64, i64)> {
     items
         .iter()
@@ -290,7 +291,7 @@ pub(super) fn spans(world: &World, items: &[Item<u32>]) -> Vec<(i32, i64, i64)> 
         .collect()
 }
 
-/// (offset, parked) of each partition in the grant.
+/// Returns, for each partition in the grant, its fetch offset and whether it is parked.
 pub(super) fn offsets(grant: &Grant) -> Vec<(i64, bool)> {
     grant
         .asks

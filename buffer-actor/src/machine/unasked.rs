@@ -1,5 +1,5 @@
-//! Finds partitions that are fetchable but in no request. I8 allows that only briefly, and the watchdog checks whether
-//! it lasts.
+//! Finds partitions that could be fetched but are in no request. Invariant I8 allows that state only briefly, so the
+//! watchdog warns if it lasts.
 
 use std::collections::BTreeMap;
 
@@ -17,17 +17,17 @@ use crate::policy::Treatment;
 pub struct Unasked {
     /// The partition.
     pub partition: PartitionId,
-    /// Its name.
+    /// The partition's topic and index.
     pub name: TopicPartition,
-    /// The node that it should be fetched from.
+    /// The node that the partition should be fetched from.
     pub node: NodeId,
-    /// The offset that it would be fetched at.
+    /// The offset at which the partition would be fetched.
     pub offset: i64,
-    /// The apparent reason why it has no request.
+    /// The apparent reason why the partition is in no request.
     pub reason: Reason,
 }
 
-/// A node's state, computed once for all of its partitions.
+/// The state of one node during a watchdog check, computed once for all of its partitions.
 struct Home<'a> {
     id: NodeId,
     node: &'a Node,
@@ -38,9 +38,10 @@ struct Home<'a> {
 impl<D> BufferMachine<D> {
     /// Returns the partitions that are fetchable and have been in no request since the previous call.
     ///
-    /// Partitions with a reason that may legitimately last are omitted: paused, no position, backoff, credit, memory or
-    /// no leader. Three cases remain: the partition waits for its node's next request, the node's lanes are not
-    /// offered, or the node waits for credit although all of its partitions have some.
+    /// Partitions that may legitimately wait for a long time are omitted: those that are paused or backing off, or lack
+    /// a position, credit, memory or a leader. Three cases remain: the partition waits for its node's next request, the
+    /// planner does not offer the node's lanes, or lane 1 is recorded as blocked by credit although no partition has
+    /// used its credit up.
     pub fn look_for_unasked(&mut self) -> Vec<Unasked> {
         let found = self.find_unasked();
         self.partitions.clear_asked();
@@ -68,7 +69,8 @@ impl<D> BufferMachine<D> {
             .peekable();
         let mut found = Vec::new();
         if suspects.peek().is_some() {
-            // Each node is examined only once, because all of its partitions may be suspects.
+            // Each node's state is computed once, not per partition, because that is expensive and all partitions of a
+            // node may be without a request.
             let nodes = self.nodes.iter();
             let homes: BTreeMap<NodeId, Home> =
                 nodes.map(|(&id, node)| (id, self.home(id, node))).collect();
@@ -119,7 +121,7 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Whether anything is assigned.
+    /// Whether any partition is assigned.
     pub fn is_assigned(&self) -> bool {
         self.partitions.iter().next().is_some()
     }

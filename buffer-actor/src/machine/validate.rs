@@ -13,7 +13,8 @@ use crate::ids::{FetchEpoch, PartitionId};
 use crate::model::{Effect, EpochAnswer, EpochEnd, Lookup, ResetPolicy, Sought};
 
 impl<D> BufferMachine<D> {
-    /// Handles a change of the partition's leader epoch.
+    /// Handles a change of the partition's leader epoch: the partition returns from any follower to its leader, and its
+    /// position is validated if possible.
     pub(super) fn leader_epoch_learned(
         &mut self,
         id: PartitionId,
@@ -28,7 +29,8 @@ impl<D> BufferMachine<D> {
         if self.validate(id, effects) {
             return;
         }
-        // A backoff was caused by the previous leader, so it ends now.
+        // Any running backoff was caused by an error under the previous leader epoch, so the partition may be fetched
+        // at once.
         if let Some(partition) = self.partitions.get_mut(id)
             && partition.backoff_until.is_some()
             && matches!(partition.position, Position::At(_))
@@ -150,7 +152,8 @@ impl<D> BufferMachine<D> {
             let Validity::Diverged(end) = partition.validity else {
                 continue;
             };
-            // An eviction has rewound the position to the part of the log that did not diverge.
+            // The position is at or before the divergence offset, because an eviction of buffered records has rewound
+            // it. The position is therefore valid, and fetching continues from it.
             if let (Position::At(offset), Some(end)) = (partition.position, end)
                 && offset <= end.offset
             {

@@ -2,13 +2,16 @@
 
 use std::collections::VecDeque;
 
-/// A buffer that stays idle for so many takes is freed, so a consumer that has caught up does not keep the memory of its backlog.
+/// An idle buffer may be freed once the pool has served this many buffer requests without using it. A consumer that has
+/// caught up thus frees the memory that its backlog needed.
 const STALE: u64 = 512;
 
-/// A large buffer stays for one take per so many bytes: it is idle while the batches of a response of its size are decompressed.
+/// A large idle buffer is kept for at least `capacity / BYTES_PER_TAKE` buffer requests to the pool. A response buffer
+/// must survive the many small requests that decompressing another response of its size causes.
 const BYTES_PER_TAKE: usize = 8 << 10;
 
-/// Buffers of this size should have a memory mapping of their own, which the allocator can resize and return to the system.
+/// The size in bytes from which a buffer is expected to have its own memory mapping, which the allocator can resize
+/// cheaply and return to the system.
 pub(super) const MAPPED: usize = 2 << 20;
 
 /// Frees a buffer, shrinking a large one first.
@@ -19,23 +22,24 @@ pub(super) fn deallocate(mut buffer: Vec<u8>) {
     if cfg!(target_env = "gnu") && buffer.capacity() >= MAPPED {
         buffer.clear();
         buffer.shrink_to(1);
-        // The optimizer would remove a reallocation that is only freed.
+        // Without `black_box`, the optimizer would remove the shrinking, because the buffer is freed right afterwards.
         std::hint::black_box(&buffer);
     }
 }
 
-/// The idle buffers. Their age is counted in takes, not in time, so that a waiting consumer keeps its buffers and no
-/// clock is read.
+/// The pool's idle buffers. A buffer's age is the number of buffer requests since it became idle, not a time, so that a
+/// waiting consumer keeps its buffers and no clock is read.
 #[derive(Debug, Default)]
 pub(super) struct IdleBuffers {
-    /// Each buffer with the take count at which it was returned, oldest first.
+    /// The idle buffers, oldest first, each with the pool's count of buffer requests at the moment when it became idle.
     buffers: VecDeque<(u64, Vec<u8>)>,
     takes: u64,
 }
 
 impl IdleBuffers {
-    /// Takes the most recently returned buffer of `capacity` to `most` bytes. That way a few buffers serve many sizes
-    /// and the others expire. The most recent one is also the likeliest to be in the CPU cache.
+    /// Removes and returns the most recently used idle buffer whose capacity is between `capacity` and `most` bytes.
+    /// Preferring recent buffers lets the rarely needed ones age and be freed, and a recent one is likelier to be in
+    /// the CPU cache.
     pub(super) fn take(&mut self, capacity: usize, most: usize) -> Option<Vec<u8>> {
         self.takes += 1;
         let fits = |(_, buffer): &(u64, Vec<u8>)| (capacity..=most).contains(&buffer.capacity());

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use super::{Memory, Shared};
 use crate::shared::PartitionState;
 
-/// Marks bytes that the consumer itself still needs, because they are buffered or not fully delivered. Bytes in use
-/// without a claim are held by the application. Clones share one claim.
+/// A guard that marks bytes as still needed by the consumer, because they are buffered or not fully delivered. Bytes in
+/// use without such a guard count as held by the application. The mark ends when the last clone is dropped.
 #[derive(Debug, Clone)]
 pub struct Claim(Arc<Claimed>);
 
@@ -21,7 +21,7 @@ struct Claimed {
 }
 
 impl Claim {
-    /// The number of claimed bytes.
+    /// The number of bytes that this guard marks as still needed by the consumer.
     pub fn bytes(&self) -> u64 {
         self.0.bytes
     }
@@ -50,13 +50,14 @@ impl Memory {
         alive.saturating_sub(self.0.claimed.load(Ordering::Relaxed))
     }
 
-    /// `buffer.memory`.
+    /// The size of the budget in bytes (`buffer.memory`).
     pub fn limit(&self) -> u64 {
         self.0.limit as u64
     }
 
-    /// Whether the application holds so much memory that further records should not retain more than they need. The
-    /// threshold is only a quarter of `buffer.memory`, because a single response may take half of it.
+    /// Whether the application holds more than a quarter of `buffer.memory`. Further records should then be copied, so
+    /// that they do not keep a whole response in memory. The threshold is that low because a single response may take
+    /// half of the budget.
     pub fn is_much_kept(&self) -> bool {
         self.kept() > self.limit() / 4
     }
@@ -97,7 +98,7 @@ mod tests {
     use crate::shared::SharedState;
 
     #[test]
-    fn f014_unclaimed_bytes_count_as_held_by_the_application() {
+    fn f014_memory_that_the_consumer_no_longer_needs_counts_as_held_by_the_application() {
         let memory = Memory::new(1000);
         let reply = memory.seal_reply(vec![0; 600]);
         let claim = memory.claim(600);
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn claim_that_outlives_its_bytes_does_not_underflow_the_held_count() {
+    fn application_held_byte_count_does_not_underflow_if_more_is_claimed_than_allocated() {
         let memory = Memory::new(1000);
         let claim = memory.claim(600);
         assert_eq!(memory.kept(), 0);
@@ -128,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn partition_counts_lent_bytes_until_the_last_slice_is_dropped() {
+    fn delivered_bytes_count_against_their_partition_until_the_last_slice_is_dropped() {
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let bytes = lend(Bytes::from_static(b"twelve bytes"), &state);
         let slice = bytes.slice(0..6);

@@ -19,7 +19,7 @@ pub struct BatchBuffers<'a> {
 }
 
 impl<'a> BatchBuffers<'a> {
-    /// Creates the provider for the partition of `state`.
+    /// Creates a source of batch buffers that charges them to `memory` and to the partition of `state`.
     pub const fn new(memory: &'a Memory, state: &'a Arc<PartitionState>) -> Self {
         Self {
             memory,
@@ -36,7 +36,9 @@ impl<'a> BatchBuffers<'a> {
         self.seal(bytes.to_vec())
     }
 
-    /// Claims the bytes sealed so far, if any, for as long as the reader has not delivered all of their records.
+    /// Marks the buffers filled so far as still needed by the consumer, so that they do not count as held by the
+    /// application. The reader keeps the returned claim until it has delivered their records. Returns `None` if no
+    /// buffer was filled.
     pub fn claim(&self) -> Option<Claim> {
         (self.sealed > 0).then(|| self.memory.claim(self.sealed))
     }
@@ -98,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn dropped_batch_wakes_the_actor_only_if_its_charge_was_already_counted() {
+    fn freeing_a_batch_wakes_the_buffer_actor_only_if_the_actor_had_counted_its_memory() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let batch = || BatchBuffers::new(&memory, &state).copy(&[7; 100]);
@@ -112,7 +114,8 @@ mod tests {
         assert!(!is_waiting());
     }
 
-    /// The decompressed size is an estimate, and a batch that the application holds must not retain the excess.
+    /// A buffer is sized by an estimate of the batch's decompressed size. If the estimate was far too high, the buffer
+    /// is shrunk, so that a batch held by the application does not keep the unused memory.
     #[test]
     fn f014_buffer_much_larger_than_its_batch_is_shrunk() {
         let memory = Memory::new(64 << 20);

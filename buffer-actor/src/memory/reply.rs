@@ -1,4 +1,4 @@
-//! The buffer that a response is read into. The read may never complete.
+//! The pooled buffer that a Fetch response is read into. It returns to the pool even if the read is cancelled or fails.
 
 use std::mem;
 use std::ops::{Deref, DerefMut};
@@ -30,8 +30,8 @@ impl Memory {
 }
 
 impl ReplyBuffer {
-    /// Converts the buffer into bytes that count against the budget until their last slice is dropped. The response's
-    /// reservation covers them.
+    /// Converts the filled buffer into `Bytes`, which count against the budget until their last slice is dropped. They
+    /// are not charged here, because the Fetch request has already reserved memory for them.
     pub fn seal(mut self) -> Bytes {
         let filled = self.take();
         self.memory.seal_reply(filled)

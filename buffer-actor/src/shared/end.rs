@@ -1,7 +1,8 @@
 //! Detects that the position of a partition has reached the end of its log.
 //!
-//! Two threads can make that true: the reader advances the position, and the buffer records the watermarks of a Fetch response.
-//! Each calls [`EndWatch::check`] after its own update, so at least one of them sees both.
+//! A partition reaches its end when the reader advances the position, or when the buffer records the watermarks of a
+//! Fetch response. The two run on different threads. Each calls [`EndWatch::check`] after its own update, so at least
+//! one of them sees both updates.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -13,9 +14,9 @@ use super::PartitionState;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ReadLimit {
-    /// For `isolation.level=read_uncommitted`.
+    /// The consumer reads up to the high watermark (`isolation.level=read_uncommitted`).
     HighWatermark,
-    /// For `isolation.level=read_committed`.
+    /// The consumer reads up to the last stable offset (`isolation.level=read_committed`).
     LastStableOffset,
 }
 
@@ -29,14 +30,15 @@ pub struct PartitionEof {
     pub offset: i64,
 }
 
-/// The state of one partition's signal. Its lock is taken after that of the offsets.
+/// The state of one partition's end-of-partition signal. Code that needs both locks must lock the partition's offsets
+/// before this state.
 #[derive(Debug, Default)]
 pub(super) struct EndState {
     /// The watermarks come from a Fetch request that was sent after the last seek or reset.
     is_current: bool,
     /// The partition is in the queue of the [`EndWatch`].
     is_queued: bool,
-    /// The position at which the end was last reported.
+    /// The position at which the last end-of-partition signal was reported, so that it is not reported twice.
     reported: Option<i64>,
 }
 
@@ -70,7 +72,8 @@ impl PartitionState {
         (state.is_current && end >= 0).then_some(end)
     }
 
-    /// The position if it is an end to report now, and the locked state from which that follows.
+    /// Returns the partition's position if it is at the end of the log and that has not been reported yet. It also
+    /// returns the locked signal state, so that the caller can update it without a race.
     fn unreported_end(&self, limit: ReadLimit) -> (Option<i64>, MutexGuard<'_, EndState>) {
         let offsets = &self.lock().offsets;
         let state = self.end_state();
@@ -93,7 +96,7 @@ pub struct EndWatch {
 }
 
 impl EndWatch {
-    /// Creates a watch with an empty queue.
+    /// Creates an end-of-partition detector that compares positions with `limit`. Its queue starts empty.
     pub fn new(limit: ReadLimit) -> Self {
         Self {
             limit,
@@ -112,7 +115,8 @@ impl EndWatch {
         is_new
     }
 
-    /// Empties the queue and marks its ends as reported. Omits those that a seek, a pause, a revocation or new records have made stale.
+    /// Removes and returns the queued end-of-partition signals, and marks them as reported. A signal is omitted if a
+    /// seek, a pause, a revocation or new records have made it stale.
     pub fn take(&self) -> Vec<PartitionEof> {
         let queued = std::mem::take(&mut *self.queue());
         let report = |partition: &Arc<PartitionState>| {

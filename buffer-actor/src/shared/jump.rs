@@ -1,13 +1,15 @@
-//! Reports the changes of a position that no delivered record explains, to a reader that tracks offsets itself.
+//! Reports jumps, such as seeks and resets, to code that tracks delivered offsets itself, such as the processor.
 
 use super::PartitionState;
 use crate::model::CommittedOffset;
 
-/// Why a position changed. Of several causes, the greatest is reported.
+/// Why a partition's position jumped. If several causes occur before the jump is reported, the variant declared last
+/// among them is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum JumpCause {
-    /// The consumer found it: a committed offset, a reset, or the divergence offset of a truncated log.
+    /// The consumer looked the position up: it is a committed offset, the result of a reset, or the divergence offset
+    /// of a truncated log.
     Lookup,
     /// The topic's id changed, and the position was kept, as for a standby cluster with the same offsets.
     TopicIdChange,
@@ -21,17 +23,18 @@ pub enum JumpCause {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Jump {
-    /// Why it changed.
+    /// Why the position changed.
     pub cause: JumpCause,
-    /// The new position; `None` during its lookup.
+    /// The new position; `None` while it is being looked up.
     pub to: Option<CommittedOffset>,
 }
 
 impl PartitionState {
-    /// Returns the jump since the previous call. It is returned again for as long as its position is being looked up.
+    /// Returns the partition's jump since the previous call, if any. While the new position is still being looked up,
+    /// every call returns the same jump.
     ///
-    /// Call it before each [`deliver`](Self::deliver). Jumps and records then arrive in order, because a later jump makes that
-    /// delivery fail.
+    /// Call this before each [`deliver`](Self::deliver). The caller then sees jumps and records in order, because a
+    /// jump between the two calls makes `deliver` fail.
     #[doc(hidden)]
     pub fn take_jump(&self) -> Option<Jump> {
         let mut progress = self.lock();
@@ -42,7 +45,7 @@ impl PartitionState {
         Some(Jump { cause, to })
     }
 
-    /// Announces a seek, before the position moves.
+    /// Records that the partition's next jump is caused by a seek. It must be called before the position moves.
     pub(crate) fn begin_seek(&self) {
         self.lock().report_jump(JumpCause::Seek);
     }

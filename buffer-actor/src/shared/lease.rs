@@ -1,4 +1,5 @@
-//! A copy of the reader's completed fetch, which lets the buffer serve a forward seek without waiting for a poll.
+//! Shares the reader's leased records with the buffer, so that the buffer can serve a forward seek into those records
+//! without fetching them again or waiting for a poll.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -8,7 +9,8 @@ use crate::ids::{FetchEpoch, TicketId};
 use crate::model::Completed;
 use crate::records::FetchedRecords;
 
-/// Withdraws the copy when dropped, so that it retains no memory that the reader has released.
+/// A guard that keeps the reader's leased records available to the buffer for forward seeks. Dropping it removes the
+/// buffer's reference, so that the records' memory can be freed.
 #[derive(Debug)]
 pub struct SharedLease {
     state: Arc<PartitionState>,
@@ -16,7 +18,7 @@ pub struct SharedLease {
     from: i64,
 }
 
-/// How far the latest completed fetch was read. Only the reader uses it.
+/// How many bytes of the partition's latest completed fetch the reader has consumed. Only the reader uses this value.
 #[derive(Debug, Default)]
 pub(super) struct ReadMark {
     ticket: AtomicU64,
@@ -24,7 +26,8 @@ pub(super) struct ReadMark {
 }
 
 impl PartitionState {
-    /// Notes that the first `bytes` of the completed fetch of `ticket` count as consumed.
+    /// Records that the reader has consumed the first `bytes` bytes of this partition's records from the request
+    /// `ticket`.
     #[doc(hidden)]
     #[inline]
     pub fn mark_read(&self, ticket: TicketId, bytes: usize) {
@@ -32,7 +35,8 @@ impl PartitionState {
         self.read_mark.bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// The bytes that earlier leases of the same completed fetch have [marked](Self::mark_read).
+    /// How many bytes of this partition's records from the request `ticket` were [marked](Self::mark_read) as consumed.
+    /// It is nonzero when partly read records are leased again, for example after a pause.
     #[doc(hidden)]
     #[inline]
     pub fn already_read(&self, ticket: TicketId) -> usize {
@@ -43,7 +47,8 @@ impl PartitionState {
         }
     }
 
-    /// Makes `completed` available to seeks while the result lives. It copies no record.
+    /// Lets the buffer serve forward seeks from the leased records `completed`, until the returned guard is dropped.
+    /// The records' bytes are shared, not copied.
     #[doc(hidden)]
     pub fn share_lease(self: &Arc<Self>, completed: &Completed<FetchedRecords>) -> SharedLease {
         *self.lease() = Some(completed.clone());
@@ -65,7 +70,7 @@ impl PartitionState {
 
 impl Drop for SharedLease {
     fn drop(&mut self) {
-        // A later lease may have replaced it.
+        // The shared records are removed only if they are this guard's, because a later lease may have replaced them.
         self.state
             .lease()
             .take_if(|lease| (lease.epoch, lease.from) == (self.epoch, self.from));

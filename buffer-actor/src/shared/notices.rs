@@ -11,9 +11,9 @@ use crate::error::PartitionError;
 
 #[derive(Debug, Default)]
 pub(super) struct Notices {
-    /// The oldest of each partition.
+    /// The errors that `poll` has yet to return. Only the oldest one is kept for each partition.
     pending: Mutex<BTreeMap<TopicPartition, PartitionError>>,
-    /// Keeps the lock off the poll path.
+    /// Whether any error is pending. A poll reads this flag first, so that it takes no lock in the usual case.
     is_pending: AtomicBool,
 }
 

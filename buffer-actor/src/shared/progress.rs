@@ -7,12 +7,13 @@ use super::{JumpCause, Offsets, PartitionState};
 use crate::ids::FetchEpoch;
 use crate::model::CommittedOffset;
 
-/// A partition's progress. It is kept under one lock, so that a record is either delivered and accounted for, or not
-/// delivered.
+/// A partition's delivered, processed and committed offsets. One lock guards them together with the revocation flag, so
+/// that a concurrent seek or revocation cannot let a record be delivered without being counted.
 #[derive(Debug)]
 pub(super) struct Progress {
     pub(super) offsets: Offsets,
-    /// The epoch of the last seek or reset. Unlike `offsets.data_epoch`, it outlasts the assignment.
+    /// The data epoch of the last seek or reset. Unlike `offsets.data_epoch`, it is not overwritten when the partition
+    /// is unassigned.
     epoch: FetchEpoch,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
@@ -22,16 +23,18 @@ pub(super) struct Progress {
     undecoded: Vec<i64>,
     /// A delivered batch proved corrupt: nothing after it is delivered before a seek.
     is_blocked: bool,
-    /// The topic id has changed since the last seek, so a leader epoch may be one of the old topic.
+    /// The topic id has changed since the last seek or reset, so the position's leader epoch may belong to the old
+    /// topic.
     pub(super) has_foreign_epochs: bool,
-    /// The offset that the coordinator stored last.
+    /// The offset of the last commit that the group coordinator acknowledged.
     pub(super) committed: Option<i64>,
     pub(super) topic_ids: TopicIds,
-    /// See [`PartitionState::take_jump`].
+    /// The cause of a jump that [`PartitionState::take_jump`] has yet to report.
     pub(super) unreported_jump: Option<JumpCause>,
 }
 
-/// `enable.auto.offset.store`.
+/// Whether offsets become ready for a commit automatically or only when the application stores them
+/// (`enable.auto.offset.store`).
 #[derive(Debug, Clone, Copy)]
 enum Store {
     Automatic,
@@ -65,7 +68,7 @@ impl Progress {
         self.store = Store::Manual(None);
     }
 
-    /// Stops deliveries. Returns false if they had been stopped before.
+    /// Marks the partition as revoked, which stops its deliveries. Returns false if it was already revoked.
     pub(super) const fn revoke(&mut self) -> bool {
         !std::mem::replace(&mut self.is_revoked, true)
     }
@@ -95,7 +98,8 @@ impl Progress {
         self.unreported_jump = self.unreported_jump.max(Some(cause));
     }
 
-    /// Records from the position on will be delivered again, so no commit may pass it.
+    /// Lowers the stored offset and the uncommitted range to the current position. Records from that position on will
+    /// be delivered again, so no commit may cover them.
     fn rewind(&mut self) {
         let position = self.position();
         let limit = position.map_or(0, |position| position.offset);
@@ -116,9 +120,9 @@ impl Progress {
 }
 
 impl PartitionState {
-    /// Records the delivery of the offsets up to `next`, fetched under `epoch`. The records end at `records_end`, which
-    /// is `None` if there were only transaction markers or gaps. Returns false, and has no effect, after a seek or a
-    /// revocation.
+    /// Advances the consumed position to `next` after the reader has delivered records fetched under `epoch`.
+    /// `records_end` is the offset after the last delivered record, or `None` if the reader passed only transaction
+    /// markers or gaps. Returns false, and changes nothing, after a seek, a revocation or a corrupt batch.
     pub fn deliver(
         &self,
         epoch: FetchEpoch,
@@ -141,17 +145,19 @@ impl PartitionState {
         true
     }
 
-    /// [`deliver`](Self::deliver) for records that end at `next`.
+    /// A shorthand for [`deliver`](Self::deliver) when the last delivered record is directly before `next`.
     pub fn give(&self, epoch: FetchEpoch, next: i64, leader_epoch: Option<i32>) -> bool {
         self.deliver(epoch, next, leader_epoch, Some(next))
     }
 
-    /// Rewinds to `position`, because the batches delivered from there under `epoch` proved corrupt. They count neither
-    /// as delivered nor as processed. Has no effect after a seek.
+    /// Rewinds the consumed position to `position`, because batches that were delivered undecoded from that offset on
+    /// proved corrupt. They then count neither as delivered nor as processed. The call has no effect if a seek has made
+    /// `epoch` stale.
     pub fn take_back_from(&self, epoch: FetchEpoch, position: i64) {
         let mut progress = self.lock();
         if epoch >= progress.epoch {
-            // Another thread may have rewound further already.
+            // The offsets only move backwards here, because another thread that found an earlier corrupt batch may have
+            // rewound them further already.
             let back = |offset: i64| offset.min(position);
             let offsets = &mut progress.offsets;
             offsets.given = offsets.given.map(back);
@@ -162,7 +168,8 @@ impl PartitionState {
         }
     }
 
-    /// Batches that start at `from` were delivered undecoded. Automatic commits stop there until [`end_decode`](Self::end_decode).
+    /// Records that the batches from offset `from` on were delivered undecoded and may still prove corrupt. Automatic
+    /// commits do not pass `from` until [`end_decode`](Self::end_decode) is called.
     pub fn begin_decode(&self, epoch: FetchEpoch, from: i64) {
         let mut progress = self.lock();
         if epoch >= progress.epoch {
@@ -170,7 +177,8 @@ impl PartitionState {
         }
     }
 
-    /// The batches of [`begin_decode`](Self::begin_decode) have been decoded or dropped.
+    /// Lets automatic commits pass `from` again, because the batches registered with
+    /// [`begin_decode`](Self::begin_decode) have been decoded or dropped.
     pub fn end_decode(&self, epoch: FetchEpoch, from: i64) {
         let mut progress = self.lock();
         if epoch >= progress.epoch {
@@ -185,7 +193,8 @@ impl PartitionState {
         *offsets
     }
 
-    /// The application has processed the records before `next`. Returns false, and has no effect, if that is beyond the position.
+    /// Stores `next` as the offset to commit, because the application has processed the records before it. Returns
+    /// false, and changes nothing, if `next` is beyond the consumed position.
     pub fn store(&self, next: CommittedOffset) -> bool {
         let progress = &mut *self.lock();
         if progress.offsets.given < Some(next.offset) {
@@ -200,7 +209,8 @@ impl PartitionState {
         true
     }
 
-    /// The offset for a manual commit. It counts as processed, so that the next automatic commit does not undo the manual one.
+    /// Returns the offset for a manual commit. It also marks all delivered records as processed, so that the next
+    /// automatic commit does not commit a lower offset.
     pub fn begin_commit(&self) -> Option<CommittedOffset> {
         let mut progress = self.lock();
         progress.offsets.processed = progress.offsets.given;
@@ -234,7 +244,7 @@ impl PartitionState {
         })
     }
 
-    /// The coordinator has stored `offset`.
+    /// Records that the group coordinator has acknowledged a commit of `offset`.
     pub fn acknowledge(&self, offset: i64) {
         let mut progress = self.lock();
         progress.committed = Some(offset);
@@ -250,7 +260,7 @@ impl PartitionState {
         self.lock().committed
     }
 
-    /// Whether a record before the position was delivered under this assignment.
+    /// Whether a record before the current position has been delivered since the partition was assigned.
     pub fn has_delivered(&self) -> bool {
         self.lock().uncommitted.end > 0
     }
@@ -260,14 +270,16 @@ impl PartitionState {
         !self.lock().uncommitted.is_empty()
     }
 
-    /// Forgets the uncommitted records. Returns whether a commit should have covered any of them.
+    /// Stops tracking the records that were delivered but not committed. Returns true if there were any, unless the
+    /// application stores offsets itself and has no stored offset left to commit.
     pub fn abandon_uncommitted(&self) -> bool {
         let mut progress = self.lock();
         let uncommitted = std::mem::take(&mut progress.uncommitted);
         !uncommitted.is_empty() && !matches!(progress.store, Store::Manual(None))
     }
 
-    /// Whether a commit must omit the leader epoch, which the next owner could not validate after a change of the topic id.
+    /// Whether the position's leader epoch may belong to the previous topic, after a change of the topic id. A commit
+    /// must then omit the epoch, because the partition's next owner could not validate it.
     pub fn has_foreign_epochs(&self) -> bool {
         self.lock().has_foreign_epochs
     }

@@ -8,7 +8,7 @@ use super::PartitionState;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TopicIds {
     current: Option<Uuid>,
-    /// The deleted topic of the same name, and the position that was given up with it.
+    /// The id of the deleted topic of the same name, and the partition's last position in that topic.
     predecessor: Option<(Uuid, i64)>,
 }
 
@@ -22,14 +22,16 @@ impl TopicIds {
 impl PartitionState {
     /// The id of the topic that the position belongs to; `None` before the first metadata, or if the brokers have no topic ids.
     ///
-    /// The id changes only after the position was reset. So read the id first: an offset that is read afterwards may belong to a
-    /// newer topic, but never to an older one.
+    /// After a topic is recreated, the id is updated only once the position has been reset. A caller that needs both
+    /// must read the id first: an offset read afterwards may belong to a newer topic than the id, but never to an older
+    /// one.
     pub fn topic_id(&self) -> Option<Uuid> {
         self.lock().topic_ids.current
     }
 
-    /// The id of the topic that an offset chosen by the application belongs to. After a recreation, an offset that only the deleted
-    /// topic has reached stems from that topic.
+    /// Returns the id of the topic that `offset`, supplied by the application, belongs to. After a topic was recreated,
+    /// an offset beyond the current position but not beyond the last position in the deleted topic is attributed to the
+    /// deleted topic.
     pub fn topic_id_of(&self, offset: i64) -> Option<Uuid> {
         let progress = self.lock();
         match progress.topic_ids.predecessor {
@@ -38,7 +40,8 @@ impl PartitionState {
         }
     }
 
-    /// Takes the id from metadata. A topic that is missing there keeps its id.
+    /// Updates the partition's topic id from the cluster metadata. If the metadata has no id for the topic, the
+    /// previous id is kept.
     pub(crate) fn identify(&self, cluster: &ClusterSnapshot) {
         let known = cluster.topics.get(self.name.topic());
         if let Some(id) = known.map(|known| known.topic.id).filter(|id| !id.is_nil()) {
@@ -46,7 +49,8 @@ impl PartitionState {
         }
     }
 
-    /// The topic id has changed while the position was `position`. Has no effect unless the position has been reset for that.
+    /// Remembers the old topic's id and the last `position` in it, after the topic id has changed. It does nothing if
+    /// the position was kept instead of being reset.
     pub(crate) fn remember_predecessor(&self, position: Option<i64>) {
         let progress = &mut *self.lock();
         if let (None, Some(predecessor)) = (

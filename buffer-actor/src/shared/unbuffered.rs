@@ -9,7 +9,8 @@ use kafka_types::TopicPartition;
 use super::{PartitionState, SharedState};
 
 impl SharedState {
-    /// Replaces the assignment of a consumer that assigns nothing to its buffer.
+    /// Replaces the assignment of a share consumer, whose partitions appear in the shared state but are not fetched by
+    /// the buffer.
     #[doc(hidden)]
     pub fn assign_unbuffered(&self, now: Instant, mut names: BTreeSet<TopicPartition>) {
         for state in self.all() {
@@ -23,7 +24,8 @@ impl SharedState {
         self.reassigned(now);
     }
 
-    /// The state for records of a partition, even if it was revoked after they were requested.
+    /// Returns the shared state to attach to a share consumer's records of this partition. If the partition was revoked
+    /// after the records were requested, a temporary state is created.
     #[doc(hidden)]
     pub fn unbuffered(&self, name: &TopicPartition) -> Arc<PartitionState> {
         self.get(name)

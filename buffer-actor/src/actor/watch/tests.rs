@@ -115,7 +115,7 @@ impl io::Write for Log {
     }
 }
 
-/// Runs `test` and returns the lines that it logged.
+/// Runs the future `test` and returns the log lines that were written meanwhile.
 fn logged(test: impl Future<Output = ()>) -> Vec<String> {
     let log = Log::default();
     let writer = log.clone();
@@ -134,7 +134,7 @@ fn i8_unrequested_partition_is_counted_and_logged_once() {
     let lines = logged(async {
         let world = World::new(1).await;
         let ticket = world.offer().await;
-        // A request in flight causes no warning, however long it takes.
+        // A request in flight causes no watchdog warning, however long it takes.
         tokio::time::sleep(10 * LIMIT).await;
         world.done(ticket).await;
         tokio::time::sleep(LIMIT).await;
@@ -176,7 +176,8 @@ fn watchdog_logs_ten_partitions_and_counts_the_rest() {
     assert!(lines[10].contains("more=90"), "{}", lines[10]);
 }
 
-/// Each gap between requests is shorter than the limit, although their sum is much longer.
+/// Each gap between two Fetch requests is shorter than the watchdog's limit, although the sum of the gaps is much
+/// longer.
 #[test]
 fn short_gaps_between_requests_cause_no_warning() {
     let lines = logged(async {

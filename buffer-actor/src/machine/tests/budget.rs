@@ -10,8 +10,9 @@ fn small(memory: u64) -> BufferConfig {
 }
 
 #[test]
-fn b036_full_buffer_delays_requests_until_a_quarter_of_the_node_share_is_free() {
-    // The node's share is 4 MiB. With two partitions, a request prefers 2 MiB.
+fn b036_full_budget_delays_a_fetch_until_enough_memory_for_a_useful_request_is_free() {
+    // The only node may reserve half of the 8 MiB budget. With two partitions of 1 MiB each, its preferred request size
+    // is 2 MiB.
     let mut world = World::new(small(8 << 20), 2);
     let mut held = 0;
     let kept = u64::from(6 * MIB);
@@ -126,7 +127,8 @@ fn response_is_discarded_after_waiting_half_the_request_timeout_for_memory() {
     let again = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&again), [(10, false)], "the position did not move");
     assert!(again.reserved >= second.reserved + (8 << 20));
-    // A throttled response keeps the room; a lost connection releases it.
+    // The retry of the discarded response now fails. After a throttled response (some bytes received), the next attempt
+    // still reserves the extra memory; after a lost connection (no bytes), it does not.
     let mut retry = again;
     for (received, is_kept) in [(20, true), (0, false)] {
         world.run(|machine, now, effects| {
@@ -218,7 +220,7 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
             machine.reserve(NodeId(node), Lane::Session, 1, list.into(), false, effects);
         }))
     };
-    // Some records stay leased, so no node may fetch beyond the budget.
+    // One fetch is left leased to the reader, because an empty buffer would let a node fetch beyond the budget.
     let first = offer(&mut world, 9, ids[3]).remove(0);
     world.done(&first, vec![data(&first.asks[0], 1, 1000)]);
     world.take();
@@ -226,7 +228,8 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
     for (node, id) in [(2, ids[0]), (3, ids[1]), (1, ids[2])] {
         assert_eq!(offer(&mut world, node, id), []);
     }
-    // Each release frees one node's share, plus enough for the framing and the leased records.
+    // Each release frees enough memory for exactly one node's request: its share of the budget, plus 2000 bytes for the
+    // response headers and the leased records.
     let share = (6 << 20) / 6 + 2000;
     let mut order = Vec::new();
     for _ in 0..3 {
@@ -238,7 +241,8 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
 
 #[test]
 fn request_is_granted_with_half_of_the_budget_in_use() {
-    // The node's share is half of the budget, and the response's framing comes on top.
+    // The only node prefers a request of half the budget. With the other half in use, that request does not quite fit,
+    // because the response headers need memory too.
     let mut world = World::new(small(64 << 20), 64);
     let first = world.reserve(Lane::Session).unwrap();
     world.fail(&first);
@@ -275,7 +279,7 @@ fn f014_request_uses_the_memory_that_the_application_does_not_hold() {
 }
 
 #[test]
-fn paused_records_are_evicted_when_another_partition_starves() {
+fn paused_partitions_records_are_evicted_when_another_partition_lacks_memory_to_fetch() {
     let mut world = World::new(small(8 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, MIB)]);
@@ -302,7 +306,7 @@ fn paused_records_are_evicted_when_another_partition_starves() {
 }
 
 #[test]
-fn paused_records_are_evicted_for_a_waiting_response_only_if_a_partition_starves() {
+fn oversized_response_evicts_paused_records_only_if_an_active_partition_has_none_buffered() {
     let mut world = World::new(small(3 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, MIB)]);
@@ -332,7 +336,7 @@ fn paused_records_are_evicted_for_a_waiting_response_only_if_a_partition_starves
 
 /// No request is granted while a response waits for memory, so that response holds up every partition.
 #[test]
-fn paused_records_are_evicted_when_a_waiting_response_blocks_another_partition() {
+fn paused_records_are_evicted_when_a_response_waiting_for_memory_blocks_another_partition() {
     let mut world = World::new(small(3 << 20), 3);
     let first = world.reserve(Lane::Session).unwrap();
     let replies = vec![data(&first.asks[0], 10, MIB), error(&first.asks[2], 6)];
@@ -350,7 +354,7 @@ fn paused_records_are_evicted_when_a_waiting_response_blocks_another_partition()
 }
 
 #[test]
-fn f013_eviction_frees_nothing_while_another_partition_shares_the_response() {
+fn f013_evicting_paused_records_frees_no_memory_while_their_response_is_still_in_use() {
     let mut world = World::new(small(8 << 20), 3);
     let alone = world.reserve(Lane::Session).unwrap();
     world.done(&alone, vec![data(&alone.asks[0], 10, 1000)]);
@@ -404,12 +408,13 @@ fn f015_unreadable_batch_does_not_block_a_response_that_waits_for_memory() {
         machine.need_more(now, ticket, 8 << 20, effects);
     });
     assert_eq!(effects, [Effect::ReadReply(ticket)]);
-    // The reader still holds the partition's error.
+    // The take still lists the blocked partition as held, because the reader keeps its decoding error. The machine's
+    // invariants must hold in that state.
     world.request(vec![bad], Vec::new(), None);
 }
 
 #[test]
-fn eviction_keeps_the_error_backoff() {
+fn evicting_a_paused_partitions_records_does_not_end_its_error_backoff() {
     let mut world = World::new(small(8 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, MIB)]);
@@ -440,7 +445,7 @@ fn budget_is_fully_restored_after_failed_and_successful_requests() {
 }
 
 #[test]
-fn an_evicted_fetch_that_was_leased_is_free_only_when_it_is_released() {
+fn memory_of_evicted_records_that_were_once_leased_is_not_assumed_to_be_free() {
     for by_seek in [true, false] {
         let mut world = World::new(small(8 << 20), 2);
         let first = world.reserve(Lane::Session).unwrap();
@@ -463,7 +468,7 @@ fn an_evicted_fetch_that_was_leased_is_free_only_when_it_is_released() {
 }
 
 #[test]
-fn a_reduced_fetch_size_grows_to_the_largest_batch() {
+fn fetch_size_reduced_by_an_eviction_grows_to_fit_a_larger_batch() {
     let mut world = World::new(small(4 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1024)]);

@@ -158,7 +158,8 @@ fn b107_committed_offsets_are_looked_up_together_and_only_once() {
     let wanted = (0..3).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(effects, []);
-    // Only the added partition is looked up, and the results of lookups from before the leader change still apply.
+    // Assigning a fourth partition looks up only that partition's committed offset. The results of the three lookups
+    // from before the leader change still apply.
     let wanted = (0..4).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(asked(&effects).len(), 1);
@@ -174,7 +175,8 @@ fn b107_seek_overrides_a_pending_committed_offset_lookup() {
     assert_eq!(positions(&find(&mut world, &lookups, at(5))), []);
     let grant = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&grant), [(237, false)]);
-    // A seek to the log end also overrides the lookup, whether or not that finds a committed offset.
+    // A seek to the log end also overrides the pending lookup of the committed offset, whether or not the group has
+    // committed one.
     let (mut world, lookups) = self::world(ResetPolicy::None, 1);
     world.run(|machine, now, effects| {
         machine

@@ -11,7 +11,8 @@ fn grant_takes_custody_and_the_next_request_starts_after_the_buffered_records() 
     assert_eq!(world.reserve(Lane::Session), None);
     assert_eq!(world.reserve(Lane::Quick), None);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 0, 0)];
-    // B003: the next request is granted before the application has taken any records.
+    // The next Fetch request is granted before the application has taken any records of the previous response (B003 in
+    // `docs/coverage.md`).
     let second = grant(world.done(&first, replies)).unwrap();
     assert_eq!(offsets(&second), [(10, false), (0, false)]);
     let items = world.take();
@@ -48,7 +49,7 @@ fn f012_b120_recreated_topic_restarts_by_the_reset_policy() {
         (lookup.partition, lookup.sought),
         (recreated, Sought::End(ResetTo::Earliest))
     );
-    // The other partition is still fetched meanwhile.
+    // The partition that was not recreated is still fetched while the other one's position is being looked up.
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
         [(15, false)]
@@ -118,8 +119,9 @@ fn old_leader_is_not_fetched_from_after_a_leader_change() {
 }
 
 #[test]
-fn i8_new_leader_is_fetched_from_when_the_old_request_ends() {
-    // This happens when the planner abandons a grant for an outdated list, after it has offered the new leader.
+fn i8_fetch_from_the_new_leader_starts_when_the_request_to_the_old_leader_ends() {
+    // The planner offers the new leader while a grant for the old leader still has custody of the partition. That
+    // happens when the planner is about to abandon a grant made for an outdated partition list.
     let (mut world, first) = World::fetching(1);
     let candidates = world.candidates();
     let effects = world.run(|machine, _, effects| {
@@ -134,7 +136,7 @@ fn f026_b182_seek_to_the_same_offset_invalidates_the_request_in_flight() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Quick);
     let first = world.reserve(Lane::Session).unwrap();
-    // Lane 2 fetches the offset of the seek at once.
+    // Lane 1 is busy, so lane 2 immediately fetches from the seek's target offset.
     let effects = world.seek_to(0, 0);
     let second = grant(effects).unwrap();
     assert_eq!((second.lane, second.max_wait), (Lane::Quick, MaxWait::Zero));
@@ -187,7 +189,7 @@ fn failed_request_frees_custody_and_keeps_the_position() {
     let again = grant(world.fail(&first)).unwrap();
     assert_eq!(offsets(&again), [(0, false)]);
     assert_eq!(again.asks[0].epoch, first.asks[0].epoch);
-    // Ending the same ticket again has no effect.
+    // A second `done` call for a request that has already ended has no effect.
     assert_eq!(world.done(&first, vec![data(&first.asks[0], 3, 30)]), []);
 }
 
@@ -218,7 +220,7 @@ fn b087_duplicate_and_unrequested_partitions_in_a_response_are_ignored() {
 }
 
 #[test]
-fn partition_slot_is_reused_with_a_new_generation() {
+fn id_of_an_unassigned_partition_stays_invalid_when_its_table_entry_is_reused() {
     let mut world = World::new(config(), 1);
     let old = world.ids[0];
     world.assign(0);

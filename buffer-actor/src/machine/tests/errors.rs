@@ -15,7 +15,7 @@ fn metadata_error_is_reported_to_a_waiting_poll_at_once() {
 }
 
 #[test]
-fn b185_b186_b188_fetch_error_code_determines_refresh_report_and_backoff() {
+fn b185_b186_b188_fetch_error_code_decides_metadata_refresh_poll_error_and_backoff() {
     // Columns: error code, whether metadata is refreshed, whether the application gets the error, longest backoff in
     // ms.
     let table = [
@@ -118,7 +118,7 @@ fn b109_buffered_records_are_delivered_before_the_position_is_reset() {
     assert_eq!(world.lookups, []);
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 3)]);
-    // The reader's next take shows that the records were delivered.
+    // This second take ends the reader's lease, from which the buffer learns that the records were delivered.
     assert_eq!(world.take(), []);
     let again = grant(world.wait_for_deadline(Duration::from_millis(1200))).unwrap();
     assert_eq!(offsets(&again), [(3, false)]);
@@ -127,7 +127,7 @@ fn b109_buffered_records_are_delivered_before_the_position_is_reset() {
 }
 
 #[test]
-fn f041_repeated_out_of_range_resets_back_off() {
+fn f041_repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff() {
     let mut world = World::new(config(), 1);
     let mut asked = world.reserve(Lane::Session).unwrap();
     for attempt in 0..5_u32 {
@@ -155,7 +155,8 @@ fn f041_repeated_out_of_range_resets_back_off() {
     // A successful response resets the backoff.
     let asked = grant(world.done(&asked, vec![data(&asked.asks[0], 50, 100)])).unwrap();
     world.take();
-    // The second take ends the lease, so the reset need not wait for those records.
+    // The second take ends the lease, because an offset reset would otherwise be postponed until those records are
+    // delivered.
     world.take();
     world.done(&asked, vec![error(&asked.asks[0], 1)]);
     assert_eq!(world.machine.poll_timeout(), None);
@@ -293,7 +294,7 @@ fn nothing_is_fetched_after_a_corrupt_batch_until_the_application_seeks() {
 }
 
 #[test]
-fn the_reader_blocks_a_partition_whose_batch_it_cannot_decode() {
+fn partition_is_not_fetched_after_the_reader_reports_an_undecodable_batch() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 300)]);
     world.take();
@@ -308,7 +309,7 @@ fn the_reader_blocks_a_partition_whose_batch_it_cannot_decode() {
         "records after the unreadable batch are dropped"
     );
     assert_eq!(world.reserve(Lane::Session), None);
-    // A block for an epoch from before the seek is ignored.
+    // The reader's report of an unreadable batch is ignored if that batch was fetched before the latest seek.
     world.seek_to(0, 9);
     world.run(|machine, _, effects| machine.block(id, epoch, effects));
     assert_ne!(world.machine.reason(id), Some(Reason::Blocked));
@@ -332,7 +333,8 @@ fn unreadable_batch_invalidates_the_request_in_flight() {
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
 }
 
-/// `retry.backoff.ms` and `retry.backoff.max.ms` may both be 0, but time must still pass between repeats of the error.
+/// `retry.backoff.ms` and `retry.backoff.max.ms` may both be 0, but time must still pass between repeats of the
+/// missing-position error.
 #[test]
 fn b108_repeated_error_does_not_spin_with_zero_backoff() {
     for max in [Duration::ZERO, Duration::from_secs(1)] {

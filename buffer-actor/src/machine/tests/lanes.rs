@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Fills partition 0 to its credit (2 MiB) with two responses, while partition 1 has no records. Lane 1's reservation
-/// is left standing.
+/// Uses up the credit (2 MiB) of partition 0 with two responses, while partition 1 has no records. Afterwards lane 1
+/// has been offered, but is blocked by partition 0.
 pub(super) fn hot_at_credit(world: &mut World) {
     let first = world.reserve(Lane::Session).unwrap();
     world.done(
@@ -26,7 +26,8 @@ fn lane_2_polls_the_other_partitions_while_one_is_at_its_prefetch_limit() {
     assert_eq!(world.machine.reason(world.ids[0]), Some(Reason::Credit));
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::InFlight));
 
-    // After a take, lane 1 resumes the busy partition and parks the quiet one at its high watermark.
+    // A take frees the credit of partition 0, so lane 1 fetches it again. Lane 1 parks partition 1, for which lane 2 is
+    // still polling.
     let effects = world.request(Vec::new(), Vec::new(), None);
     let resumed = grant(effects).unwrap();
     assert_eq!(resumed.lane, Lane::Session);
@@ -39,10 +40,10 @@ fn lane_2_polls_the_other_partitions_while_one_is_at_its_prefetch_limit() {
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::InFlight));
 }
 
-/// If the application never takes records, lane 2 polls indefinitely. The state kept for lane 1 must not grow
-/// meanwhile.
+/// If the application never takes records, lane 1 stays blocked by a partition's credit and lane 2 polls indefinitely.
+/// The state kept for lane 1 must not grow meanwhile.
 #[test]
-fn state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() {
+fn machine_state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() {
     let mut world = World::new(config(), 2);
     let candidates = world.candidates();
     let offer = |world: &mut World, lane| {
@@ -66,7 +67,8 @@ fn state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() {
         format!("{:?}", world.machine).len()
     };
     let (first, last) = (poll(&mut world, 1000), poll(&mut world, 8000));
-    // The margin allows for counters that have gained a digit.
+    // The state's size is measured as the length of its debug output. The margin of 100 characters allows for counters
+    // that have gained digits.
     assert!(last < first + 100, "{first} {last}");
 }
 
@@ -74,8 +76,8 @@ fn state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() {
 fn lane_1_waits_rather_than_omit_a_partition_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
-    // Without lane 2, no request is sent. If lane 1 omitted the busy partition, the broker would fetch it again from
-    // its old offset (I5).
+    // Lane 2 is not offered, so partition 1 is not fetched either. Lane 1 cannot just omit partition 0, whose credit is
+    // used up, because the broker would fetch it again from its old offset (I5).
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::Credit));
 }
 
@@ -129,7 +131,8 @@ fn partition_resumed_during_a_long_poll_uses_lane_2_until_lane_1_takes_it_over()
     world.done(&quick, vec![data(&quick.asks[0], 0, 0)]);
     let polls = world.reserve(Lane::Quick).unwrap();
     assert_eq!(polls.max_wait, MaxWait::Short);
-    // Lane 1's long poll ends. Its next request is short, so that no long poll starts without the resumed partition.
+    // Lane 1's long poll ends while lane 2 still polls for the resumed partition. Lane 1's next request has a short
+    // wait, so that it can soon take that partition over.
     world.done(&first, Vec::new());
     let second = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&second), [(0, false), (0, true)]);
@@ -162,19 +165,19 @@ fn resumed_partition_waits_for_at_most_one_short_poll_of_lane_2() {
     assert_eq!(polls.max_wait, MaxWait::Short);
     world.run(|machine, _, effects| machine.pause([&tp(2)], false, effects).unwrap());
     world.done(&polls, vec![data(&polls.asks[0], 0, 0)]);
-    // The request contains a newly resumed partition, so it does not wait.
+    // The request contains a newly resumed partition, so its maximum wait is zero.
     let both = world.reserve(Lane::Quick).unwrap();
     assert_eq!((both.asks.len(), both.max_wait), (2, MaxWait::Zero));
 }
 
 #[test]
-fn partition_with_unknown_watermark_is_fetched_without_wait_before_lane_2_long_polls() {
+fn lane_2_fetches_with_zero_wait_until_a_partitions_high_watermark_is_known() {
     let mut world = World::new(config(), 3);
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     hot_at_credit(&mut world);
     world.run(|machine, _, effects| machine.pause([&tp(2)], false, effects).unwrap());
-    // Lane 1 cannot park the resumed partition, whose high watermark is unknown. Lane 2 must not block lane 1 with a
-    // long poll.
+    // Lane 1 cannot park the resumed partition, whose high watermark is unknown, and must wait while lane 2 fetches it.
+    // Lane 2's first request therefore has a maximum wait of zero.
     let first = world.reserve(Lane::Quick).unwrap();
     assert_eq!((first.asks.len(), first.max_wait), (2, MaxWait::Zero));
     let replies = first.asks.iter().map(|ask| data(ask, 0, 0)).collect();
@@ -233,7 +236,7 @@ fn i8_partition_recovering_from_an_error_is_retried_however_its_request_ends() {
 }
 
 #[test]
-fn wait_reason_comes_from_the_lane_that_would_fetch_the_partition() {
+fn reported_reason_for_not_fetching_a_partition_comes_from_the_lane_that_would_fetch_it() {
     // Partition 0 is resumed while lane 1 is busy. Lane 2 would fetch it if there were memory.
     let mut world = World::new(
         BufferConfig {
@@ -293,7 +296,7 @@ fn lane_1_waits_for_lane_2_rather_than_park_at_an_unknown_watermark() {
 }
 
 #[test]
-fn lane_2_is_not_used_while_lane_1_can_take_everything() {
+fn lane_2_gets_no_request_while_lane_1_can_fetch_all_partitions() {
     let mut world = World::new(config(), 1);
     assert_eq!(world.reserve(Lane::Quick), None);
     assert!(world.reserve(Lane::Session).is_some());
@@ -359,7 +362,8 @@ fn sessionless_long_poll_is_extended_only_if_it_delays_no_record() {
         (1, Policy::ReadAhead, false, MaxWait::Full),
         // A longer wait would delay records smaller than `fetch.min.bytes`.
         (2, Policy::ReadAhead, true, MaxWait::Full),
-        // This policy has no lane 2 for partitions that become fetchable during the wait.
+        // The `SkipNode` policy does not use lane 2, so a longer wait would delay partitions that become fetchable
+        // meanwhile.
         (1, Policy::SkipNode, true, MaxWait::Full),
     ];
     for (fetch_min_bytes, policy, refused, wait) in table {
@@ -394,8 +398,8 @@ fn i8_lane_2_polls_newly_fetchable_partitions_during_an_extended_long_poll() {
         world.done(&quick, vec![data(&quick.asks[0], 0, 0)]);
         quick = world.reserve(Lane::Quick).unwrap();
     }
-    // Lane 1's request ends. Its next one fetches the other partition with a short wait, so that it can soon take over
-    // lane 2's.
+    // Lane 1's request ends while lane 2 still polls for partition 0. Lane 1's next request has a short wait, so that
+    // it can soon take partition 0 back.
     world.done(&first, Vec::new());
     let second = world.reserve_of(Lane::Session, true).unwrap();
     assert_eq!(second.max_wait, MaxWait::Short);

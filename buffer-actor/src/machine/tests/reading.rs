@@ -38,14 +38,15 @@ fn i8_a_reader_that_is_woken_before_its_take_arrives_does_not_wait() {
     let wait = Some(Duration::from_secs(1));
     let wake = |world: &mut World| world.run(|machine, _, effects| machine.wake_reader(effects));
     let mut world = World::new(config(), 1);
-    // A take that is already waiting gets its response at once.
+    // A wake-up makes a take that is already waiting return at once, without records.
     world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(wake(&mut world)), Some(Vec::new()));
-    // This wake-up arrives after the reader has checked for events, but before its take.
+    // This wake-up arrives after the reader has checked for events but before its take has arrived, so that take must
+    // return at once.
     assert_eq!(wake(&mut world), [Effect::Changed]);
     let effects = world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(effects), Some(Vec::new()));
-    // A wake-up ends only one take.
+    // The wake-up was consumed by the previous take, so the next take waits normally.
     let effects = world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(effects), None);
 }
@@ -58,12 +59,13 @@ fn i6_lease_that_the_reader_has_not_received_yet_blocks_later_records() {
         let asked = world.reserve(Lane::Session).unwrap();
         world.done(&asked, vec![data(&asked.asks[0], 5, 50)])
     };
-    // `World::new` has already sent one take.
+    // `World::new` has already sent one take, so the result of this take is the second one that the machine sends.
     world.request(Vec::new(), Vec::new(), wait);
     let first = answer(fetch(&mut world)).unwrap();
     assert_eq!(spans(&world, &first), [(0, 0, 5)]);
     fetch(&mut world);
-    // A poll was cancelled before that response arrived, and the next poll sends its take without having received it.
+    // This simulates a cancelled poll: the buffer has sent a lease, but the reader sends its next take before it has
+    // received that lease.
     let take = |world: &mut World, received, holding: Vec<PartitionId>| {
         let effects = world.run(|machine, now, effects| {
             let request = TakeRequest {
@@ -82,19 +84,19 @@ fn i6_lease_that_the_reader_has_not_received_yet_blocks_later_records() {
         [],
         "these records would overtake the lease that the reader has not received"
     );
-    // The reader has received both responses, and has not finished the records of the first.
+    // The reader has now received the results of both takes, and still has unread records from the first lease.
     let id = world.ids[0];
     assert_eq!(take(&mut world, 3, vec![id]), []);
     let items = take(&mut world, 4, Vec::new());
     assert_eq!(spans(&world, &items), [(0, 5, 10)]);
-    // A new reader has received no response and holds no records.
+    // After the reader is dropped, its replacement starts with no take results received and no records held.
     world.run(|machine, _, effects| machine.reader_gone(effects));
     fetch(&mut world);
     assert_eq!(take(&mut world, 0, Vec::new()).len(), 1);
 }
 
 #[test]
-fn a_second_take_replaces_the_first() {
+fn new_take_makes_the_waiting_take_return_empty() {
     let mut world = World::new(config(), 1);
     let wait = Some(Duration::from_secs(1));
     world.request(Vec::new(), Vec::new(), wait);
@@ -106,7 +108,7 @@ fn a_second_take_replaces_the_first() {
 }
 
 #[test]
-fn lease_has_one_completed_fetch_per_partition_in_rotation() {
+fn lease_contains_at_most_one_completed_fetch_per_partition() {
     let mut world = World::new(config(), 3);
     for _ in 0..2 {
         let asked = world.reserve(Lane::Session).unwrap();
@@ -142,8 +144,8 @@ fn reader_is_notified_once_of_records_for_partitions_it_does_not_hold() {
         !effects.contains(&Effect::Changed),
         "the reader has not taken since the last notification"
     );
-    // The reader takes, and more records arrive within a millisecond. The notification waits for the end of that
-    // millisecond.
+    // More records arrive less than a millisecond after the previous notification. Notifications are limited to one per
+    // millisecond, so the next one is postponed.
     let holding = world.ids.clone();
     world.request(holding[..1].to_vec(), Vec::new(), None);
     world.request(holding[..1].to_vec(), Vec::new(), None);
@@ -163,7 +165,7 @@ fn paused_records_are_kept_and_delivered_after_resume_without_a_fetch() {
         panic!("records")
     };
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
-    // The reader returns the records that it has not delivered.
+    // The partition is paused, so the reader hands its undelivered records back to the buffer.
     let items = answer(world.request(Vec::new(), vec![completed.clone()], None)).unwrap();
     assert_eq!(items, []);
     world.run(|machine, _, effects| machine.pause([&tp(0)], false, effects).unwrap());
@@ -171,7 +173,7 @@ fn paused_records_are_kept_and_delivered_after_resume_without_a_fetch() {
 }
 
 #[test]
-fn unread_records_returned_after_a_seek_are_dropped() {
+fn unread_records_that_the_reader_hands_back_after_a_seek_are_dropped() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     let Item::Data(completed) = world.take().remove(0) else {
@@ -221,8 +223,8 @@ fn i8_seek_and_pause_notify_the_reader() {
 
 #[test]
 fn i6_reader_is_notified_of_every_change_even_after_an_earlier_notification() {
-    // The reader checks the shared state and then sends its take. It has not seen a change that happens between the
-    // two.
+    // The reader checks the shared state and then sends its take. A seek, pause or reassignment between those two steps
+    // would be missed unless it caused a notification of its own.
     let change: [fn(&mut World) -> Effects<u32>; 3] = [
         |world| world.seek_to(0, 2),
         |world| world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap()),
@@ -240,7 +242,8 @@ fn i6_reader_is_notified_of_every_change_even_after_an_earlier_notification() {
             "new records notify the reader"
         );
         assert!(change(&mut world).contains(&Effect::Changed));
-        // A waiting reader is notified too, because a response with stale records may already have been sent to it.
+        // A reader whose take is waiting is notified of a seek too, because a lease with stale records may already have
+        // been sent to it.
         world.request(Vec::new(), Vec::new(), None);
         world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(1)));
         let again = world.seek_to(1, 7);
@@ -262,9 +265,10 @@ fn calls_for_a_partition_that_is_not_assigned_are_errors() {
     assert_eq!(effects, [], "all or nothing");
 }
 
-/// The corrupt batch is prefetched after the records that the reader holds.
+/// The reader holds valid records while a later fetch brings a corrupt batch. A pause hands the valid records back to
+/// the buffer, and they must still be delivered after the resume.
 #[test]
-fn later_corrupt_batch_does_not_drop_records_returned_by_a_pause() {
+fn records_requeued_by_a_pause_are_delivered_although_a_later_batch_is_corrupt() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let Item::Data(held) = world.take().remove(0) else {

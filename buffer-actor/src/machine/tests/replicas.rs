@@ -47,7 +47,8 @@ fn b025_the_next_fetch_goes_to_the_preferred_replica_and_the_position_stays() {
 #[test]
 fn redirected_partition_is_not_fetched_until_the_follower_is_offered() {
     let (mut world, first) = World::fetching(1);
-    // Both offers use the same list of candidates.
+    // Both lanes are offered with the same partition list, as they would be before the planner has learned of the
+    // redirect.
     let candidates = world.candidates();
     world.run(|machine, _, effects| {
         machine.reserve(
@@ -104,7 +105,8 @@ fn b026_preferred_replica_expires_after_metadata_max_age_even_if_named_again() {
     );
 }
 
-/// B027, F033: only the leader decides whether an offset is out of range.
+/// Only the leader decides whether an offset is out of range, so a follower's OFFSET_OUT_OF_RANGE does not reset the
+/// position.
 #[test]
 fn b027_f033_out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
     let (mut world, granted) = following();
@@ -239,7 +241,8 @@ fn b025_redirects_to_an_unknown_or_failing_replica_back_off() {
     }
 }
 
-/// A leader that redirects has read no records, so its response must not signal the end of the partition.
+/// A leader that redirects to a follower returns no records. Its watermarks are not published, because they could
+/// trigger an end-of-partition signal before the follower has been read.
 #[test]
 fn redirect_response_publishes_no_watermarks() {
     let has_watermarks = |effects: &[Effect<u32>]| {

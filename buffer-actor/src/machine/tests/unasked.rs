@@ -53,8 +53,8 @@ fn watchdog_ignores_a_partition_requested_since_the_last_check() {
     assert_eq!(world.machine.look_for_unasked().len(), 1);
 }
 
-/// An incremental request also fetches the unchanged partitions that it does not list, until they leave the session's
-/// custody.
+/// An incremental Fetch request also fetches the unchanged session partitions that it does not list, so the watchdog
+/// must count them as requested.
 #[test]
 fn unchanged_session_partition_counts_as_requested_by_each_incremental_fetch() {
     let mut world = World::new(config(), 1);
@@ -165,7 +165,8 @@ fn watchdog_ignores_a_partition_until_its_new_leader_is_offered() {
     assert_eq!(second_check(&mut world), []);
 }
 
-/// The injected fault leaves lane 1 waiting for a partition at its credit after that partition was paused.
+/// The injected fault keeps lane 1 blocked by a partition whose credit is used up, even after that partition was
+/// paused. The watchdog must report the other partition, which is no longer fetched.
 #[cfg(feature = "mutants")]
 #[test]
 fn i8_watchdog_detects_a_missed_wake_up_after_a_pause() {

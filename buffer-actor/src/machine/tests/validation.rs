@@ -17,7 +17,7 @@ fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
 fn moved(reset: ResetPolicy) -> (World, Lookup) {
     let mut world = read_to_ten(reset);
     world.take();
-    // The second take shows that all records were delivered.
+    // The second take ends the lease, from which the buffer learns that all records were delivered.
     world.take();
     let lookup = move_leader(&mut world);
     (world, lookup)
@@ -65,9 +65,9 @@ fn position_is_validated_at_a_new_leader_before_fetching_continues() {
     );
 }
 
-/// Java: `SubscriptionState.maybeCompleteValidation`.
+/// The expected results follow the Java client's `SubscriptionState.maybeCompleteValidation`.
 #[test]
-fn b113_b114_b115_validation_response_keeps_rewinds_resets_or_fails_the_position() {
+fn b113_b114_b115_leader_epoch_validation_keeps_rewinds_or_resets_the_position_or_fails() {
     use ResetPolicy::{Earliest, None as Nowhere};
     let lookup_at_the_beginning = Some(Sought::End(ResetTo::Earliest));
     // Columns: reset policy and leader's response; then the expected fetch offset, lookup and error.
@@ -153,7 +153,7 @@ fn buffered_records_are_delivered_before_a_truncation_is_handled() {
     assert_eq!(grant(effects), None);
     let items = world.take();
     assert_eq!(spans(&world, &items), [(0, 0, 10)]);
-    // The position does not move while the reader holds those records.
+    // The position is not rewound while the reader still holds records that were fetched before the truncation.
     let held = vec![world.ids[0]];
     let effects = world.request(held, Vec::new(), None);
     assert_eq!(grant(effects), None);
@@ -168,7 +168,8 @@ fn buffered_records_are_delivered_before_a_truncation_is_handled() {
     assert_eq!(errors(&world.take()), [&truncated(10, Some((4, 7)))]);
 }
 
-/// With the policy `none`, the validation and its error repeat. Fetching continues if a later leader has the whole log.
+/// With `auto.offset.reset=none`, the buffer repeats the validation and reports the truncation each time. Fetching
+/// continues after a seek, or if a later leader has the whole log.
 #[test]
 fn b113_truncation_without_reset_policy_waits_for_a_seek_or_a_leader_with_the_full_log() {
     let (mut world, mut lookup) = moved(ResetPolicy::None);
@@ -217,7 +218,8 @@ fn b113_a_seek_with_an_epoch_is_validated_before_anything_is_fetched() {
     assert_eq!(offsets(&grant(effects).unwrap()), [(5, false)]);
 }
 
-/// B119: a committed offset carries a leader epoch.
+/// A committed offset that carries a leader epoch is validated against the leader's log, whether the leader or the
+/// offset becomes known first.
 #[test]
 fn b119_f034_a_committed_position_is_validated_before_its_first_fetch() {
     for leader_is_known_first in [false, true] {
@@ -251,7 +253,7 @@ fn b119_f034_a_committed_position_is_validated_before_its_first_fetch() {
 }
 
 #[test]
-fn b118_a_position_that_is_looked_up_is_not_validated() {
+fn b118_position_from_list_offsets_needs_no_leader_epoch_validation() {
     let mut world = World::empty(config());
     world.run(|machine, now, effects| machine.assign(now, [(tp(0), Start::Reset)], effects));
     let lookup = world.lookups.pop().unwrap();
@@ -283,7 +285,8 @@ fn new_leader_epoch_invalidates_the_fetch_or_validation_in_flight() {
     assert_eq!(offsets(&grant(effects).unwrap()), [(10, false)]);
 }
 
-/// A backoff that the old leader epoch caused ends with that epoch.
+/// A partition that backs off after FENCED_LEADER_EPOCH becomes fetchable as soon as the planner reports the new leader
+/// epoch.
 #[test]
 fn fenced_partition_ends_its_backoff_when_the_new_epoch_is_known() {
     const FENCED_LEADER_EPOCH: i16 = 74;
@@ -323,10 +326,10 @@ fn diverging_epoch_in_a_fetch_response_is_a_truncation() {
     assert_eq!(spans(&world, &items), [(0, 8, 13)]);
 }
 
-/// The reset waits for the records leased before the truncation. Only a take shows that they were delivered, so it must
-/// not wait in the take slot.
+/// After a truncation, the position moves only when the leased records have been delivered, which the buffer learns
+/// from the next take. That take must therefore wake the actor instead of being left in the `TakeSlot`.
 #[test]
-fn take_must_wake_the_buffer_while_a_truncation_waits_for_a_lease() {
+fn take_wakes_the_buffer_if_a_rewind_after_log_truncation_waits_for_the_lease_to_end() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
@@ -344,7 +347,7 @@ fn take_must_wake_the_buffer_while_a_truncation_waits_for_a_lease() {
 
 /// Evicting a paused partition's records rewinds both its position and that position's leader epoch.
 #[test]
-fn eviction_rewinds_the_leader_epoch_with_the_position() {
+fn evicting_buffered_records_rewinds_the_fetch_position_and_its_leader_epoch() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.take();
@@ -364,7 +367,7 @@ fn eviction_rewinds_the_leader_epoch_with_the_position() {
 
 /// The eviction rewinds the position below the divergence offset, so the evicted records are fetched again.
 #[test]
-fn truncation_within_evicted_records_skips_nothing() {
+fn evicted_records_are_refetched_from_their_start_if_the_log_was_truncated_among_them() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());

@@ -1,6 +1,6 @@
-//! Random walks over the machine's inputs. After any sequence, lane 1's incrementally updated request must equal a full
-//! scan, which debug builds check at each step with the other invariants. At the end, every unpaused partition must be
-//! fetched.
+//! A randomized test of the state machine. After any sequence of inputs, lane 1's incrementally updated request must
+//! equal one computed from all partitions; debug builds check that at each step, with the other invariants. At the end,
+//! every unpaused partition must be fetched.
 
 use actor_kit::Jitter;
 
@@ -57,7 +57,8 @@ impl Walk {
         self.replan();
     }
 
-    /// Rebuilds the candidate lists. Like the planner, it keeps a list that has not changed.
+    /// Rebuilds each node's list of partitions to fetch. Like the real planner, it keeps the existing list if the
+    /// contents are unchanged.
     fn replan(&mut self) {
         for (node, candidates, plan) in &mut self.plans {
             let led = self.at.iter().filter(|(_, at)| at == node);
@@ -284,7 +285,8 @@ impl Walk {
         let mut never: Vec<PartitionId> = Vec::new();
         for round in 0..40 {
             self.find_positions();
-            // Buffered records hold up their node until the application takes them.
+            // Two takes lease and finish buffered records, because a partition whose credit is used up would block its
+            // node's lane 1.
             self.take();
             self.take();
             while !self.live.is_empty() && self.below(4) > 0 {
@@ -316,7 +318,7 @@ impl Walk {
 }
 
 #[test]
-fn incremental_request_equals_a_full_scan_after_random_events() {
+fn incrementally_built_fetch_request_equals_one_built_from_scratch_after_random_events() {
     for seed in 0..3000 {
         let mut walk = Walk::new(seed);
         for _ in 0..200 {
