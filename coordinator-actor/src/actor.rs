@@ -44,23 +44,24 @@ use crate::poll_clock::PollClock;
 /// The upper limit for the timeout of a close.
 const LONGEST_CLOSE: Duration = Duration::from_secs(3600);
 
-/// The idle time after which the spare connection is closed. It is needed only during a long rebalance.
+/// The idle time after which the spare connection to the coordinator is closed. That connection carries heartbeats only
+/// while JoinGroup or SyncGroup blocks the main one.
 const SPARE_IDLE: Duration = Duration::from_secs(30);
 
 /// The recipients of the coordinator actor's messages.
 #[derive(Debug, Clone)]
 pub struct Neighbours {
-    /// The buffer, which receives each new assignment.
+    /// The address at which the buffer receives each new assignment.
     pub assign: Recipient<Assign>,
-    /// The buffer, which receives the committed offsets that it requested.
+    /// The address at which the buffer receives the committed offsets that it requested.
     pub found: Recipient<CommittedFound>,
-    /// The buffer, which receives the errors of offset lookups.
+    /// The address at which the buffer receives the error when a partition's committed offset cannot be fetched.
     pub report: Recipient<ReportError>,
-    /// The buffer, which wakes a waiting poll after a rebalance event or a failure.
+    /// The address at which the buffer is asked to wake a waiting poll after a rebalance event or a failure.
     pub wake_reader: Recipient<WakeReader>,
-    /// The metadata actor, which receives the topics that the group needs.
+    /// The address at which the metadata actor receives the topics that the group needs.
     pub watch: Recipient<WatchTopics>,
-    /// The consumer's facade, which receives the errors that fail one poll.
+    /// The address at which the facade receives group errors, each of which is returned by a single poll.
     pub failed: Recipient<GroupFailed>,
     /// The group errors that the reader checks in every poll.
     pub lasting: LastingFailure,
@@ -79,7 +80,8 @@ pub struct CoordinatorActor {
     metadata_stale: Option<Recipient<MetadataStale>>,
     pool: Pool,
     turnstile: Arc<Turnstile>,
-    /// Holds the [`Connection::Spare`].
+    /// The pool for the [`Connection::Spare`], which carries heartbeats while JoinGroup or SyncGroup blocks the main
+    /// connection.
     spare_pool: Pool,
     max_idle: Option<Duration>,
     /// The requests in flight to the coordinator.
@@ -91,7 +93,8 @@ pub struct CoordinatorActor {
     closing: Option<oneshot::Sender<()>>,
     alarm: Alarm,
     vital: Vital,
-    /// Passes the leave request to a task that outlives a panic of this actor.
+    /// If this actor panics, this channel passes the request for leaving the group to a separate task, which sends it
+    /// to the coordinator.
     last_request: Option<oneshot::Sender<(Peer, Request)>>,
 }
 
@@ -100,7 +103,7 @@ impl CoordinatorActor {
     /// jitter.
     ///
     /// # Errors
-    /// The assignors have no protocol in common.
+    /// The configured assignors have no rebalance protocol (eager or cooperative) in common.
     pub fn new(
         config: GroupConfig,
         link_options: LinkOptions,
@@ -134,7 +137,7 @@ impl CoordinatorActor {
         })
     }
 
-    /// Makes the actor report a panic through `vital`.
+    /// Makes the actor report its own panic to the facade, through the guard `vital`.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -149,14 +152,16 @@ impl CoordinatorActor {
         self
     }
 
-    /// Requests a metadata refresh when a commit finds that a topic has been deleted or recreated.
+    /// Makes the actor request a refresh from the metadata actor when a commit finds that a topic may have been deleted
+    /// or recreated.
     #[must_use]
     pub fn reporting_stale_metadata(mut self, metadata: Recipient<MetadataStale>) -> Self {
         self.metadata_stale = Some(metadata);
         self
     }
 
-    /// Makes commits carry only stored offsets (`enable.auto.offset.store=false`).
+    /// Makes commits carry only the offsets that the application stored with `store_offset`
+    /// (`enable.auto.offset.store=false`).
     pub fn store_offsets_manually(&mut self) {
         self.shared.store_offsets_manually();
         self.machine.store_offsets_manually();
@@ -171,7 +176,7 @@ impl CoordinatorActor {
         self.machine.polled(self.poll_clock.last());
         let mut effects = Vec::new();
         let result = event(&mut self.machine, now, &mut effects);
-        // Performing an effect can produce further effects.
+        // Performing an effect can produce further effects, so the loop runs until none is left.
         while !effects.is_empty() {
             for effect in std::mem::take(&mut effects) {
                 self.perform(effect, now, &mut effects, ctx);
@@ -187,7 +192,8 @@ impl CoordinatorActor {
 
     fn ring(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
-        // A manual assignment changes without a message to this actor.
+        // The application can change a manual assignment without notifying this actor, so each timer tick drops the
+        // offset lookups of partitions that are no longer assigned.
         self.machine
             .assigned(|name| self.shared.get(name).is_some());
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
@@ -227,7 +233,8 @@ impl CoordinatorActor {
                     self.shared.notify();
                     self.neighbours.wake_reader.do_send(WakeReader);
                 } else {
-                    // The reader has been dropped, so no poll will confirm the event.
+                    // The reader has been dropped and no poll will handle the rebalance event, so the actor confirms
+                    // the event itself.
                     self.machine.confirmed(now, id, more);
                 }
             }
@@ -268,8 +275,8 @@ impl CoordinatorActor {
                 self.neighbours.failed.do_send(GroupFailed(error));
             }
             Effect::Report(error) => {
-                // This is only a debug message, because the next poll returns the error, and it repeats while the
-                // failure lasts.
+                // The error is logged only at debug level, because the next poll returns it, and because it is reported
+                // repeatedly while the failure lasts.
                 debug!(%error, "consumer group error; retrying with backoff");
                 self.neighbours.lasting.set_retried(Some(error));
                 self.neighbours.wake_reader.do_send(WakeReader);
@@ -339,8 +346,8 @@ impl CoordinatorActor {
         let link = self.pool_of(connection).link(peer.clone(), &options);
         let kept = (!finds).then(|| link.clone());
         if let Some(link) = &kept {
-            // The link is pooled at once, so that all requests to the coordinator share one connection and keep their
-            // order.
+            // The connection is put into the pool before it is established, so that all requests to the coordinator
+            // share one connection and keep their order.
             self.pool_of(connection).keep(now(), link.clone());
         }
         let turnstile = match connection {
@@ -435,7 +442,8 @@ impl Drop for CoordinatorActor {
     fn drop(&mut self) {
         self.vital.dropped(&self.machine);
         if let Some((sender, leave)) = self.last_request.take().zip(self.machine.last_request()) {
-            // The task is gone if the whole runtime is being dropped.
+            // A send error is ignored: the task that sends the leave request is gone only if the whole runtime is being
+            // dropped.
             let _ = sender.send(leave);
         }
     }

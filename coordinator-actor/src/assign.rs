@@ -45,7 +45,7 @@ pub use round_robin::RoundRobin;
 pub use sticky::Sticky;
 pub use topics::{PartitionMetadata, TopicsMetadata};
 
-/// How a group moves between assignments. `Eager` orders before `Cooperative`.
+/// The rebalance protocol of a classic group. `Eager` compares as less than `Cooperative`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RebalanceProtocol {
     /// Every member revokes all its partitions before it joins.
@@ -67,7 +67,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// A dynamic member.
+    /// Creates a dynamic member, which has no `group.instance.id`.
     pub fn new(id: impl Into<String>, subscription: Subscription) -> Self {
         Self {
             id: id.into(),
@@ -76,7 +76,7 @@ impl Member {
         }
     }
 
-    /// Makes it a static member (KIP-345).
+    /// Sets the member's `group.instance.id`, which makes it a static member (KIP-345).
     #[must_use]
     pub fn with_instance_id(mut self, instance_id: impl Into<String>) -> Self {
         self.instance_id = Some(instance_id.into());
@@ -115,11 +115,12 @@ pub trait Assignor: fmt::Debug + Send + Sync + 'static {
     fn assign(&self, cluster: &TopicsMetadata, group: &[Member]) -> Vec<Vec<TopicPartition>>;
 }
 
-/// The highest protocol that all these assignors support. Java's default, `range` and `cooperative-sticky`, is therefore eager,
-/// and migrating takes two rolling restarts (KIP-429).
+/// Returns the rebalance protocol that all these assignors support, preferring cooperative to eager. Java's default
+/// list, `range` and `cooperative-sticky`, is therefore eager, and migrating to cooperative takes two rolling restarts
+/// (KIP-429).
 ///
 /// # Errors
-/// [`AssignError::NoCommonProtocol`] if there is none, or the list is empty.
+/// [`AssignError::NoCommonProtocol`] if the assignors have no protocol in common, or the list is empty.
 pub fn common_protocol(assignors: &[Arc<dyn Assignor>]) -> Result<RebalanceProtocol, AssignError> {
     [RebalanceProtocol::Cooperative, RebalanceProtocol::Eager]
         .into_iter()

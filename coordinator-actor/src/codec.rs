@@ -45,8 +45,9 @@ const BATCHED_FETCH: i16 = 8;
 /// The first version of OffsetFetch that carries the member id and epoch (KIP-848).
 const MEMBER_FETCHES: i16 = 9;
 
-/// Keeps the requests to the coordinator in order. A commit may need a Metadata request first, and a JoinGroup request that
-/// overtook it would block the connection for a whole rebalance.
+/// A lock that keeps the requests to the coordinator in order. A commit may have to send a Metadata request before its
+/// OffsetCommit. A JoinGroup request that overtook the commit meanwhile would block the connection for a whole
+/// rebalance.
 pub(crate) type Turnstile = Mutex<()>;
 
 /// Sends a request and decodes the response.
@@ -57,7 +58,8 @@ pub(crate) async fn send(
     config: &GroupConfig,
     limit: Duration,
 ) -> Result<Response, WireError> {
-    // FindCoordinator has its own connection.
+    // Requests wait for the ordering lock, so that they do not overtake a commit. OffsetCommit takes the lock below,
+    // and FindCoordinator needs none because it uses another connection.
     if !matches!(
         request,
         Request::OffsetCommit { .. } | Request::FindCoordinator

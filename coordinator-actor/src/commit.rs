@@ -1,4 +1,4 @@
-//! Offsets that are bound to a topic id, and the outcome of committing them.
+//! Offsets that carry the id of the topic they were read from, and the outcome of committing them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,22 +14,25 @@ use crate::model::{OffsetAndMetadata, Offsets};
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BoundOffset {
-    /// The offset.
+    /// The offset to commit, which is the next one to read, with its leader epoch and metadata.
     pub next: OffsetAndMetadata,
-    /// `None` if the partition is not assigned or has no topic id. The commit then goes by name.
+    /// The id of the topic that the offset was read from. `None` if the partition is not assigned or has no topic id,
+    /// in which case the commit identifies the topic by name only.
     pub topic_id: Option<Uuid>,
 }
 
-/// Bound offsets by partition.
+/// Offsets to commit, each with its topic id, by partition.
 pub type BoundOffsets = BTreeMap<TopicPartition, BoundOffset>;
 
 impl BoundOffset {
-    /// Binds an offset to a [topic id](PartitionState::topic_id) that was read before it.
+    /// Pairs an offset with a [topic id](PartitionState::topic_id). The caller must read the topic id before the
+    /// offset, so that an offset of a deleted topic never gets the id of the recreated topic.
     pub const fn new(topic_id: Option<Uuid>, next: OffsetAndMetadata) -> Self {
         Self { next, topic_id }
     }
 
-    /// Binds offsets that the application chose.
+    /// Adds to each offset that the application passed explicitly the id of the topic that the offset belongs to, if it
+    /// is known.
     pub fn chosen(shared: &SharedState, offsets: Offsets) -> BoundOffsets {
         let offsets = offsets.into_iter().map(|(name, next)| {
             let topic_id = shared
@@ -40,7 +43,8 @@ impl BoundOffset {
         offsets.collect()
     }
 
-    /// The offsets for a manual commit. They count as processed, so that the next automatic commit does not undo it.
+    /// Returns the offsets after the delivered records of these partitions, for a manual commit. The records are marked
+    /// as processed, so that the next automatic commit does not move the committed offsets back.
     pub fn delivered<'a>(
         states: impl IntoIterator<Item = &'a Arc<PartitionState>>,
     ) -> BoundOffsets {
@@ -75,7 +79,7 @@ pub struct CommitOutcome {
 }
 
 impl CommitOutcome {
-    /// Ends the commit while these partitions are still pending.
+    /// Ends the whole commit with `error`, and marks the partitions in `pending` as failed with that error.
     #[must_use]
     pub fn abort(
         mut self,
@@ -88,7 +92,8 @@ impl CommitOutcome {
         self
     }
 
-    /// The error with the widest scope.
+    /// The commit's most general error, if any. An error of the whole group or commit takes precedence over a rejected
+    /// offset, and a rejected offset over a recreated topic.
     pub fn error(&self) -> Option<&GroupError> {
         let errors = self.aborted.iter().chain(self.failed.values());
         errors.min_by_key(|error| match error {
@@ -98,7 +103,7 @@ impl CommitOutcome {
         })
     }
 
-    /// [`error`](Self::error) as a result.
+    /// Returns `Ok` if the commit succeeded, and otherwise the [`error`](Self::error).
     ///
     /// # Errors
     /// An offset was not stored.

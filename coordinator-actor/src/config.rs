@@ -20,17 +20,17 @@ pub struct GroupConfig {
     pub protocol: GroupProtocol,
     /// `max.poll.interval.ms`: the longest time between two polls, and how long a rebalance may take.
     pub max_poll_interval: Duration,
-    /// `client.rack`, not blank.
+    /// The consumer's rack (`client.rack`). If set, it is not a blank string.
     pub rack: Option<Arc<str>>,
-    /// `auto.commit.interval.ms`; `None` without `enable.auto.commit`.
+    /// The interval of automatic commits (`auto.commit.interval.ms`); `None` if `enable.auto.commit` is false.
     pub auto_commit: Option<Duration>,
     /// Whether the application has a rebalance listener.
     pub has_listener: bool,
-    /// `exclude.internal.topics`: patterns leave Kafka's own topics out.
+    /// Whether pattern subscriptions skip Kafka's internal topics (`exclude.internal.topics`).
     pub exclude_internal_topics: bool,
-    /// `retry.backoff.ms` and `.max.ms`.
+    /// The backoff between retries, from `retry.backoff.ms` and `retry.backoff.max.ms`.
     pub retry: Backoff,
-    /// `reconnect.backoff.ms` and `.max.ms`.
+    /// The backoff between connection attempts, from `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
     pub reconnect: Backoff,
     /// `request.timeout.ms`.
     pub request_timeout: Duration,
@@ -55,7 +55,7 @@ pub enum GroupProtocol {
     },
     /// The group coordinator computes the assignment (KIP-848).
     Consumer {
-        /// `group.remote.assignor`; `None` leaves it to the coordinator.
+        /// The server-side assignor to request (`group.remote.assignor`); with `None`, the coordinator chooses.
         remote_assignor: Option<Arc<str>>,
     },
 }

@@ -20,7 +20,7 @@ pub enum GroupError {
         group: Arc<str>,
         /// The broker's error code.
         error: ErrorCode,
-        /// The remedy.
+        /// Advice on how to fix the cause of the rejection, which is shown in the error message.
         advice: &'static str,
     },
     /// Another member with the same `group.instance.id` fenced this one.
@@ -36,7 +36,7 @@ pub enum GroupError {
     Unsupported {
         /// `group.id`.
         group: Arc<str>,
-        /// The broker and the unsupported API.
+        /// The underlying error, which names the broker and the API that it does not support.
         source: WireError,
     },
     /// `group.instance.id` is set, but the coordinator does not support static membership (KIP-345).
@@ -47,7 +47,7 @@ pub enum GroupError {
     StaticMembershipUnsupported {
         /// `group.id`.
         group: Arc<str>,
-        /// The JoinGroup versions that the coordinator supports.
+        /// The underlying error, which lists the JoinGroup versions that the coordinator supports.
         source: WireError,
     },
     /// The connection to the coordinator fails for a reason that needs an operator, such as rejected credentials or an
@@ -61,8 +61,9 @@ pub enum GroupError {
         /// The last failure.
         source: WireError,
     },
-    /// A commit could not cover delivered records, because their partitions had been revoked. The next owner receives those records
-    /// again. Only one commit returns this error: a later one succeeds, without covering them either.
+    /// A commit could not include some delivered records, because their partitions had already been revoked. The
+    /// partitions' next owner receives those records again. The error is returned once: later commits succeed, although
+    /// they do not include those records either.
     #[error(
         "group {group}: delivered records of {} were not committed and will be redelivered, because the partitions were revoked; \
          commit before each poll or in RebalanceListener::revoked, and poll within max.poll.interval.ms",
@@ -72,7 +73,7 @@ pub enum GroupError {
     PartitionsRevoked {
         /// `group.id`.
         group: Arc<str>,
-        /// The partitions that the commit did not cover, sorted.
+        /// The revoked partitions whose delivered records were not committed, sorted.
         partitions: Vec<TopicPartition>,
     },
     /// The client is not authorized to read a subscribed topic.
@@ -83,7 +84,7 @@ pub enum GroupError {
     TopicAuthorizationFailed {
         /// `group.id`.
         group: Arc<str>,
-        /// The subscription; the broker may not name the topic.
+        /// The whole subscription, because the broker's error does not always say which topic is unauthorized.
         subscription: Subscription,
         /// The broker's error message; may be empty.
         reason: String,
@@ -120,7 +121,8 @@ pub enum GroupError {
         /// The broker's error code; [`ErrorCode::NONE`] if no request was sent.
         error: ErrorCode,
     },
-    /// The commit failed because the partition is not assigned to this member. It could have overwritten the owner's offset.
+    /// The commit failed because the partition is not assigned to this member. Committing it could have overwritten the
+    /// offset of the partition's current owner.
     #[error(
         "group {group}: the offset of {partition} was not committed because the partition is not assigned to this \
          member; commit only assigned partitions, and revoked ones in RebalanceListener::revoked"
@@ -154,7 +156,7 @@ pub enum GroupError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// A processor could not make the last commit before it stopped or released partitions.
+    /// A processor's final commit failed, either when it stopped or when its partitions were revoked.
     #[error(
         "the final commit of {} failed, so records finished since the previous commit will be redelivered: {source}",
         list(partitions)
@@ -175,8 +177,9 @@ pub enum GroupError {
         /// The broker's error code.
         error: ErrorCode,
     },
-    /// A call reached its deadline or, when `poll` returns it, requests to the coordinator have failed for `default.api.timeout.ms`
-    /// and are still being retried.
+    /// A call to the coordinator, such as a commit, reached its deadline. When `poll` returns this error, background
+    /// requests to the coordinator have been failing for `default.api.timeout.ms`, and the consumer keeps retrying
+    /// them.
     #[error("group {group}: coordinator request timed out{}", cause_suffix(last.as_ref()))]
     TimedOut {
         /// `group.id`.
@@ -192,7 +195,7 @@ pub enum GroupError {
         /// The cause.
         source: AssignError,
     },
-    /// There is no `group.id`.
+    /// The operation needs a consumer group, but `group.id` is not set.
     #[error("this operation requires a consumer group: set group.id")]
     NoGroup,
     /// The subscription pattern is not a valid regular expression.
@@ -209,7 +212,9 @@ pub enum GroupError {
 }
 
 impl GroupError {
-    /// Wraps the error of a final commit, except [`CommitFailed`](Self::CommitFailed), on which applications match.
+    /// Wraps this error in `FinalCommitFailed`, for a processor's last commit of these partitions.
+    /// [`CommitFailed`](Self::CommitFailed) is returned unwrapped, because applications match on it to detect removal
+    /// from the group.
     #[doc(hidden)]
     #[must_use]
     pub fn in_final_commit(self, partitions: Vec<TopicPartition>) -> Self {
@@ -222,7 +227,7 @@ impl GroupError {
         }
     }
 
-    /// Whether the same call may succeed later.
+    /// Whether the call that returned this error may succeed if it is repeated later.
     pub const fn is_retriable(&self) -> bool {
         match self {
             Self::RebalanceInProgress { .. }
@@ -238,7 +243,7 @@ impl GroupError {
     }
 }
 
-/// The names of the first partitions, and how many more there are.
+/// Formats partitions for an error message: the names of the first 20, followed by the number of the others.
 pub(crate) fn list(partitions: &[TopicPartition]) -> String {
     const SHOWN: usize = 20;
     let shown = partitions.iter().take(SHOWN).map(ToString::to_string);

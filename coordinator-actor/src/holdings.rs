@@ -11,8 +11,8 @@ use crate::error::GroupError;
 use crate::messages::Selection;
 use crate::model::{CallId, Offsets, RebalanceEvent};
 
-/// The longest string that the protocol can encode. A broker may close the connection on a request that it cannot
-/// decode.
+/// The longest commit metadata, in bytes, that fits a Kafka protocol string. Longer metadata is rejected locally,
+/// because a broker may close the connection on a request that it cannot decode.
 const LONGEST_METADATA: usize = i16::MAX as usize;
 
 pub(crate) struct Holdings {
@@ -20,11 +20,14 @@ pub(crate) struct Holdings {
     shared: SharedState,
     /// The partitions that the group has assigned to this member.
     assigned: BTreeSet<TopicPartition>,
-    /// Revoked or lost partitions that the application has not released yet.
+    /// Partitions that were revoked or lost, but for which the application may still start commits, for example in its
+    /// rebalance listener.
     leaving: BTreeMap<TopicPartition, Arc<PartitionState>>,
-    /// Partitions that were released with uncommitted records, which no commit has reported yet.
+    /// Former partitions of this member whose revocation ended with delivered records still uncommitted. They are kept
+    /// until a commit reports that to the application.
     released: BTreeMap<TopicPartition, Arc<PartitionState>>,
-    /// The released partitions that each commit in progress has to account for.
+    /// For each commit in progress, the former partitions that had uncommitted records when the commit began. If those
+    /// records are still uncommitted when it ends, the commit fails with `PartitionsRevoked`.
     accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
 }
 
@@ -53,8 +56,9 @@ impl Holdings {
         self.assigned = assigned;
     }
 
-    /// Releases revoked partitions, so that the application can start no more commits for them. If `reports` is false,
-    /// as after an unsubscribe, no later commit reports their uncommitted records.
+    /// Ends the revocation of these partitions, so that the application can start no more commits for them. If
+    /// `reports` is true and they have delivered, uncommitted records, a later commit fails with `PartitionsRevoked`.
+    /// It is false after an unsubscribe.
     pub(crate) fn release(&mut self, partitions: &[TopicPartition], reports: bool) {
         for name in partitions {
             self.shared.release(name);
@@ -86,7 +90,8 @@ impl Holdings {
                 self.released.get(name),
             ];
             for state in states.into_iter().flatten() {
-                // The topic may have been recreated since the offset was stored.
+                // The topic may have been recreated since the commit was sent, so the offset counts as committed only
+                // if the topic id still matches.
                 if offset.topic_id.is_none() || offset.topic_id == state.topic_id() {
                     state.acknowledge(offset.next.offset);
                 }
@@ -94,9 +99,11 @@ impl Holdings {
         }
     }
 
-    /// Begins a commit of all delivered records, and notes the released partitions that it cannot cover.
+    /// Begins a commit of all delivered records. Remembers the former partitions with uncommitted records, which this
+    /// commit cannot include and must report as `PartitionsRevoked`.
     pub(crate) fn begin_commit(&mut self, call: CallId) {
-        // A partition that was assigned again redelivers its records, and the commit covers those.
+        // A revoked partition is not reported as uncommitted if it has been assigned to this member again and has
+        // delivered records since, because the commit then includes it.
         let is_redelivered = |name: &_, released: &Arc<_>| {
             let state = self.shared.get(name);
             state.is_some_and(|state| !Arc::ptr_eq(&state, released) && state.has_delivered())
@@ -107,8 +114,9 @@ impl Holdings {
             .insert(call, self.released.values().cloned().collect());
     }
 
-    /// The result of a commit for its caller, and the revoked partitions that it did not cover. This is decided at the end, because
-    /// an earlier commit that was still in flight may have covered them.
+    /// Returns the result of a finished commit for its caller, and the revoked partitions whose delivered records
+    /// remain uncommitted. Those partitions are determined only when the commit ends, because an earlier commit that
+    /// was still in flight may have included their records.
     pub(crate) fn end_commit(
         &mut self,
         call: CallId,
@@ -132,7 +140,8 @@ impl Holdings {
         let uncovered: BTreeSet<_> = uncovered.map(|state| state.name().clone()).collect();
         let uncovered = Vec::from_iter(uncovered);
         self.released.retain(|_, state| state.has_uncommitted());
-        // Applications match on CommitFailed to learn that the member was removed from the group.
+        // `CommitFailed` is never replaced by `PartitionsRevoked`, because applications match on it to learn that the
+        // member was removed from the group.
         if uncovered.is_empty() || matches!(result, Err(GroupError::CommitFailed { .. })) {
             return (result, uncovered);
         }
@@ -158,7 +167,8 @@ impl Holdings {
     pub(crate) fn processed(&self, partitions: Option<&[TopicPartition]>) -> BoundOffsets {
         let states = match partitions {
             None => {
-                // The buffer may not have removed revoked partitions yet.
+                // Revoked partitions are filtered out, because the buffer may not have removed them from the shared
+                // state yet.
                 let mut states = self.shared.all();
                 states.retain(|state| !state.is_revoked());
                 states
@@ -175,7 +185,7 @@ impl Holdings {
         BoundOffset::read(&states, PartitionState::auto_commit_offset)
     }
 
-    /// Resolves the application's selection to the offsets to commit.
+    /// Turns a commit call (explicit offsets, or all delivered records) into the offsets to send.
     ///
     /// # Errors
     /// The application chose a partition that this member does not own, or metadata that is too long for a request.
@@ -192,11 +202,13 @@ impl Holdings {
             Selection::Delivered(offsets) => offsets,
             Selection::DeliveredByNow => BoundOffset::delivered(&self.shared.all()),
         };
-        // Revoked partitions deliver no more records, so their current offsets are the right ones.
+        // Partitions that are being revoked are added to the commit. They deliver no more records, so their delivered
+        // offsets are final and safe to read now.
         for (name, offset) in BoundOffset::delivered(self.leaving.values()) {
             offsets.entry(name).or_insert(offset);
         }
-        // The buffer may not have removed the revoked partitions yet.
+        // Partitions whose revocation has ended must not be committed, even if the buffer has not removed them from the
+        // shared state yet.
         let is_released = |name: &TopicPartition| {
             !self.leaving.contains_key(name)
                 && self
@@ -231,7 +243,8 @@ impl Holdings {
                 && (topic_id.is_none() || *topic_id == state.topic_id())
             {
                 next.leader_epoch.take_if(|_| state.has_foreign_epochs());
-                // The next automatic commit must not undo this one.
+                // The explicit offset is also recorded for automatic commits, so that the next automatic commit does
+                // not overwrite it with an older offset.
                 state.store(CommittedOffset {
                     offset: next.offset,
                     leader_epoch: next.leader_epoch,
@@ -241,7 +254,8 @@ impl Holdings {
         Ok(chosen)
     }
 
-    /// Whether the offset stems from an earlier assignment of the partition, and could undo what another member has committed since.
+    /// Whether the application's explicit offset stems from an earlier assignment of the partition to this member.
+    /// Committing it could overwrite what another member has committed since.
     fn is_stale(&self, name: &TopicPartition, offset: i64) -> bool {
         let (released, current) = (self.released.get(name), self.shared.owned(name));
         released.is_some_and(|state| Some(offset) <= state.offsets().given)
@@ -256,7 +270,7 @@ impl Holdings {
 }
 
 /// Returns the offsets after the delivered records of these partitions, for a manual commit. The records are marked as
-/// processed, because the next automatic commit would otherwise undo this one.
+/// processed, because the next automatic commit would otherwise move the committed offsets back.
 #[doc(alias = "delivered")]
 pub fn given<'a>(states: impl IntoIterator<Item = &'a Arc<PartitionState>>) -> Offsets {
     let offsets = BoundOffset::delivered(states).into_iter();

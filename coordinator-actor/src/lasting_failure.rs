@@ -1,5 +1,5 @@
-//! Shares group errors between the coordinator actor, which writes them, and every poll, which reads them without a
-//! message.
+//! Shares group errors between the coordinator actor, which writes them, and every poll, which reads them from shared
+//! memory instead of sending an actor message.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -22,7 +22,8 @@ impl LastingFailure {
         self.lock().fatal.clone()
     }
 
-    /// Takes the report of a failure that the coordinator actor is still retrying.
+    /// Removes and returns the pending error about a failure that the coordinator actor is still retrying, so that only
+    /// one poll returns that error.
     pub fn take_retried(&self) -> Option<GroupError> {
         self.lock().retried.take()
     }

@@ -95,10 +95,12 @@ pub(crate) struct CoordinatorMachine {
     watched: WatchTopics,
     /// The member's current id and generation.
     current_identity: GroupMetadata,
-    /// The identity that the application sees, which can lag until its next poll.
+    /// The member id and generation that the application sees. After a rebalance that revoked partitions, they keep
+    /// their old values until the next poll.
     known: KnownIdentity,
     last_poll: LastPoll,
-    /// When the application last subscribed, or waited in a commit for a rebalance. Both show that it is alive, like a poll.
+    /// When the application last subscribed, or was last seen waiting in a commit for a rebalance to end. Both events
+    /// restart the `max.poll.interval.ms` timer, as a poll does.
     alive_at: Instant,
     auto_commit: Option<AutoCommit>,
     /// The subscribed topics that were reported to the application as unreadable, with their errors.
@@ -115,7 +117,8 @@ pub(crate) struct CoordinatorMachine {
 #[derive(Debug, Clone, Copy)]
 struct Closing {
     until: Instant,
-    /// The machine is waiting for the result of the [`Effect::Collect`] for the final commit.
+    /// Whether the machine is still waiting for the offsets of the final automatic commit, which it requested with
+    /// [`Effect::Collect`].
     collects: bool,
     is_over: bool,
 }
@@ -183,8 +186,9 @@ impl CoordinatorMachine {
         })
     }
 
-    /// Adds an automatic commit after the revocation listener, which may store offsets
-    /// (`enable.auto.offset.store=false`).
+    /// Adds a second automatic commit after the listener's `revoked` callback, because with
+    /// `enable.auto.offset.store=false` the callback may store further offsets. Has no effect without automatic
+    /// commits.
     pub(crate) fn store_offsets_manually(&mut self) {
         self.member.ownership_mut().commits_after_listener = self.config.auto_commit.is_some();
     }
@@ -195,7 +199,8 @@ impl CoordinatorMachine {
         Some((self.finder.last_known()?.clone(), leave))
     }
 
-    /// Applies one input, then lets every part do the work that has become due.
+    /// Applies one input, and then lets each component (membership, commits, offset lookups and coordinator discovery)
+    /// do the work that has become due.
     fn handle<R>(
         &mut self,
         now: Instant,
@@ -244,8 +249,9 @@ impl CoordinatorMachine {
         }
     }
 
-    /// Publishes changes of the watched topics and of the member's identity, and completes a close that has finished
-    /// its work.
+    /// Passes changes of the topics that the group needs to the metadata actor, and changes of the member id or
+    /// generation to the application's view. Emits `Effect::Closed` once a closing member has left and no commit is
+    /// pending.
     fn publish_changes(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let watched = self.member.watched();
         if self.watched != watched {
@@ -289,7 +295,7 @@ impl CoordinatorMachine {
         };
     }
 
-    /// The member's identity as the application sees it, as of the last poll.
+    /// The member id and generation as the application sees them, as of its last poll.
     pub(crate) fn identity(&self) -> GroupMetadata {
         self.known.get().clone()
     }
@@ -299,12 +305,12 @@ impl CoordinatorMachine {
         self.member.is_subscribed()
     }
 
-    /// Whether commits wait for the end of a rebalance.
+    /// Whether commits are currently held back until a rebalance, or the member's leaving, has finished.
     pub(crate) fn are_commits_held(&self) -> bool {
         self.member.is_identity_pending()
     }
 
-    /// Whether the application has yet to release revoked partitions.
+    /// Whether a revocation or assignment is still waiting for the application's listener or for commits.
     #[cfg(test)]
     pub(crate) fn is_handing_over(&self) -> bool {
         self.member.ownership().is_handing_over()
@@ -327,7 +333,8 @@ impl CoordinatorMachine {
             node: Some(node.0),
             address: address.clone(),
         });
-        // The bootstrap servers are tried after the known brokers, because all of those may have been replaced.
+        // FindCoordinator is sent to the bootstrap servers after the known brokers, because every known broker may have
+        // been replaced.
         let bootstrap = self.config.bootstrap.iter().cloned().map(bootstrap_peer);
         self.finder.set_seeds(peers.chain(bootstrap).collect());
         let before = std::mem::replace(&mut self.cluster, cluster);
@@ -338,8 +345,8 @@ impl CoordinatorMachine {
         self.report_rejected_topics(effects);
     }
 
-    /// Reports each subscribed topic that cannot be read, once. The application would otherwise wait for its partitions
-    /// indefinitely.
+    /// Reports an error, once per topic, for each subscribed topic that cannot be read. The application would otherwise
+    /// wait for that topic's partitions indefinitely.
     fn report_rejected_topics(&mut self, effects: &mut Vec<Effect>) {
         let named = self.member.named().into_iter();
         let missing = named.filter_map(|topic| {
@@ -406,7 +413,7 @@ impl CoordinatorMachine {
         });
     }
 
-    /// Records that the application has handled this event and all earlier ones.
+    /// Records that the application has handled this rebalance event and all earlier ones.
     pub(crate) fn confirmed(&mut self, now: Instant, event: EventId, effects: &mut Vec<Effect>) {
         self.handle(now, effects, |parts, context| {
             parts.member.ownership_mut().confirmed(event, context);
@@ -432,8 +439,8 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Takes the result of an [`Effect::Collect`], and commits the processed offsets of `partitions`, or of all if
-    /// `None`.
+    /// Receives the processed offsets that an [`Effect::Collect`] requested, and queues their automatic commit.
+    /// `partitions` are the partitions being revoked, or `None` for a periodic or final commit.
     pub(crate) fn collected(
         &mut self,
         now: Instant,
@@ -460,7 +467,8 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Takes the result of an [`Effect::Inspect`].
+    /// Receives the result of an [`Effect::Inspect`]: whether these revoked partitions have delivered records that are
+    /// not committed yet.
     pub(crate) fn inspected(
         &mut self,
         now: Instant,
@@ -476,7 +484,8 @@ impl CoordinatorMachine {
         });
     }
 
-    /// Fetches the committed offsets at which these partitions start.
+    /// Fetches the committed offsets of these newly assigned partitions, which the buffer uses as their starting
+    /// positions.
     pub(crate) fn look_up(
         &mut self,
         now: Instant,
@@ -523,7 +532,8 @@ impl CoordinatorMachine {
             }
             closing.until = closing.until.min(until);
         } else {
-            // Only a manual assignment needs this commit: a member commits its partitions when it revokes them.
+            // A separate final commit on close is needed only with manual assignment. A group member commits its
+            // partitions when the close revokes them.
             let collects = self.config.auto_commit.is_some() && !self.member.is_subscribed();
             if collects {
                 effects.push(Effect::Collect(None));
@@ -569,7 +579,7 @@ impl CoordinatorMachine {
         }
     }
 
-    /// When [`timeout`](Self::timeout) is due.
+    /// The time at which the caller must next call [`timeout`](Self::timeout), if any.
     pub(crate) fn poll_timeout(&mut self, now: Instant) -> Option<Instant> {
         let mut verdict = Verdict::default();
         let context = Context {
@@ -617,7 +627,7 @@ impl CoordinatorMachine {
     }
 }
 
-/// A bootstrap address.
+/// Wraps the address of a bootstrap server as a peer whose node id is unknown.
 const fn bootstrap_peer(address: Address) -> Peer {
     Peer {
         node: None,

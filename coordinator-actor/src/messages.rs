@@ -35,7 +35,8 @@ pub struct Unsubscribe;
 #[rtype(result = "()")]
 pub struct EnforceRebalance(pub String);
 
-/// Handle -> Coordinator: confirms that the application and its listener have handled this event and all earlier ones.
+/// Handle -> Coordinator: confirms that the application and its listener have handled the rebalance event with this id,
+/// and all earlier events.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Confirm(pub EventId);
@@ -46,7 +47,7 @@ pub struct Confirm(pub EventId);
 pub struct Commit {
     /// The offsets to commit.
     pub offsets: ToCommit,
-    /// Receives the result.
+    /// The channel that receives the commit's result.
     pub reply: oneshot::Sender<Result<(), GroupError>>,
 }
 
@@ -59,22 +60,23 @@ pub enum ToCommit {
     /// Partitions that are being revoked are added, and those that this member no longer owns are omitted.
     #[doc(alias = "Delivered")]
     Given(Offsets),
-    /// Like [`Given`](Self::Given), but the offsets are read when the message is handled. This is for a commit that had
-    /// to wait for the application's earlier calls.
+    /// Like [`Given`](Self::Given), commits the offsets after the delivered records, but reads them when the actor
+    /// handles the message. It is used when the commit was queued behind the application's earlier calls.
     #[doc(alias = "DeliveredByNow")]
     GivenByNow,
 }
 
-/// Handle -> Coordinator: like [`Commit`], for offsets that the caller has bound to their topic ids.
+/// Handle -> Coordinator: commits offsets like [`Commit`], but each offset carries its topic id, so that it cannot be
+/// committed to a recreated topic.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub struct CommitBound {
-    /// The offsets.
+    /// The offsets to commit.
     pub offsets: Selection,
     /// The commit's timeout, if it is shorter than `default.api.timeout.ms`.
     pub timeout: Option<Duration>,
-    /// Receives the outcome.
+    /// The channel that receives the commit's outcome, with an error for each failed partition.
     pub reply: oneshot::Sender<CommitOutcome>,
 }
 
@@ -120,7 +122,7 @@ pub type Committed = BTreeMap<TopicPartition, Option<OffsetAndMetadata>>;
 pub struct FetchCommitted {
     /// The partitions, or `None` for all that have a committed offset.
     pub partitions: Option<Vec<TopicPartition>>,
-    /// Receives the result.
+    /// The channel that receives the committed offsets, or the error.
     pub reply: oneshot::Sender<Result<Committed, GroupError>>,
 }
 
@@ -136,7 +138,7 @@ pub struct Close {
     pub done: oneshot::Sender<()>,
 }
 
-/// Handle -> Coordinator: returns the member's identity as of the last poll.
+/// Handle -> Coordinator: returns the member id and generation as of the last poll, for a transactional producer.
 #[derive(Debug, Message)]
 #[rtype(result = "GroupMetadata")]
 pub struct GetGroupMetadata;
@@ -150,9 +152,9 @@ pub struct GetGroupCounts;
 /// sends [`Confirm`].
 #[derive(Debug)]
 pub struct Rebalance {
-    /// The id with which to confirm the event.
+    /// The id that the reader sends back in `Confirm` after it has handled the event.
     pub id: EventId,
-    /// The event.
+    /// The rebalance event that the reader must handle.
     pub event: RebalanceEvent,
     /// The states of the revoked or lost partitions, which hold their delivered offsets.
     #[doc(alias = "revoked")]

@@ -22,7 +22,7 @@ use crate::error::GroupError;
 pub struct OffsetAndMetadata {
     /// The next offset to read.
     pub offset: i64,
-    /// Leader epoch of the last record before it, if known (KIP-320).
+    /// The leader epoch of the last record before `offset`, if known (KIP-320).
     pub leader_epoch: Option<i32>,
     /// Application-defined text, limited by the broker's `offset.metadata.max.bytes` (4096).
     pub metadata: String,
@@ -44,9 +44,10 @@ pub type Offsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 /// The topics to consume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subscription {
-    /// These topics.
+    /// An explicit set of topic names.
     Topics(BTreeSet<Arc<str>>),
-    /// Topics whose names match. The broker evaluates it with `group.protocol=consumer` (RE2 syntax), otherwise the client.
+    /// All topics whose names match this regular expression. With `group.protocol=consumer` the broker evaluates the
+    /// expression (RE2 syntax), and otherwise the client does.
     Pattern(Arc<str>),
 }
 
@@ -71,7 +72,7 @@ pub(crate) fn matcher(pattern: &Arc<str>) -> Result<Regex, GroupError> {
     })
 }
 
-/// Shows a few topics and the topic count, or the pattern.
+/// Formats the subscription as its first five topics and the number of the others, or as its pattern.
 impl fmt::Display for Subscription {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 5;
@@ -95,9 +96,9 @@ pub enum LeaveOption {
     /// A dynamic member leaves, a static one keeps its place until its session times out.
     #[default]
     Default,
-    /// Leaves, static or not.
+    /// The member leaves the group on close, even if it is static.
     LeaveGroup,
-    /// Does not leave: the partitions move when the session has timed out.
+    /// The member does not leave the group on close. Its partitions are reassigned when its session times out.
     RemainInGroup,
 }
 
@@ -108,7 +109,7 @@ pub struct GroupMetadata {
     pub group_id: Arc<str>,
     /// Generation (classic) or member epoch (KIP-848); -1 outside of the group.
     pub generation_id: i32,
-    /// Empty outside of the group.
+    /// The member id; empty while the consumer is not a member of the group.
     pub member_id: Arc<str>,
     /// `group.instance.id`.
     pub group_instance_id: Option<Arc<str>>,
@@ -117,7 +118,8 @@ pub struct GroupMetadata {
 /// A step of a rebalance. Events arrive in order, and the reader confirms each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RebalanceEvent {
-    /// Calls no listener. The poll that handles it marks the records delivered so far as processed.
+    /// An event that is not passed to the listener. The poll that handles it marks the records delivered so far as
+    /// processed, so that an automatic commit before a revocation includes them.
     Checkpoint,
     /// These partitions were revoked. Their offsets can still be committed.
     Revoked(Vec<TopicPartition>),
@@ -175,9 +177,9 @@ pub(crate) enum Request {
 /// A connection to the coordinator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Connection {
-    /// Carries all requests in order.
+    /// The connection that carries the requests to the coordinator, in order.
     Main,
-    /// Carries heartbeats while JoinGroup or SyncGroup blocks the main one.
+    /// A second connection, which carries heartbeats while JoinGroup or SyncGroup blocks the main connection.
     Spare,
 }
 
@@ -224,7 +226,7 @@ pub(crate) struct ConsumerHeartbeat {
     pub(crate) regex: Option<Arc<str>>,
     pub(crate) assignor: Option<Arc<str>>,
     pub(crate) owned: Option<Vec<(Uuid, Vec<i32>)>>,
-    /// Whether this is a full heartbeat, which also carries the rack.
+    /// Whether this heartbeat carries all fields, including the rack, rather than only the fields that changed.
     pub(crate) is_full: bool,
 }
 
@@ -291,8 +293,8 @@ pub(crate) struct ConsumerHeartbeatResponse {
 /// An action that the state machine requires of its caller.
 #[derive(Debug)]
 pub(crate) enum Effect {
-    /// Send a request within `limit`, and pass the response or failure to the machine's `handle_response` with this
-    /// `id`.
+    /// The shell must send this request with the timeout `limit`, and pass the response or failure to the machine's
+    /// `handle_response` with this `id`.
     SendRequest {
         id: RequestId,
         peer: Peer,
@@ -302,41 +304,44 @@ pub(crate) enum Effect {
     },
     /// Close the connections to the former coordinator, and fail the requests in flight on them.
     Disconnect,
-    /// To the buffer: the complete new assignment. New partitions start at their committed offsets.
+    /// The shell sends the buffer this complete new assignment. New partitions start at their committed offsets.
     Assign(Vec<TopicPartition>),
-    /// To the reader: a rebalance event, which it must confirm.
+    /// The shell sends the reader this rebalance event, which the reader must confirm after handling it.
     Event(EventId, RebalanceEvent),
-    /// To the metadata actor: the topics whose metadata the group needs.
+    /// The shell sends the metadata actor the topics whose metadata the group needs.
     Watch(WatchTopics),
-    /// Read the processed offsets of these partitions, or of all assigned ones if `None`, and call the machine's
-    /// `collected`.
+    /// The shell must read the offsets that are ready for an automatic commit, for these partitions or for all assigned
+    /// partitions if `None`, and pass them to the machine's `collected`.
     Collect(Option<Vec<TopicPartition>>),
     /// Find out whether these revoked partitions have delivered, uncommitted records, and call the machine's `inspected`.
     Inspect(Vec<TopicPartition>),
     /// The coordinator has stored these offsets.
     Acknowledged(BoundOffsets),
-    /// To metadata: the coordinator does not know this partition, so its topic may have been deleted or recreated.
+    /// The shell requests a metadata refresh, because the coordinator does not know this partition, whose topic may
+    /// have been deleted or recreated.
     RefreshMetadata(TopicPartition),
-    /// The application may start no more commits for these partitions.
+    /// The revocation of these partitions is ending, so the shell must reject new commits for them.
     Release(Vec<TopicPartition>),
-    /// To the caller: the outcome of its commit.
+    /// The shell returns this outcome to the application call that started the commit.
     Committed(CallId, CommitOutcome),
-    /// To the caller: the committed offsets that it requested.
+    /// The shell returns these committed offsets, or the error, to the application call that requested them.
     Fetched(
         CallId,
         Result<BTreeMap<TopicPartition, Option<OffsetAndMetadata>>, GroupError>,
     ),
-    /// To the buffer: the committed offsets that it looked up as starting positions.
+    /// The shell sends the buffer the committed offsets that the buffer requested as starting positions.
     Positions(Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>),
-    /// To the buffer: the lookup of this partition's committed offset failed.
+    /// The shell reports to the buffer that this partition's committed offset could not be fetched.
     NoPosition(TopicPartition, ErrorCode),
-    /// An error that fails one `poll`.
+    /// An error that a single `poll` returns.
     ReportOnce(GroupError),
-    /// A failure that is being retried: `poll` fails with it once, unless it is withdrawn first.
+    /// A failure that is still being retried. The next `poll` returns this error once, unless a `Withdraw` effect
+    /// cancels it first.
     Report(GroupError),
-    /// The failure of the last `Report` has ended, or no longer matters.
+    /// Cancels the error of the last `Report` effect if no poll has returned it yet, because the failure has ended or
+    /// no longer matters.
     Withdraw,
-    /// A fatal error, which fails every `poll` until `Recovered`.
+    /// A fatal error, which every `poll` returns until a `Recovered` effect clears it.
     Fail(GroupError),
     /// The fatal error is cleared, because the application has subscribed again or unsubscribed.
     Recovered,
@@ -362,7 +367,7 @@ pub(crate) enum Note {
     AssignmentOfOthers(Vec<TopicPartition>),
 }
 
-/// When the application last polled.
+/// When the application last polled, or the deadline of the poll that is in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LastPoll {
     /// A poll is in progress, with this deadline.

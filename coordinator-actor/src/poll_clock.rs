@@ -1,5 +1,5 @@
-//! Shares the time of the last poll between the reader, which writes it, and the coordinator actor, which reads it
-//! without a message.
+//! Shares the time of the last poll between the reader, which writes it, and the coordinator actor, which reads it from
+//! an atomic instead of receiving a message.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +14,7 @@ pub struct PollClock(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// The origin of the stored times.
+    /// The instant from which the stored poll time is measured.
     start: Instant,
     /// Nanoseconds since `start`, shifted left by one. The lowest bit is set during a poll, and the time is then that
     /// poll's deadline.
@@ -42,8 +42,8 @@ impl PollClock {
         polling
     }
 
-    /// Records that the current poll calls the listener. If the poll's deadline has passed, `max.poll.interval.ms`
-    /// counts from `now`.
+    /// Records that the current poll is calling the rebalance listener. If the poll's own timeout has already passed,
+    /// `max.poll.interval.ms` counts from `now` instead of from that timeout.
     pub fn calls(&self, now: Instant) {
         if matches!(self.last(), LastPoll::Until(until) if until < now) {
             self.set(now, true);
@@ -62,7 +62,7 @@ impl PollClock {
 
     fn set(&self, at: Instant, is_polling: bool) {
         let since = at.saturating_duration_since(self.0.start).as_nanos();
-        // 63 bits of nanoseconds last for 292 years.
+        // The time is capped to fit into 63 bits, which hold 292 years in nanoseconds.
         let nanos = u64::try_from(since).unwrap_or(u64::MAX).min(u64::MAX >> 1);
         let word = (nanos << 1) | u64::from(is_polling);
         self.0.word.store(word, Ordering::Release);
@@ -78,12 +78,14 @@ pub struct Polling {
 }
 
 impl Polling {
-    /// Records that the poll is about to wait, so that dropping it during the wait reads the clock.
+    /// Records that the poll is about to wait. If the poll is cancelled during the wait, this guard reads the clock to
+    /// get the poll's end time.
     pub const fn waits(&mut self) {
         self.waits = true;
     }
 
-    /// Records that the poll has resumed at `now`, which becomes its end time unless it waits again.
+    /// Records that the poll has resumed after a wait. `now` counts as the poll's end time, unless the poll waits
+    /// again.
     #[doc(alias = "resumed")]
     pub const fn goes_on(&mut self, now: Instant) {
         self.at = now;
@@ -116,7 +118,8 @@ mod tests {
         let end = later + Duration::from_secs(7);
         let mut polling = clock.enter(later, end);
         assert_eq!(clock.last(), LastPoll::Until(end));
-        // A listener call before the deadline leaves it unchanged, and a later call moves it.
+        // A listener call before the poll's deadline leaves the recorded deadline unchanged. A call after the deadline
+        // moves the deadline to the time of that call.
         clock.calls(later);
         assert_eq!(clock.last(), LastPoll::Until(end));
         let called = end + Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! The membership and its recent changes, for diagnosis.
+//! Diagnostic reports on the group membership and its recent assignment changes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ const MAX_NAMED_PARTITIONS: usize = 16;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct GroupReport {
-    /// The current identity, which a poll may not have seen yet.
+    /// The current member id and generation, which can be newer than those that the application saw at its last poll.
     pub member: GroupMetadata,
     /// The coordinator's node id.
     pub coordinator: Option<i32>,
@@ -25,9 +25,9 @@ pub struct GroupReport {
     pub is_rebalancing: bool,
     /// The error that ended the membership.
     pub fatal: Option<GroupError>,
-    /// Why joins, heartbeats or offset lookups fail, and for how long they have.
+    /// If joins, heartbeats or offset lookups are failing: the latest error, and how long they have been failing.
     pub failure: Option<(WireError, Duration)>,
-    /// Why commits fail, and for how long they have.
+    /// If commits are failing: the latest error, and how long they have been failing.
     pub commit_failure: Option<(WireError, Duration)>,
     /// Subscribed topics for which Metadata returns an error.
     pub missing_topics: Vec<(Arc<str>, ErrorCode)>,
@@ -35,8 +35,8 @@ pub struct GroupReport {
     pub changes: VecDeque<AssignmentChange>,
 }
 
-/// Whether the partitions that the application holds are still this member's. Unlike a [`RebalanceEvent`], it does not wait for
-/// earlier listener calls.
+/// The state of the member's session, from which a caller can judge whether its partitions still belong to this member.
+/// Unlike a [`RebalanceEvent`], this state is current even while earlier listener calls are still running.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Standing {
@@ -52,15 +52,15 @@ pub struct Standing {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct AssignmentChange {
-    /// When it happened.
+    /// When the assignment changed.
     pub at: Instant,
-    /// The event, with its first partitions only.
+    /// The rebalance event, with its partition list truncated to the first 16 entries.
     pub event: RebalanceEvent,
-    /// The number of all its partitions.
+    /// The total number of partitions in the change, including those that `event` omits.
     pub count: usize,
 }
 
-/// The most recent changes, in bounded memory.
+/// The most recent assignment changes, newest first and limited to `MAX_CHANGES` entries.
 #[derive(Debug, Default)]
 pub(crate) struct History(pub(crate) VecDeque<AssignmentChange>);
 

@@ -12,7 +12,7 @@ use crate::model::{Request, RequestId, Response};
 /// An operation's count and latency.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Timing {
-    /// The cumulative count.
+    /// How many times the operation has completed since the consumer was created.
     pub total: u64,
     /// Latency over the last minute, in milliseconds.
     pub recent: Sampled,
@@ -21,22 +21,22 @@ pub struct Timing {
 /// A snapshot of the group metrics.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct GroupCounts {
-    /// Heartbeat responses, in either protocol.
+    /// The count and latency of heartbeat responses, under either group protocol.
     pub heartbeats: Timing,
-    /// Joins that succeeded (classic).
+    /// The count and latency of successful JoinGroup requests (classic protocol).
     pub joins: Timing,
-    /// Assignments that were received (classic).
+    /// The count and latency of successful SyncGroup requests (classic protocol).
     pub syncs: Timing,
-    /// Commit responses.
+    /// The count and latency of OffsetCommit responses.
     pub commits: Timing,
     /// Successful rebalances, timed from the first JoinGroup to the assignment (classic), or from the new target until the
     /// application acknowledges it (KIP-848).
     pub rebalances: Timing,
-    /// Their total duration.
+    /// The total duration of all successful rebalances.
     pub rebalance_time: Duration,
     /// Rebalances that failed on an error response or a disconnect.
     pub failed_rebalances: u64,
-    /// Failures in the last minute; see [`Sampled::frequency`].
+    /// The rebalances that failed in the last minute; [`Sampled::frequency`] returns their rate.
     pub recent_failed_rebalances: Sampled,
     /// Time since the last heartbeat was sent.
     pub since_heartbeat: Option<Duration>,
@@ -150,7 +150,8 @@ impl GroupStats {
         }
     }
 
-    /// Counts a failed attempt. The next attempt belongs to the same rebalance, so the timer keeps running.
+    /// Counts a failed rebalance attempt. The next attempt belongs to the same rebalance, so the rebalance's duration
+    /// keeps being measured.
     pub(crate) fn rebalance_fails(&mut self, now: Instant) {
         self.failed_rebalances += 1;
         self.recent_failed_rebalances.record(now, 1.0);

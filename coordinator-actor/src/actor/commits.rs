@@ -15,7 +15,8 @@ use crate::model::CallId;
 /// A commit in progress.
 pub(super) struct Call {
     reply: Reply,
-    /// The application chose the offsets, so it must learn if they belong to a deleted topic.
+    /// Whether the application passed explicit offsets. If so, an offset of a recreated topic fails the commit instead
+    /// of only being logged.
     is_chosen: bool,
 }
 
@@ -32,7 +33,7 @@ impl Reply {
         }
     }
 
-    /// Sends the outcome. A caller that has stopped waiting is ignored.
+    /// Sends the commit's outcome to the caller, unless the caller has stopped waiting.
     fn send(self, outcome: CommitOutcome) {
         match self {
             Self::Result(reply) => drop(reply.send(outcome.result())),
@@ -73,8 +74,8 @@ impl CoordinatorActor {
         };
         let group = &*self.config.group_id;
         if !is_chosen {
-            // These failures are only logged: the result equals that of a commit just before the deletion, which would
-            // have succeeded.
+            // Offsets of a recreated topic are only logged and do not fail the commit: had they been committed just
+            // before the topic's deletion, the commit would have succeeded with the same end result.
             let recreated = outcome.failed.extract_if(.., |_, error| {
                 matches!(error, GroupError::TopicRecreated { .. })
             });

@@ -21,7 +21,8 @@ use super::owners::{Owner, Owners};
 use super::racks::{self, Rack, Racks};
 use super::subscribers::Subscribers;
 
-/// Returns the partitions of each member, indexed by the member's rank (see [`Subscribers`]).
+/// Computes the sticky assignment. Returns the partitions of each member, indexed by the member's rank, which is its
+/// position in the sorted member list of [`Subscribers`].
 pub(super) fn balance(group: &Subscribers<'_>, owners: &Owners<'_>) -> Vec<Vec<TopicPartition>> {
     let mut flow = Flow::new(group, owners);
     seed::seed(&mut flow);
@@ -38,13 +39,16 @@ struct Class<'a> {
     topic: usize,
     subscribers: &'a [usize],
     racks: BTreeSet<Rack>,
-    /// Each partition's index in the topic and the rank of its previous owner, in ascending order of index.
+    /// For each partition of this class, its number and its previous owner's position in the sorted member list. Sorted
+    /// by partition number.
     partitions: Vec<(usize, Option<usize>)>,
-    /// The shares of the members that own or owned partitions of this class, sorted by rank.
+    /// For each member that gets or previously owned some of these partitions, how many it gets and owned. Sorted by
+    /// the member's position in the sorted member list (its rank).
     shares: Vec<Share>,
 }
 
-/// One member's part of a class.
+/// How many partitions one member owned and now gets within one class, which is a set of partitions with the same topic
+/// and replica racks.
 #[derive(Debug, Clone, Copy)]
 struct Share {
     rank: usize,
@@ -77,28 +81,32 @@ impl Class<'_> {
         self.shares.binary_search_by_key(&rank, |share| share.rank)
     }
 
-    /// The number of partitions that are still unassigned.
+    /// The number of partitions in this class (same topic and replica racks) that are still unassigned.
     fn free(&self) -> usize {
         let total: usize = self.shares.iter().map(|share| share.count).sum();
         self.partitions.len().saturating_sub(total)
     }
 }
 
-/// How many partitions of each class go to each member.
+/// The assignment as counts: how many partitions each member gets from each class, which is a set of partitions with
+/// the same topic and replica racks.
 #[derive(Debug)]
 struct Flow<'a> {
     classes: Vec<Class<'a>>,
-    /// How many partitions each member gets, by rank.
+    /// How many partitions each member gets, indexed by the member's position in the sorted member list.
     loads: Vec<usize>,
-    /// The classes of which each member gets at least one partition, by rank.
+    /// For each member, the indices of the classes (sets of interchangeable partitions) from which it gets at least one
+    /// partition.
     held: Vec<BTreeSet<usize>>,
-    /// Each member's rack, by rank. All are `None` if racks do not affect the assignment.
+    /// Each member's rack, indexed by the member's position in the sorted member list. All are `None` if racks do not
+    /// affect the assignment.
     racks: Vec<Option<Rack>>,
     racks_matter: bool,
 }
 
 impl<'a> Flow<'a> {
-    /// Creates a flow in which no partition is assigned.
+    /// Groups the subscribed partitions by topic and replica racks, and records their previous owners. No partition is
+    /// assigned yet.
     fn new(group: &'a Subscribers<'a>, owners: &Owners<'_>) -> Self {
         let mut numbers = Racks::default();
         let mut racks: Vec<Option<Rack>> = group
@@ -182,8 +190,9 @@ impl<'a> Flow<'a> {
         self.loads[rank] -= 1;
     }
 
-    /// Turns the counts into partitions. A member keeps the first of those that it owned, and the rest go to the
-    /// members that get more than they owned.
+    /// Turns the number of partitions that each member gets into concrete partitions. A member keeps its previous
+    /// partitions, lowest first, up to its number. The remaining partitions go to the members that get more than they
+    /// owned.
     fn into_assignment(self, group: &Subscribers<'_>) -> Vec<Vec<TopicPartition>> {
         let mut assigned = vec![Vec::new(); self.loads.len()];
         for mut class in self.classes {

@@ -1,4 +1,4 @@
-//! `cooperative-sticky` (KIP-429).
+//! The `cooperative-sticky` assignor (KIP-429).
 
 use std::sync::Arc;
 
@@ -25,7 +25,8 @@ impl Assignor for CooperativeSticky {
         &[RebalanceProtocol::Cooperative, RebalanceProtocol::Eager]
     }
 
-    /// The generation, for leaders older than version 2 of the subscription.
+    /// Encodes the generation of the member's last assignment. A group leader whose client predates version 2 of the
+    /// subscription format reads the generation from the user data.
     fn user_data(
         &self,
         _owned: &[TopicPartition],
@@ -44,7 +45,8 @@ impl Assignor for CooperativeSticky {
             partitions.retain(|partition| match owners.of(partition) {
                 None => true,
                 Some(Owner::Member(owner)) => owner == rank,
-                // Each of the members that claim the partition may still be reading it.
+                // A partition that several members claim stays unassigned in this rebalance, because each of them may
+                // still be reading it.
                 Some(Owner::Contested) => false,
             });
         }

@@ -21,59 +21,60 @@ pub enum AssignError {
     Nonsense {
         /// The assignor's name.
         assignor: String,
-        /// The problem.
+        /// A description of what was wrong with the assignor's result, or that the assignor panicked.
         reason: String,
     },
-    /// Fewer bytes than a field needs.
+    /// An encoded subscription or assignment ends before one of its fields is complete.
     #[error(
         "{message} is truncated in its {field}: it needs {needed} bytes, {left} are left; the client that wrote it does not follow the consumer protocol"
     )]
     Truncated {
-        /// `Subscription` or `Assignment`.
+        /// The kind of message that was being decoded: `Subscription` or `Assignment`.
         message: &'static str,
-        /// The field.
+        /// The name of the field that is incomplete.
         field: &'static str,
-        /// The minimum number of bytes needed.
+        /// The minimum number of bytes that the incomplete field needs.
         needed: usize,
-        /// The number of bytes left.
+        /// The number of bytes that remained in the input.
         left: usize,
     },
-    /// A negative length or count where none is allowed.
+    /// An encoded subscription or assignment has a negative length or count where none is allowed.
     #[error(
         "{message} has a length of {length} for its {field}; the client that wrote it does not follow the consumer protocol"
     )]
     NegativeLength {
-        /// `Subscription` or `Assignment`.
+        /// The kind of message that was being decoded: `Subscription` or `Assignment`.
         message: &'static str,
-        /// The field.
+        /// The name of the field whose length is negative.
         field: &'static str,
-        /// The length.
+        /// The negative length that was read.
         length: i32,
     },
-    /// A string is not valid UTF-8.
+    /// A string in an encoded subscription or assignment is not valid UTF-8.
     #[error(
         "the {field} in {message} is not UTF-8; the client that wrote it does not follow the consumer protocol"
     )]
     NotUtf8 {
-        /// `Subscription` or `Assignment`.
+        /// The kind of message that was being decoded: `Subscription` or `Assignment`.
         message: &'static str,
-        /// The field.
+        /// The name of the field that is not valid UTF-8.
         field: &'static str,
     },
-    /// A version that does not exist; newer ones than are known can be read, but not written.
+    /// The version of a subscription or assignment is negative, or encoding was requested in a version newer than this
+    /// client knows. Newer versions can still be decoded.
     #[error("unsupported {message} version {version}")]
     UnsupportedVersion {
-        /// `Subscription` or `Assignment`.
+        /// The kind of message that was being encoded or decoded: `Subscription` or `Assignment`.
         message: &'static str,
-        /// The version.
+        /// The version that is not supported.
         version: i16,
     },
-    /// A value cannot be encoded.
+    /// A subscription or assignment cannot be encoded, for example because a string is too long.
     #[error(
         "cannot encode {message}: {reason}; topic names have at most 249 characters, rack ids at most 32767 bytes"
     )]
     Unwritable {
-        /// `Subscription` or `Assignment`.
+        /// The kind of message that was being encoded: `Subscription` or `Assignment`.
         message: &'static str,
         /// The encoder's error message.
         reason: String,

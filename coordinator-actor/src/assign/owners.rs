@@ -9,17 +9,18 @@ use kafka_types::TopicPartition;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Claims {
     pub(super) partitions: Vec<TopicPartition>,
-    /// The generation in which they were assigned, or -1 if it is unknown.
+    /// The generation in which the claimed partitions were assigned to the member, or -1 if it is unknown.
     pub(super) generation: i32,
 }
 
-/// The result of comparing all claims to one partition.
+/// The previous owner of one partition, as determined from all members that claim to have owned it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Owner {
-    /// The rank of the member whose claim has the highest generation.
+    /// The one member that claims the partition in the highest generation, identified by its position in the sorted
+    /// member list.
     Member(usize),
-    /// Several members claim the partition in the highest generation. None counts as its owner, since only one can be
-    /// right.
+    /// Several members claim to have owned the partition in the same, highest generation. No member is treated as the
+    /// owner, since it is unknown which claim is right.
     Contested,
 }
 
@@ -38,7 +39,8 @@ struct Claim {
 }
 
 impl<'a> Owners<'a> {
-    /// Resolves `claims`, which are indexed by member rank.
+    /// Determines each partition's previous owner. `claims` has one entry per member, with the partitions that the
+    /// member reports having owned.
     pub(super) fn new(claims: &'a [Claims]) -> Self {
         let mut owners: HashMap<&TopicPartition, Claim> = HashMap::new();
         for (rank, claims) in claims.iter().enumerate() {

@@ -1,7 +1,7 @@
 //! The embedded consumer protocol: subscriptions and assignments, which the coordinator relays as opaque bytes.
 //!
-//! kafka-protocol encodes them. Decoding is done here, because the bytes can come from any client in the group and
-//! kafka-protocol allocates by an array's declared length.
+//! The `kafka-protocol` crate encodes them. This module decodes them itself, because the bytes can come from any client
+//! in the group, and that crate allocates memory for an array's declared length without checking it.
 
 mod reader;
 
@@ -38,7 +38,7 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// The latest version, as sent by Java 4.4.
+    /// The latest version of the subscription format, which the Java client 4.4 also sends.
     pub const VERSION: i16 = 3;
     const NAME: &'static str = "Subscription";
 
@@ -50,7 +50,8 @@ impl Subscription {
         }
     }
 
-    /// Encodes for JoinGroup, version first, with topics and partitions sorted as in Java. Omits fields newer than `version`.
+    /// Encodes the subscription for a JoinGroup request, prefixed with `version`. Topics and partitions are sorted as
+    /// in Java, and fields newer than `version` are omitted.
     ///
     /// # Errors
     ///
@@ -111,7 +112,7 @@ pub struct Assignment {
 }
 
 impl Assignment {
-    /// The latest version, as sent by Java 4.4.
+    /// The latest version of the assignment format, which the Java client 4.4 also sends.
     pub const VERSION: i16 = 3;
     const NAME: &'static str = "Assignment";
 
@@ -123,7 +124,7 @@ impl Assignment {
         }
     }
 
-    /// Encodes for SyncGroup, version first, with partitions sorted.
+    /// Encodes the assignment for a SyncGroup request, prefixed with `version` and with the partitions sorted.
     ///
     /// # Errors
     ///
@@ -158,8 +159,8 @@ impl Assignment {
     }
 }
 
-/// The previous assignment, which the `sticky` assignor carries in the user data because it predates the subscription's
-/// fields for it.
+/// The user data of the `sticky` assignor: the member's previous assignment and its generation. That assignor predates
+/// the subscription's own fields for owned partitions and generation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StickyUserData {
     pub(super) partitions: Vec<TopicPartition>,
@@ -186,7 +187,7 @@ impl StickyUserData {
         Some(bytes.freeze())
     }
 
-    /// Decodes version 1, or version 0, which has no generation.
+    /// Decodes the `sticky` assignor's user data in version 1, or in version 0, which lacks the generation.
     pub(super) fn decode(bytes: &Bytes) -> Result<Self, AssignError> {
         let mut reader = Reader::new(bytes, Self::NAME);
         Ok(Self {
@@ -196,14 +197,15 @@ impl StickyUserData {
     }
 }
 
-/// The generation that `cooperative-sticky` put into its user data before the subscription had a field for it.
+/// Decodes the generation from the user data of `cooperative-sticky`, where clients put it before the subscription had
+/// a generation field.
 pub(super) fn decode_generation(bytes: &Bytes) -> Option<i32> {
     Reader::new(bytes, Subscription::NAME)
         .i32("generation")
         .ok()
 }
 
-/// Groups partitions by topic, and sorts both.
+/// Groups partitions by topic, with the topics and each topic's partition numbers in ascending order.
 fn by_topic(partitions: &[TopicPartition]) -> impl Iterator<Item = (&str, Vec<i32>)> {
     let mut sorted: Vec<&TopicPartition> = partitions.iter().collect();
     sorted.sort_unstable();

@@ -20,7 +20,8 @@ impl<'a> Racks<'a> {
         *self.numbers.entry(rack).or_insert(next)
     }
 
-    /// The member's rack. It is `None` if unset or empty, and such a member matches every partition.
+    /// Returns the number of the member's rack, or `None` if `client.rack` is unset or empty. A member without a rack
+    /// counts as local to every partition.
     pub(super) fn of_member(&mut self, member: &'a Member) -> Option<Rack> {
         let rack = member.subscription.rack_id.as_deref()?;
         (!rack.is_empty()).then(|| self.number(rack))

@@ -1,4 +1,4 @@
-//! `range`, with racks (KIP-881).
+//! The `range` assignor, with rack awareness (KIP-881).
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -57,7 +57,8 @@ impl Assignor for Range {
 fn assign_near(topics: &mut [TopicSplit<'_>]) {
     let mut alike: HashMap<(&[usize], usize), Vec<usize>> = HashMap::new();
     for (place, split) in topics.iter().enumerate() {
-        // A topic whose subscribers have no racks is skipped.
+        // A topic whose subscribers have no racks is left out of the rack-aware pass, and is split into plain ranges
+        // afterwards.
         if !split.partition_racks.is_empty() {
             let key = (&*split.topic.subscribers, split.partition_racks.len());
             alike.entry(key).or_default().push(place);
@@ -75,8 +76,8 @@ fn assign_near(topics: &mut [TopicSplit<'_>]) {
     }
 }
 
-/// Assigns the same partition of all these topics to a member that shares a rack with each and has room for one more of
-/// each.
+/// Assigns co-partitioned topics by rack. Partition N of all these topics goes to one member, which must share a rack
+/// with a replica of each of those partitions and be below its quota in each topic.
 fn assign_alike(topics: &mut [TopicSplit<'_>], places: &[usize]) {
     let Some(&first) = places.first() else { return };
     let mut remaining: Vec<usize> = (0..topics[first].counts.len()).collect();
@@ -108,7 +109,8 @@ struct TopicSplit<'a> {
     owners: Vec<Option<usize>>,
     /// How many partitions each subscriber has.
     counts: Vec<usize>,
-    /// The length of the shorter ranges.
+    /// The minimum number of partitions per subscriber: the topic's partition count divided by its subscriber count,
+    /// rounded down.
     length: usize,
     /// How many more subscribers may get one extra partition.
     longer: usize,

@@ -17,7 +17,8 @@ impl Assignor for RoundRobin {
     fn assign(&self, cluster: &TopicsMetadata, group: &[Member]) -> Vec<Vec<TopicPartition>> {
         let group = Subscribers::new(cluster, group);
         let mut assigned = vec![Vec::new(); group.members.len()];
-        // This is the rank of the next member in turn. After the last member it wraps to the first.
+        // `turn` is the position, in the sorted member list, of the member that gets the next partition. After the last
+        // member, the rotation wraps to the first.
         let mut turn = 0;
         for topic in &group.topics {
             let first = topic.subscribers.partition_point(|rank| *rank < turn);

@@ -1,4 +1,4 @@
-//! `sticky` (KIP-54).
+//! The `sticky` assignor (KIP-54).
 
 use std::sync::Arc;
 
@@ -23,7 +23,8 @@ impl Assignor for Sticky {
         "sticky"
     }
 
-    /// The previous assignment and its generation, since an eager member owns nothing when it joins.
+    /// Encodes the member's previous assignment and its generation. The leader needs them in the user data, because an
+    /// eager member revokes all its partitions before it joins.
     fn user_data(
         &self,
         owned: &[TopicPartition],
@@ -44,8 +45,8 @@ impl Assignor for Sticky {
     }
 }
 
-/// Decodes a member's claims from its user data. Undecodable data claims nothing, since it may come from another
-/// client's assignor of the same name.
+/// Decodes the partitions that a member previously owned from its user data. Undecodable data counts as no partitions
+/// instead of an error, since it may come from another client's assignor of the same name.
 fn claims(member: &Member) -> Claims {
     let user_data = member.subscription.user_data.as_ref();
     let previous = user_data.and_then(|bytes| StickyUserData::decode(bytes).ok());

@@ -1,4 +1,4 @@
-//! Members and topics in the order that all assignors use.
+//! Sorts a group's members and subscribed topics into the deterministic order that all assignors use.
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
@@ -8,14 +8,15 @@ use kafka_types::TopicPartition;
 
 use super::{Member, PartitionMetadata, TopicsMetadata};
 
-/// A group's members in Kafka's order, and their topics. A member's *rank* is its index in that order.
+/// A group's subscribed topics and its members, sorted as in the Java client: static members by instance id, then
+/// dynamic members by member id. A member's *rank* is its index in that order.
 #[derive(Debug)]
 pub(super) struct Subscribers<'a> {
-    /// The members, indexed by rank.
+    /// The members in sorted order: static members by instance id, then dynamic members by member id.
     pub(super) members: Vec<&'a Member>,
     /// The topics that exist and have a subscriber, sorted by name.
     pub(super) topics: Vec<SubscribedTopic<'a>>,
-    /// Each member's index in the caller's list, by rank.
+    /// For each member in sorted order, its index in the unsorted list that the assignor was called with.
     places: Vec<usize>,
 }
 
@@ -24,14 +25,15 @@ pub(super) struct SubscribedTopic<'a> {
     pub(super) name: &'a Arc<str>,
     /// The topic's partitions; never empty.
     pub(super) partitions: &'a [PartitionMetadata],
-    /// The ranks of the subscribers in ascending order; never empty.
+    /// The positions, in the sorted member list, of the members that subscribe to this topic. Ascending and never
+    /// empty.
     pub(super) subscribers: Vec<usize>,
 }
 
 impl SubscribedTopic<'_> {
-    /// The partition with this index.
+    /// Returns the `TopicPartition` for this topic's partition number `index`.
     pub(super) fn partition(&self, index: usize) -> TopicPartition {
-        // No response can hold more than `i32::MAX` partitions.
+        // The conversion cannot overflow, because a Metadata response holds at most `i32::MAX` partitions per topic.
         let partition = i32::try_from(index).unwrap_or(i32::MAX);
         TopicPartition::new(Arc::clone(self.name), partition)
     }
@@ -77,7 +79,8 @@ impl<'a> Subscribers<'a> {
         }
     }
 
-    /// Reorders an assignment from ranks to the caller's order, and sorts each member's partitions.
+    /// Takes each member's partitions in sorted member order, and returns them in the order in which the members were
+    /// passed to the assignor. Also sorts each member's partitions.
     pub(super) fn in_place(
         &self,
         mut by_rank: Vec<Vec<TopicPartition>>,
@@ -104,7 +107,8 @@ fn kafka_order(one: &Member, other: &Member) -> Ordering {
     }
 }
 
-/// Java compares strings by UTF-16 units. A leader in Java and one in Rust must agree.
+/// Compares strings by UTF-16 code units, as Java does, so that a Java group leader and a Rust group leader sort the
+/// members identically.
 fn java_order(one: &str, other: &str) -> Ordering {
     one.encode_utf16().cmp(other.encode_utf16())
 }

@@ -28,7 +28,7 @@ fn near(id: &str, rack: &str, topics: &[&str]) -> Member {
     member
 }
 
-/// Parses a list such as `"t-0 t-1"`.
+/// Parses a space-separated list of partitions, such as `"t-0 t-1"`.
 fn partitions(names: &str) -> Vec<TopicPartition> {
     let partition = |name: &str| {
         let (topic, number) = name.rsplit_once('-').unwrap();
@@ -37,7 +37,7 @@ fn partitions(names: &str) -> Vec<TopicPartition> {
     names.split_whitespace().map(partition).collect()
 }
 
-/// A member of a cooperative group.
+/// Builds a member of a cooperative group whose subscription lists the partitions that it owns.
 fn owner(id: &str, generation: i32, owned: &str, topics: &[&str]) -> Member {
     let mut member = member(id, topics);
     member.subscription.owned_partitions = partitions(owned);
@@ -101,7 +101,8 @@ fn range_assigns_partitions_to_members_in_their_rack() {
     assert_eq!(assigned(&Range, &cluster, &group), ["t-0 t-1", "t-2 t-3"]);
 }
 
-/// t-0 is in a's rack, and t-1, u-0 and u-1 are in b's. If u were assigned alone, b would get u-0.
+/// Partition `t-0` is in the rack of member `a`, and `t-1`, `u-0` and `u-1` are in the rack of member `b`. Rack
+/// locality alone would assign `u-0` to `b`, but co-partitioning keeps it with `t-0` on `a`.
 #[test]
 fn range_prefers_co_partitioning_to_rack_locality() {
     let mut cluster = TopicsMetadata::default();
@@ -158,7 +159,7 @@ fn b152_static_members_are_ordered_by_instance_id_and_come_first() {
 }
 
 #[test]
-fn f022_assignors_accept_empty_groups_missing_topics_and_duplicates() {
+fn f022_assignors_accept_empty_groups_missing_topics_and_duplicate_topics_or_member_ids() {
     let cluster = cluster([("t", 2), ("empty", 0)]);
     for assignor in [
         &Range as &dyn Assignor,
@@ -185,7 +186,7 @@ fn f022_assignors_accept_empty_groups_missing_topics_and_duplicates() {
 }
 
 #[test]
-fn sticky_moves_no_more_than_it_must() {
+fn sticky_moves_the_fewest_partitions_needed_for_balance() {
     let cluster = cluster([("t", 4)]);
     let group = [
         former_owner("a", 1, "t-0 t-1 t-2 t-3", &["t"]),
@@ -203,7 +204,8 @@ fn sticky_moves_no_more_than_it_must() {
     );
 }
 
-/// c subscribes only to u, so it gets one of a's partitions. b keeps all of t, although a could take one.
+/// Member `c` subscribes only to topic `u`, so it takes over a partition of `u` from member `a`. Member `b` keeps both
+/// partitions of topic `t`, since moving one to `a` would not improve the balance.
 #[test]
 fn b150_sticky_balances_unequal_subscriptions() {
     let cluster = cluster([("t", 2), ("u", 2)]);
@@ -219,14 +221,15 @@ fn b150_sticky_balances_unequal_subscriptions() {
 }
 
 #[test]
-fn f022_the_newest_ownership_claim_wins_and_tied_claims_are_ignored() {
+fn f022_a_partition_claimed_by_two_members_stays_with_the_newer_generation_and_ties_are_ignored() {
     let cluster = cluster([("t", 4)]);
     let group = [
         former_owner("a", 4, "t-2 t-3", &["t"]),
         former_owner("b", 5, "t-2 t-3", &["t"]),
     ];
     assert_eq!(assigned(&Sticky, &cluster, &group), ["t-0 t-1", "t-2 t-3"]);
-    // Both claim t-2 and t-3 in the same generation, so only the uncontested t-0 is sure to stay.
+    // Members `a` and `b` both claim `t-2` and `t-3` in the same generation, so only `t-0`, which `b` alone claims, is
+    // sure to stay with its owner.
     let group = [
         former_owner("a", 5, "t-2 t-3", &["t"]),
         former_owner("b", 5, "t-0 t-2 t-3 t-3", &["t"]),
@@ -237,7 +240,7 @@ fn f022_the_newest_ownership_claim_wins_and_tied_claims_are_ignored() {
 }
 
 #[test]
-fn f022_invalid_ownership_claims_are_ignored() {
+fn f022_sticky_assignors_ignore_invalid_previously_owned_partitions() {
     let cluster = cluster([("t", 2), ("u", 2)]);
     let group = [
         former_owner("a", 1, "t-7 gone-0 u-0 u-1", &["t"]),
@@ -255,9 +258,9 @@ fn f022_invalid_ownership_claims_are_ignored() {
     );
 }
 
-/// b gets its partitions only after a has revoked them (KIP-429).
+/// The new member `b` gets its partitions only in the second rebalance, after member `a` has revoked them (KIP-429).
 #[test]
-fn b148_cooperative_sticky_takes_two_rebalances() {
+fn b148_cooperative_sticky_moves_a_partition_in_two_rebalances() {
     let cluster = cluster([("t", 4)]);
     let group = [
         owner("a", 1, "t-0 t-1 t-2 t-3", &["t"]),
@@ -275,7 +278,7 @@ fn b148_cooperative_sticky_takes_two_rebalances() {
 }
 
 #[test]
-fn f022_cooperative_sticky_leaves_a_contested_partition_unassigned() {
+fn f022_cooperative_sticky_leaves_a_partition_that_two_members_claim_unassigned() {
     let cluster = cluster([("t", 2)]);
     let group = [
         owner("a", 3, "t-0 t-1", &["t"]),
@@ -330,7 +333,7 @@ fn each_assignor_sends_the_same_user_data_as_java() {
 }
 
 #[test]
-fn the_order_of_members_does_not_matter() {
+fn the_assignment_does_not_depend_on_the_order_of_members() {
     let cluster = cluster([("t", 7), ("u", 5)]);
     let group = [
         owner("c", 1, "t-0 t-1 t-2 t-3", &["t", "u"]),
@@ -377,7 +380,7 @@ impl Assignor for Mine {
 }
 
 #[test]
-fn b155_the_rebalance_protocol_is_the_highest_that_all_assignors_support() {
+fn b155_the_cooperative_protocol_is_used_only_if_all_assignors_support_it() {
     let protocol = |assignors: &[Arc<dyn Assignor>]| common_protocol(assignors);
     use RebalanceProtocol::{Cooperative, Eager};
     assert_eq!(
@@ -471,7 +474,7 @@ fn an_invalid_assignment_is_rejected_with_the_assignors_name() {
     );
 }
 
-/// Prints the duration of each assignment, because it blocks the leader's other work.
+/// The test prints how long each assignment takes, because computing it blocks the group leader's other work.
 #[expect(clippy::disallowed_methods, reason = "a time that is printed")]
 #[test]
 fn every_assignor_handles_1000_partitions_and_200_members() {
@@ -481,7 +484,7 @@ fn every_assignor_handles_1000_partitions_and_200_members() {
         .collect();
     let assignors: [&dyn Assignor; 4] = [&Range, &RoundRobin, &Sticky, &CooperativeSticky];
     for assignor in assignors {
-        // The second round reassigns after one member has left.
+        // The assignor runs twice: with 200 members, and again after one member has left.
         for left in [200, 199] {
             let group = &mut group[..left];
             let begin = std::time::Instant::now();

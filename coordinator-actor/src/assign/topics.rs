@@ -11,7 +11,7 @@ pub struct TopicsMetadata {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PartitionMetadata {
-    /// The racks (`broker.rack`) of its replicas; those without one are left out.
+    /// The racks (`broker.rack`) of the partition's replicas. Replicas on brokers without a rack are left out.
     pub racks: Vec<Arc<str>>,
 }
 
@@ -35,7 +35,7 @@ impl TopicsMetadata {
         self.topics.get(topic).map_or(&[], Vec::as_slice)
     }
 
-    /// The topics, by name.
+    /// Iterates over the topics and their partitions, sorted by topic name.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, &[PartitionMetadata])> {
         self.topics
             .iter()

@@ -1,7 +1,8 @@
-//! Sends OffsetCommit so that no offset reaches another topic than the one it is bound to.
+//! Sends OffsetCommit so that an offset of a deleted topic is not committed to a new topic of the same name.
 //!
-//! Version 10 carries the topic ids, and the coordinator checks them. For older versions, a Metadata request on the same connection
-//! checks them first, which leaves a window of one round trip.
+//! OffsetCommit version 10 carries topic ids, and the coordinator checks them. With older versions, the client first
+//! checks the ids with a Metadata request on the same connection, so only a recreation within that one round trip goes
+//! unnoticed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,10 +32,11 @@ const STATIC_MEMBERS: i16 = 7;
 /// The first version of Metadata that returns topic ids (KIP-516).
 const METADATA_WITH_IDS: i16 = 10;
 
-/// A topic's name, and the id that its offsets are bound to.
+/// A topic's name, and the topic id for which the offsets to commit are valid, if it is known.
 type Topic = (Arc<str>, Option<Uuid>);
 
-/// Sends the commit. The lock `turn` is held until the commit is the next request on the connection.
+/// Sends an OffsetCommit request. The lock guard `turn` is held while the topic ids are checked with a Metadata
+/// request, so that no other request to the coordinator overtakes the commit.
 pub(super) async fn send(
     client: &ControlClient,
     turn: MutexGuard<'_, ()>,
@@ -121,7 +123,8 @@ fn by_topic(
     topics
 }
 
-/// The topics whose ids the coordinator does not confirm, each with the error that version 10 would have returned.
+/// Checks the topic ids with a Metadata request to the coordinator. Returns the topics whose expected id is not
+/// confirmed, each with the error code that OffsetCommit version 10 would have returned.
 async fn mismatches<'a>(
     client: &ControlClient,
     topics: impl Iterator<Item = &'a Topic>,

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// The lower limit for the configured interval.
+/// The lower limit for `auto.commit.interval.ms`.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
@@ -27,8 +27,8 @@ impl AutoCommit {
         self.next
     }
 
-    /// Whether to start a commit now. If the previous one is still pending (`is_busy`), the new one becomes overdue
-    /// instead.
+    /// Whether to start an automatic commit now. If the previous automatic commit is still pending (`is_busy`), returns
+    /// false and marks the new commit as overdue, so that it starts when the previous commit ends.
     pub(super) fn is_due(&mut self, now: Instant, is_busy: bool) -> bool {
         if now < self.next {
             return false;
@@ -38,8 +38,8 @@ impl AutoCommit {
         !is_busy
     }
 
-    /// Records the end of a commit, and returns whether the next one is overdue. After a retriable failure, `retry` is
-    /// the time of the next attempt, which uses the newest offsets.
+    /// Records the end of an automatic commit, and returns whether the next one is overdue and must start at once.
+    /// After a retriable failure, `retry` is the time of the next attempt, which commits the newest offsets.
     pub(super) fn ended(&mut self, retry: Option<Instant>) -> bool {
         if let Some(retry) = retry {
             self.next = self.next.min(retry);

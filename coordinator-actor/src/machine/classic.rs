@@ -1,9 +1,9 @@
 //! Membership under the classic group protocol, eager or cooperative (KIP-429): JoinGroup, SyncGroup, Heartbeat and
 //! LeaveGroup.
 //!
-//! The inputs and the caller's duties are those of [`Membership`]. The effects are these four requests, and the
-//! assignments and revocations that go through [`Ownership`]. A rebalance passes through the states `Joining`,
-//! `Assigning`, `Syncing` and `Stable`, and an error returns the member to `Unjoined`.
+//! This module implements [`Membership`], which documents its inputs and the caller's duties. The effects are these
+//! four requests, and the assignments and revocations that go through [`Ownership`]. A rebalance passes through the
+//! states `Joining`, `Assigning`, `Syncing` and `Stable`, and an error returns the member to `Unjoined`.
 
 mod beating;
 mod heartbeat;
@@ -51,7 +51,7 @@ pub(super) struct Classic {
     generation: i32,
     assigned: Assigned,
     ownership: Ownership,
-    /// The reason for the next JoinGroup request, if one is needed.
+    /// The reason to send in the next JoinGroup request (KIP-800); `None` if the member does not need to rejoin.
     rejoin: Option<Arc<str>>,
     retry: Retry,
     heartbeat: Heartbeat,
@@ -76,9 +76,9 @@ enum State {
 /// The member's last assignment, even if it has been revoked since.
 #[derive(Debug, Default)]
 struct Assigned {
-    /// The generation of the assignment; `None` before the first one.
+    /// The generation of the member's last assignment; `None` before its first assignment.
     generation: Option<i32>,
-    /// The name of the assignor that computed it.
+    /// The name of the assignor that computed the member's last assignment.
     assignor: Arc<str>,
     partitions: Vec<TopicPartition>,
 }
@@ -87,9 +87,10 @@ struct Assigned {
 enum Leaving {
     Wanted {
         option: LeaveOption,
-        /// The member stops looking for the coordinator at this time.
+        /// If the coordinator is still unknown at this time, the leaving member stops looking for it and sends no
+        /// LeaveGroup request.
         until: Instant,
-        /// The member stops waiting for a join in progress at this time.
+        /// At this time the leaving member abandons a JoinGroup or SyncGroup exchange that is still in progress.
         joins_until: Instant,
     },
     InFlight(RequestId),
@@ -163,7 +164,8 @@ impl Classic {
         }
     }
 
-    /// The deadline for the next poll, if one applies.
+    /// The time by which the application must poll to stay within `max.poll.interval.ms`. `None` if the consumer is not
+    /// a subscribed group member, or has already missed that deadline.
     fn poll_due(&self, context: &Context<'_>) -> Option<Instant> {
         let waits = self.is_member() && self.topics.is_some() && !self.is_late;
         waits.then(|| poll_deadline(context)).flatten()
@@ -227,7 +229,8 @@ impl Membership for Classic {
         match self.leaving {
             // LeaveGroup has already been sent, so the consumer joins as a new member.
             Some(Leaving::InFlight(_)) => self.finish_leaving(context),
-            // The join in progress lists partitions that have been revoked since.
+            // The JoinGroup request in progress lists as owned the partitions that the unsubscribe has revoked since,
+            // so the join is abandoned and restarted.
             Some(Leaving::Wanted { .. })
                 if self.is_joining() && !self.awaits_member_id(context) =>
             {
@@ -250,10 +253,11 @@ impl Membership for Classic {
             self.ownership.revoke_for_unsubscribe(context);
         }
         if !matches!(self.leaving, Some(Leaving::InFlight(_))) {
-            // A cooperative member keeps its partitions while it joins (KIP-429), so it may have offsets to commit.
-            // Once all members have joined, only the new generation may commit. That is safe, because this member
-            // belongs to it and its partitions are not reassigned before it leaves. The others learn of the rebalance
-            // from their heartbeats, so the wait is two heartbeat intervals; members that do not poll are not awaited.
+            // A leaving member waits briefly for a join in progress. A cooperative member keeps its partitions while it
+            // joins (KIP-429), so it may have offsets to commit, and once all members have joined, the broker accepts
+            // commits only in the new generation. Such a commit is safe, because this member's partitions are not
+            // reassigned before it leaves. The other members learn of the rebalance from their heartbeats, so the wait
+            // is limited to two heartbeat intervals.
             let max_wait = if self.awaits_member_id(context) {
                 context.config.request_timeout
             } else {
@@ -298,8 +302,8 @@ impl Membership for Classic {
     fn identity(&self, context: &Context<'_>) -> Result<Option<Identity>, GroupError> {
         let group = context.group();
         match self.state {
-            // Partitions that are still being revoked were owned as a member, so they must not be committed without a
-            // member id.
+            // A commit without a member id is allowed only after all revocations have ended, because partitions that
+            // are still being revoked were owned as a group member.
             _ if self.topics.is_none()
                 && !self.is_member()
                 && !self.ownership.is_handing_over() =>
@@ -319,7 +323,7 @@ impl Membership for Classic {
 
     fn is_identity_pending(&self) -> bool {
         match self.leaving {
-            // After the LeaveGroup response, commits are sent without a member id.
+            // Commits wait for the LeaveGroup response, after which they are sent without a member id.
             Some(Leaving::InFlight(_)) => true,
             Some(Leaving::Wanted { .. }) => self.is_joining(),
             // A cooperative member keeps its partitions while it rejoins, and commits in the new generation.
@@ -327,7 +331,9 @@ impl Membership for Classic {
                 self.is_member()
                     && match self.state {
                         State::Stable => false,
-                        // The generation may be stale, but the next JoinGroup request waits for the handover.
+                        // The generation may be stale, so commits normally wait for the rejoin. During a revocation
+                        // they are sent anyway, because the JoinGroup request itself waits for the revocation and its
+                        // commits.
                         State::Unjoined => !self.ownership.is_handing_over(),
                         State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
                     }
@@ -351,7 +357,8 @@ impl Membership for Classic {
         }
     }
 
-    /// Rejoins if the new metadata changes the pattern's matches or, on the leader, the group's partitions.
+    /// Rejoins the group if the new metadata changes which topics match the subscription pattern or, if this member is
+    /// the group leader, the partitions of any member's topics.
     fn cluster_changed(&mut self, context: &Context<'_>) {
         let exclude_internal = context.config.exclude_internal_topics;
         let Some(topics) = &mut self.topics else {
@@ -446,7 +453,8 @@ impl Membership for Classic {
         context: &mut Context<'_>,
     ) {
         if matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id) {
-            // The response does not matter: if the request failed, the session expires.
+            // The outcome of LeaveGroup is ignored: if the request failed, the coordinator removes the member when its
+            // session expires.
             self.finish_leaving(context);
             return;
         }
@@ -507,7 +515,7 @@ impl Membership for Classic {
                 context.log(Note::Fenced(error));
                 self.want_rejoin("the member was removed from the group");
                 self.forget_generation(context);
-                // The first rejoin is immediate, and repeated ones back off.
+                // The first rejoin after a removal from the group is immediate, and repeated rejoins back off.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {

@@ -2,8 +2,8 @@
 //! the next, with the newest offset of each partition. An older commit therefore never overwrites a newer one, and the
 //! queued offsets are bounded by the number of partitions, not of calls.
 //!
-//! Partitions succeed and fail independently: a commit ends when each of its partitions has. Offsets that exceed the
-//! size limit go into the following requests.
+//! Partitions succeed and fail independently, and a commit ends when all its partitions have a result. Offsets that do
+//! not fit within the request size limit go into the following requests.
 //!
 //! The inputs are `insert`, `handle_response`, `cancel_partitions` and `drop_deleted`. The effects are OffsetCommit
 //! requests, acknowledged offsets, metadata refreshes, and one [`Ended`] per commit. The caller must call `expire` and
@@ -39,12 +39,13 @@ pub(super) struct Commits {
 #[derive(Debug)]
 struct InFlight {
     id: RequestId,
-    /// The commits that the request serves, including the offsets that were deferred to a later request.
+    /// The commits that wait for the OffsetCommit request in flight, and all their offsets, including offsets that did
+    /// not fit into that request.
     batch: Batch,
     split: Split,
     identity: Option<Identity>,
-    /// The partitions that must not be retried, because that could undo the next owner's commit or reach a new topic of
-    /// the same name.
+    /// The partitions whose offsets must not be sent again if the request in flight fails, each with the error to
+    /// report. A retry could overwrite the next owner's commit or reach a new topic of the same name.
     cancelled: BTreeMap<TopicPartition, GroupError>,
 }
 
@@ -57,7 +58,7 @@ struct Batch {
 #[derive(Debug)]
 struct Waiter {
     requester: Requester,
-    /// The partitions that are still pending.
+    /// The partitions of this commit whose offsets have been neither stored nor finally rejected yet.
     partitions: Vec<TopicPartition>,
     deadline: Instant,
     outcome: CommitOutcome,
@@ -82,13 +83,13 @@ impl Waiter {
 /// The origin of a commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Requester {
-    /// A call by the application.
+    /// A manual commit, which the application requested with this call.
     Call(CallId),
     /// The periodic automatic commit.
     Interval,
-    /// The automatic commit before partitions are revoked.
+    /// The automatic commit of partitions that are being revoked.
     Handover,
-    /// The automatic commit of a manual assignment when the consumer closes.
+    /// The final automatic commit of manually assigned partitions when the consumer closes.
     Close,
 }
 
@@ -114,20 +115,20 @@ impl Commits {
         !self.is_idle()
     }
 
-    /// Whether a commit of this requester is queued or in flight.
+    /// Whether a commit of this origin, such as the periodic automatic commit, is queued or in flight.
     pub(super) fn has(&self, requester: Requester) -> bool {
         let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
         let mut waiters = in_flight.chain(&self.queued.waiters);
         waiters.any(|waiter| waiter.requester == requester)
     }
 
-    /// Whether a commit of the application is waiting for one of these partitions.
+    /// Whether a pending manual commit includes one of these partitions.
     pub(super) fn concerns(&self, partitions: &[TopicPartition]) -> bool {
         let partitions: BTreeSet<_> = partitions.iter().collect();
         self.called().any(|name| partitions.contains(name))
     }
 
-    /// The partitions for which commits of the application are waiting.
+    /// The partitions whose offsets are pending in manual commits, whether queued or in flight.
     pub(super) fn called(&self) -> impl Iterator<Item = &TopicPartition> {
         let in_flight = self.in_flight.iter().flat_map(|sent| &sent.batch.waiters);
         let waiters = in_flight.chain(&self.queued.waiters);
@@ -144,7 +145,8 @@ impl Commits {
         deadline: Instant,
     ) {
         if requester == Requester::Interval {
-            // Merging would replace the offset and the metadata that the application chose.
+            // A periodic automatic commit skips partitions that have a pending manual commit, because merging the two
+            // would replace the offset and metadata that the application chose.
             for name in self.called() {
                 offsets.remove(name);
             }
@@ -158,8 +160,9 @@ impl Commits {
         self.queued.offsets.extend(offsets);
     }
 
-    /// Makes the newest commit also wait for earlier commits of these revoked partitions, whose offsets it can no
-    /// longer carry itself.
+    /// Makes the most recently queued commit also wait for the pending offsets that earlier commits hold for these
+    /// revoked partitions. The new commit may no longer include those partitions itself, but must not report success
+    /// before they are stored.
     pub(super) fn also_await<'a>(&mut self, partitions: impl Iterator<Item = &'a TopicPartition>) {
         let Batch { offsets, waiters } = &mut self.queued;
         let sent = self.in_flight.as_ref().map(|sent| &sent.batch.offsets);
@@ -173,8 +176,9 @@ impl Commits {
         }
     }
 
-    /// Sends the queued offsets under the member's `identity`. They fail if it is `Err`, and keep waiting if it is
-    /// `None` (not known yet).
+    /// Sends the queued offsets in an OffsetCommit request, with the member id and generation in `identity`. If
+    /// `identity` holds an error, the queued commits fail with it. If `identity` is `None`, a join or leave is in
+    /// progress and they keep waiting.
     pub(super) fn act(
         &mut self,
         identity: Option<Result<Option<Identity>, GroupError>>,
@@ -189,7 +193,7 @@ impl Commits {
             ended,
         );
         if self.queued.offsets.is_empty() {
-            // An empty commit waits only for earlier ones, and there is none.
+            // No offsets are queued and no request is in flight, so the remaining, empty commits succeed at once.
             ended.extend(self.queued.waiters.drain(..).map(Waiter::end));
             return;
         }
@@ -233,7 +237,7 @@ impl Commits {
     }
 
     /// Fails the pending commits of partitions that this member no longer owns, since a retry could overwrite the next
-    /// owner's commit (F018).
+    /// owner's commit.
     pub(super) fn cancel_partitions(
         &mut self,
         partitions: &[TopicPartition],
@@ -265,7 +269,8 @@ impl Commits {
         self.drop_unawaited_offsets();
     }
 
-    /// Fails the offsets without a topic id whose topics were deleted since `before`. A retry could reach a new topic of the same name.
+    /// Fails the pending offsets that have no topic id and whose topic was deleted or recreated between the metadata
+    /// snapshot `before` and the current snapshot. A retry could otherwise commit them to a new topic of the same name.
     pub(super) fn drop_deleted(
         &mut self,
         before: &ClusterSnapshot,
@@ -280,7 +285,7 @@ impl Commits {
         self.fail_queued(error, ended);
     }
 
-    /// Prevents a retry of the offsets in flight for which there is an `error`.
+    /// Prevents a retry of each offset in flight for which the function `error` returns an error.
     fn cancel_in_flight(
         &mut self,
         error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
@@ -293,7 +298,8 @@ impl Commits {
         }
     }
 
-    /// Fails the queued offsets for which there is an `error`. Their commits continue with the other partitions.
+    /// Fails each queued offset for which the function `error` returns an error. The commits that contain those offsets
+    /// continue with their other partitions.
     fn fail_queued(
         &mut self,
         error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
@@ -321,7 +327,8 @@ impl Commits {
         ended.extend(self.queued.waiters.extract_if(.., is_over).map(Waiter::end));
     }
 
-    /// Fails the commits whose deadline has passed, with `last` as the cause.
+    /// Fails the commits whose deadline has passed with `TimedOut`. `last` is the latest request failure, which the
+    /// error names as its cause.
     pub(super) fn expire(
         &mut self,
         last: Option<&WireError>,
@@ -348,7 +355,7 @@ impl Commits {
         Some(retry.map_or(deadline, |at| at.min(deadline)))
     }
 
-    /// The end of the current backoff, if one is running.
+    /// The end of the backoff after a failed OffsetCommit request, if that backoff is still running.
     pub(super) fn retry_at(&self, now: Instant) -> Option<Instant> {
         self.retry.at(now)
     }

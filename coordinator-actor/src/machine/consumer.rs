@@ -1,9 +1,9 @@
 //! Membership under the consumer group protocol (KIP-848). The coordinator computes a target assignment, and the member
 //! reconciles its partitions with it and acknowledges them in a heartbeat.
 //!
-//! The inputs and the caller's duties are those of [`Membership`]. The effects are ConsumerGroupHeartbeat requests, and
-//! the assignments and revocations that go through [`Ownership`]. A reconciliation revokes first, then assigns, then
-//! acknowledges.
+//! This module implements [`Membership`], which documents its inputs and the caller's duties. The effects are
+//! ConsumerGroupHeartbeat requests, and the assignments and revocations that go through [`Ownership`]. A reconciliation
+//! revokes first, then assigns, then acknowledges.
 
 mod names;
 mod sent_fields;
@@ -31,16 +31,19 @@ use crate::model::{
     Subscription,
 };
 
-/// The member epoch with which a member joins. The next two are those with which dynamic and static members leave.
+/// The member epoch that a heartbeat carries to join the group. `LEAVE` is the epoch for leaving, and `LEAVE_STATIC`
+/// the epoch for a static member's temporary leave.
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 const LEAVE_STATIC: i32 = -2;
 /// The lower limit for the heartbeat interval that the coordinator specifies.
 const SHORTEST_INTERVAL: Duration = Duration::from_millis(100);
-/// The default of the brokers' `group.consumer.session.timeout.ms`, and the number of default heartbeat intervals in it.
+/// The default of the brokers' `group.consumer.session.timeout.ms`. It equals `HEARTBEATS_PER_SESSION` default
+/// heartbeat intervals.
 const DEFAULT_SESSION: Duration = Duration::from_secs(45);
 const HEARTBEATS_PER_SESSION: u32 = 9;
-/// Time for two heartbeat round trips, which a session must allow beyond the interval.
+/// The estimated session timeout exceeds the heartbeat interval by at least this margin, which allows for two heartbeat
+/// round trips.
 const HEARTBEAT_MARGIN: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
@@ -48,18 +51,19 @@ pub(super) struct Consumer {
     remote_assignor: Option<Arc<str>>,
     /// The current subscription, if any.
     subscription: Option<Subscription>,
-    /// The id that the member chose (KIP-1082), unless the broker has returned another.
+    /// The member id. The client generates it (KIP-1082), and replaces it if a heartbeat response carries a different
+    /// id.
     member_id: Arc<str>,
     epoch: i32,
     ownership: Ownership,
     /// The target assignment; `None` until the coordinator sends one.
     target: Option<Vec<(Uuid, Vec<i32>)>>,
     names: TopicNames,
-    /// The target or the metadata has changed since the last reconciliation.
+    /// Whether the target assignment or the topic metadata has changed since the last reconciliation.
     is_unsettled: bool,
-    /// The target has changed, and the coordinator is waiting for the owned partitions. They must be sent even if
-    /// unchanged: the coordinator may have assigned more in between, and counts those as owned until the member reports
-    /// otherwise (KIP-848).
+    /// Whether the target assignment has changed and no heartbeat has acknowledged it yet. The acknowledgement must
+    /// list the owned partitions even if they are unchanged: the coordinator may have assigned and revoked further
+    /// partitions in between, and counts those as owned until the member reports otherwise (KIP-848).
     is_unacknowledged: bool,
     reconciliation: Reconciliation,
     /// An assignment, possibly empty, has been passed to the application since the member joined.
@@ -81,9 +85,9 @@ pub(super) struct Consumer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Reconciliation {
     None,
-    /// The member waits for the application to release the revoked partitions.
+    /// The member waits until the listener call and the commits for the revoked partitions have finished.
     Revoking,
-    /// The member waits for the application to confirm the new partitions.
+    /// The member waits until the application's listener has handled the newly assigned partitions.
     Announcing,
 }
 
@@ -147,7 +151,8 @@ impl Consumer {
         }
     }
 
-    /// The deadline for the next poll, if one applies.
+    /// The time by which the application must poll to stay within `max.poll.interval.ms`. `None` if the consumer is not
+    /// a subscribed group member, or has already missed that deadline.
     fn poll_due(&self, context: &Context<'_>) -> Option<Instant> {
         let waits = self.epoch > JOIN && self.subscription.is_some() && !self.is_late;
         waits.then(|| poll_deadline(context)).flatten()
@@ -177,7 +182,8 @@ impl Consumer {
         let Some(target) = &self.target else {
             return;
         };
-        // The coordinator evaluates patterns without regard to `exclude.internal.topics`.
+        // Internal topics are filtered out of the assignment here, because the coordinator evaluates subscription
+        // patterns without regard to `exclude.internal.topics`.
         let (config, cluster) = (context.config, context.cluster);
         let is_excluded = |name: &str| {
             config.exclude_internal_topics
@@ -185,8 +191,8 @@ impl Consumer {
                 && !matches!(&self.subscription, Some(Subscription::Topics(named)) if named.contains(name))
         };
         if self.reconciliation == Reconciliation::None {
-            // A heartbeat in flight may report fewer partitions than this target has, and its response may shrink the
-            // target to match.
+            // Reconciliation waits for the heartbeat in flight. That heartbeat may report fewer owned partitions than
+            // the current target assignment has, and the coordinator may respond with a smaller target.
             if self.heartbeat.is_some() || !std::mem::take(&mut self.is_unsettled) {
                 return;
             }
@@ -212,7 +218,8 @@ impl Consumer {
             && !self.ownership.is_handing_over()
             && self.heartbeat.is_none()
         {
-            // The target may have changed during the revocation, so it is resolved again.
+            // The target assignment may have changed during the revocation, so the partitions to assign are computed
+            // again.
             let wanted = self.names.resolve(target, context.cluster, is_excluded);
             let new = wanted.difference(self.ownership.owned()).cloned().collect();
             self.ownership.assign(new, context);
@@ -239,11 +246,13 @@ impl Consumer {
             return;
         }
         if self.epoch == JOIN && self.ownership.is_handing_over() {
-            // The rejoin waits, so that no commit of the lost partitions is sent under the new membership.
+            // The joining heartbeat waits until the listener has handled the lost partitions, so that no commit for
+            // them is sent under the new membership.
             return;
         }
         if context.coordinator.is_none() {
-            // Building a heartbeat marks its fields as sent, so none is built while it cannot be sent.
+            // Building a heartbeat records its fields as sent, and later heartbeats omit unchanged fields. No heartbeat
+            // is therefore built while the coordinator is unknown.
             return;
         }
         let request = match &self.subscription {
@@ -255,7 +264,8 @@ impl Consumer {
                 self.names.ids_of(&self.ownership.held()),
                 context.config,
             ),
-            // The member is about to leave, and only keeps its session alive.
+            // The member has unsubscribed but cannot leave yet, so it sends an empty heartbeat that only keeps its
+            // session alive.
             None => SentFields::empty_heartbeat(&self.member_id, self.epoch),
         };
         if let Some(id) = context.send(Request::ConsumerHeartbeat(request)) {
@@ -350,15 +360,16 @@ impl Membership for Consumer {
         context: &mut Context<'_>,
     ) -> Result<(), GroupError> {
         if let Some(Leaving::InFlight(_)) = self.leaving {
-            // The leave heartbeat has already been sent, so the member joins again.
+            // The heartbeat that leaves the group has already been sent, so the new subscription has to join the group
+            // again.
             self.finish_leaving(context);
         }
         self.leaving = None;
         self.ownership.resubscribed();
         self.subscription = Some(subscription);
         self.needs_heartbeat = true;
-        // The coordinator does not resend the target to a member that never left, so the stored one is reconciled
-        // again.
+        // The coordinator does not resend the target assignment to a member that never left the group, so the member
+        // reconciles the stored target again.
         self.is_unsettled = true;
         Ok(())
     }
@@ -406,8 +417,8 @@ impl Membership for Consumer {
                 by_epoch: true,
             }));
         }
-        // Partitions that are still being revoked were owned as a member, so they must not be committed without a
-        // member id.
+        // A commit without a member id is allowed only after all revocations have ended, because partitions that are
+        // still being revoked were owned as a group member.
         if self.subscription.is_none() && !self.ownership.is_handing_over() {
             return Ok(None);
         }
@@ -418,12 +429,14 @@ impl Membership for Consumer {
     }
 
     fn is_identity_pending(&self) -> bool {
-        // After the response to the leave heartbeat, commits are sent without a member id.
+        // Commits wait for the response to the heartbeat that leaves the group, after which they are sent without a
+        // member id.
         matches!(self.leaving, Some(Leaving::InFlight(_)))
     }
 
-    /// Estimates the session timeout, since the coordinator reports only its heartbeat interval. Too short an estimate
-    /// pauses a disconnected member a little early, whereas too long a one lets two members work on a partition.
+    /// Estimates the session timeout, since the coordinator reports only its heartbeat interval. The estimate errs on
+    /// the short side: an underestimate stops a disconnected member's processing a little early, whereas an
+    /// overestimate lets two members process the same partition.
     fn session_timeout(&self) -> Duration {
         let scaled = self.interval.saturating_mul(HEARTBEATS_PER_SESSION);
         scaled
@@ -439,7 +452,8 @@ impl Membership for Consumer {
         }
     }
 
-    /// Schedules a reconciliation, because the new metadata may resolve topic ids of the target.
+    /// Schedules a reconciliation, because the new metadata may supply the names of topics that the target assignment
+    /// lists by id.
     fn cluster_changed(&mut self, _: &Context<'_>) {
         self.is_unsettled = true;
     }
@@ -509,7 +523,8 @@ impl Membership for Consumer {
         context: &mut Context<'_>,
     ) {
         if matches!(self.leaving, Some(Leaving::InFlight(sent)) if sent == id) {
-            // The response does not matter: if the request failed, the session expires.
+            // The outcome of the leave heartbeat is ignored: if the request failed, the coordinator removes the member
+            // when its session expires.
             self.finish_leaving(context);
             return;
         }
@@ -526,7 +541,8 @@ impl Membership for Consumer {
             Err(error) => {
                 self.sent_fields.forget();
                 self.next_heartbeat = None;
-                // Encoding fails if the subscription is a pattern and the broker's version supports none.
+                // An encoding error also counts as an unsupported broker: it occurs when the subscription is a pattern
+                // and the broker's ConsumerGroupHeartbeat version has no field for patterns.
                 if let WireError::UnsupportedVersion {
                     api: ApiKey::ConsumerGroupHeartbeat,
                     ..
@@ -547,7 +563,8 @@ impl Membership for Consumer {
 
     fn handle_group_error(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>) {
         match error {
-            // A stale epoch in a commit needs no action, because the next heartbeat response brings the new epoch.
+            // These error codes only start a backoff. A stale member epoch needs no rejoin, because the next heartbeat
+            // response carries the current epoch.
             ErrorCode::NONE | ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS => {
                 self.retry.failed(context);
             }
@@ -556,7 +573,7 @@ impl Membership for Consumer {
             | ErrorCode::ILLEGAL_GENERATION => {
                 context.log(Note::Fenced(error));
                 self.fenced(context);
-                // The first rejoin is immediate, and repeated ones back off.
+                // The first rejoin after being fenced is immediate, and repeated rejoins back off.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
@@ -564,7 +581,7 @@ impl Membership for Consumer {
                 context.lose_coordinator("the broker is not the coordinator", None);
             }
             ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-                // The error is not fatal, because an operator may add the ACL.
+                // TOPIC_AUTHORIZATION_FAILED is reported but not fatal, because an operator may still add the ACL.
                 self.retry.failed(context);
                 if let Some(subscription) = &self.subscription {
                     context.report_once(GroupError::TopicAuthorizationFailed {
@@ -581,7 +598,8 @@ impl Membership for Consumer {
                 });
             }
             ErrorCode::GROUP_ID_NOT_FOUND if self.epoch > JOIN => {
-                // The group was deleted, or this is another cluster: joining creates it.
+                // The group was deleted, or the client now reaches a different cluster. The member rejoins, which
+                // creates the group again.
                 self.handle_group_error(ErrorCode::UNKNOWN_MEMBER_ID, message, context);
             }
             error if is_transient(error) => self.retry.failed(context),

@@ -13,13 +13,15 @@ use crate::error::GroupError;
 use crate::model::{Connection, Effect, LastPoll, Note, Request, RequestId};
 use crate::stats::GroupStats;
 
-/// The least backoff after a rejection. Each attempt may fail a poll, so the configuration cannot shorten it.
+/// The minimum backoff after the broker returns a non-retriable error. Each failed retry can make a poll return an
+/// error, so `retry.backoff.ms` cannot shorten this backoff.
 const REJECTED: Backoff = Backoff {
     base: Duration::from_millis(100),
     max: Duration::from_secs(1),
 };
 
-/// The time, configuration, metadata and outputs for one input.
+/// Everything that the state machine's components need while they handle one input: the current time, the
+/// configuration, the metadata and the list of effects to append to.
 pub(super) struct Context<'a> {
     pub(super) config: &'a GroupConfig,
     pub(super) now: Instant,
@@ -101,7 +103,8 @@ impl Context<'_> {
         self.verdict.fatal = Some(error);
     }
 
-    /// Reports that the broker rejected the member. The request is still retried.
+    /// Reports to the application that the broker rejected the member with a non-retriable error, such as a missing
+    /// ACL. The membership continues, and the request is retried after a backoff.
     pub(super) fn reject(&mut self, error: GroupError) {
         self.verdict.rejected = Some(error);
     }
@@ -120,7 +123,8 @@ impl Context<'_> {
     }
 }
 
-/// The findings of one part that affect the whole machine: a lost coordinator, a fatal error or a rejection.
+/// Events that one component of the state machine records for the whole machine to act on: the loss of the coordinator,
+/// a fatal error, or the broker's rejection of the member.
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
     pub(super) lost: Option<(&'static str, Option<WireError>)>,
@@ -174,7 +178,7 @@ impl Retry {
         }
     }
 
-    /// Whether the next attempt may be made.
+    /// Whether the backoff has passed, so that the request may be retried.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.not_before.is_none_or(|at| at <= now)
     }

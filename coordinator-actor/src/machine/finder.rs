@@ -17,7 +17,8 @@ use crate::model::{Effect, Note, Request, RequestId, Response};
 #[derive(Debug, Default)]
 pub(super) struct Finder {
     state: State,
-    /// The brokers to which FindCoordinator can be sent. `next` selects one, modulo their number.
+    /// The brokers to which FindCoordinator can be sent. The next request goes to the broker at index
+    /// `next % seeds.len()`.
     seeds: Vec<Peer>,
     next: usize,
     retry: Retry,
@@ -43,7 +44,8 @@ impl Finder {
         }
     }
 
-    /// The coordinator, also while it is being looked up again.
+    /// The most recently found coordinator, which is still returned after it was lost and while FindCoordinator is
+    /// being retried.
     pub(super) const fn last_known(&self) -> Option<&Peer> {
         self.last_known.as_ref()
     }
@@ -86,7 +88,8 @@ impl Finder {
         matches!(self.state, State::InFlight(sent) if sent.0 == id.0)
     }
 
-    /// Handles the FindCoordinator response. Returns a rejection that the application must see.
+    /// Handles the FindCoordinator response. Returns an error for the application if the broker's error code is not
+    /// retriable.
     pub(super) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -118,8 +121,8 @@ impl Finder {
         Ok(())
     }
 
-    /// Resets the backoff after a valid response from the coordinator, so that rediscovery starts at once if it is
-    /// lost.
+    /// Resets the FindCoordinator backoff after a valid response from the coordinator, so that rediscovery starts at
+    /// once if the coordinator is lost later.
     pub(super) fn confirm_working(&mut self) {
         if matches!(self.state, State::Known(_)) {
             self.retry.succeeded();
@@ -135,8 +138,8 @@ impl Finder {
         context: &mut Context<'_>,
     ) {
         if let State::Known(peer) = &self.state {
-            // Only the first error is the cause. Requests that the disconnect aborts fail later, when the state is
-            // already `Unknown`.
+            // Only the error that made the coordinator unknown is kept as the cause. The requests that the resulting
+            // disconnect aborts fail later, when the state is already `Unknown`, and do not overwrite it.
             if error.is_some() {
                 self.last_error = error;
             }
@@ -157,7 +160,8 @@ impl Finder {
     }
 }
 
-/// Whether the request is retried without a report. UNKNOWN_SERVER_ERROR gives the application nothing to act on unless it lasts.
+/// Whether a request that failed with this error code is retried without an immediate error for the application.
+/// UNKNOWN_SERVER_ERROR is included, because the application cannot act on it unless it persists.
 pub(super) fn is_transient(error: ErrorCode) -> bool {
     error.is_retriable() || error == ErrorCode::UNKNOWN_SERVER_ERROR
 }

@@ -1,7 +1,7 @@
 //! Decides when a failure that is being retried reaches the application.
 //!
-//! No call waits for a heartbeat, a position lookup or an automatic commit, so `poll` reports their failures: at once if they need
-//! an operator, otherwise after `default.api.timeout.ms` without a success.
+//! No application call waits for a heartbeat, a starting-offset lookup or an automatic commit, so `poll` returns their
+//! failures: at once if an operator must fix the cause, and otherwise after `default.api.timeout.ms` without a success.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -16,10 +16,12 @@ use super::requests::Sent;
 use crate::error::GroupError;
 use crate::model::{Effect, Response};
 
-/// The shortest time between two reports of one failure, whatever `default.api.timeout.ms` is.
+/// The shortest time between two reports of the same failure to the application, even if `default.api.timeout.ms` is
+/// lower.
 const SHORTEST_PERIOD: Duration = Duration::from_millis(100);
 
-/// Work that succeeds or fails independently: successful heartbeats must not hide failing commits.
+/// A kind of work whose failures are tracked separately: membership, offset lookups or commits. Successful heartbeats
+/// therefore do not hide failing commits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Activity {
     Membership,
@@ -34,7 +36,8 @@ impl Activity {
 #[derive(Debug, Default)]
 pub(super) struct Health {
     failing: BTreeMap<Activity, Failing>,
-    /// The activity whose failure was reported last.
+    /// The kind of work (membership, offset lookup or commit) whose failure was most recently reported to the
+    /// application.
     reported: Option<Activity>,
     /// The send time of the last request that renewed the session.
     pub(super) session_renewed: Option<Instant>,
@@ -43,16 +46,20 @@ pub(super) struct Health {
 #[derive(Debug)]
 struct Failing {
     streak: Streak<WireError>,
-    /// Joining is what fails, so a JoinGroup request in flight does not delay the report.
+    /// Whether joining the group is itself failing: JoinGroup timed out, or the member is removed repeatedly. Otherwise
+    /// a JoinGroup request in flight postpones reporting the failure to the application.
     includes_join: bool,
-    /// Nothing in the background has depended on the activity since its last failure.
+    /// Whether no background task has been retrying this work since it last failed, as after a failed manual commit.
+    /// `poll` does not report such a failure.
     is_dormant: bool,
-    /// A cause that needs an operator has been reported.
+    /// Whether this run of failures has already been reported early because an operator must fix its cause, such as
+    /// rejected credentials.
     is_escalated: bool,
 }
 
 impl Health {
-    /// Records a response that proves the membership. The coordinator restarted the session no earlier than the request was sent.
+    /// If the response shows that the coordinator renewed the member's session, records the request's send time as the
+    /// time of renewal. The actual renewal cannot have been earlier.
     pub(super) fn observe_session(&mut self, sent: &Sent, response: &Result<Response, WireError>) {
         if matches!(
             (sent.api, response.as_ref().map(Response::error)),
@@ -65,7 +72,8 @@ impl Health {
         }
     }
 
-    /// Records the outcome of a request that `activity` depends on.
+    /// Records the success or failure of a request for `activity`, the kind of work (membership, offset lookup or
+    /// commit) that waited for it.
     pub(super) fn observe(
         &mut self,
         activity: Activity,
@@ -74,11 +82,12 @@ impl Health {
         context: &mut Context<'_>,
     ) {
         let cause = match (sent.api, response.as_ref().map(Response::error)) {
-            // Neither counts: finding the coordinator is no success yet, and a request is shut down only because
-            // another one failed.
+            // Two outcomes count as neither success nor failure: a successful FindCoordinator, which is only a
+            // preliminary step, and a request that the client aborted because another request had failed.
             (ApiKey::FindCoordinator, Ok(None)) | (_, Err(WireError::ShutDown { .. })) => return,
             (ApiKey::JoinGroup, Ok(None)) => {
-                // Time spent waiting for other members does not count.
+                // The time that JoinGroup spent waiting for other members does not count as time spent failing, so
+                // pending failure reports are postponed by that time.
                 for failing in self
                     .failing
                     .values_mut()
@@ -91,8 +100,8 @@ impl Health {
                 }
                 return;
             }
-            // MEMBER_ID_REQUIRED is a step of every new join, and must not hide the failure that made the member
-            // rejoin.
+            // MEMBER_ID_REQUIRED is a normal step of every new join, so it must not replace the recorded failure that
+            // made the member rejoin.
             (_, Ok(Some(ErrorCode::MEMBER_ID_REQUIRED)))
                 if self.failing.contains_key(&activity) =>
             {
@@ -142,7 +151,8 @@ impl Health {
         self.failing.insert(activity, failing);
     }
 
-    /// Makes the report due now, the first time that the cause is one that needs an operator.
+    /// Makes the activity's failure due for reporting to the application at once, if an operator must fix its cause
+    /// (such as rejected credentials). This happens once per run of consecutive failures.
     pub(super) fn escalate(&mut self, activity: Activity, now: Instant) {
         if let Some(failing) = self.failing.get_mut(&activity)
             && needs_operator(failing.streak.cause())
@@ -152,7 +162,8 @@ impl Health {
         }
     }
 
-    /// Forgets the activity's failure and withdraws its report, because it has succeeded or is no longer needed.
+    /// Forgets the failure of this kind of work, because the work has succeeded or is no longer needed. An error about
+    /// it that no poll has returned yet is withdrawn.
     pub(super) fn clear(&mut self, activity: Activity, context: &mut Context<'_>) {
         self.failing.remove(&activity);
         if self.reported.take_if(|last| *last == activity).is_some() {
@@ -160,14 +171,17 @@ impl Health {
         }
     }
 
-    /// The last failure of the activity since its last success.
+    /// The latest error of this kind of work (membership, offset lookup or commit), or `None` if the work has succeeded
+    /// since.
     pub(super) fn cause(&self, activity: Activity) -> Option<&WireError> {
         self.failing
             .get(&activity)
             .map(|failing| failing.streak.cause())
     }
 
-    /// Why the activity fails, and for how long it has. A failure that nothing retries expires after `max_age`.
+    /// Returns the latest error of this kind of work and how long the work has been failing, for the health report.
+    /// Returns `None` during a normal rebalance, or if the work is not being retried and last failed more than
+    /// `max_age` ago.
     pub(super) fn streak(
         &self,
         activity: Activity,
@@ -203,14 +217,16 @@ impl Health {
         context.push(Effect::Report(error));
     }
 
-    /// Reports the failures of background work that are due. A waiting call gets the cause in its own result instead.
+    /// Reports, through `poll`, each failure of background work whose reporting time has come. A failure that only an
+    /// application call waits for is not reported here, because the call's own result names the cause.
     pub(super) fn act(
         &mut self,
         is_background: impl Fn(Activity) -> bool,
         context: &mut Context<'_>,
     ) {
         for (activity, failing) in &mut self.failing {
-            // A lookup that a rebalance interrupted still counts as failing since its first failure.
+            // If a rebalance briefly interrupts a failing offset lookup, the resumed lookup continues the same run of
+            // failures, so the time until it is reported does not restart.
             let resumes = *activity == Activity::Lookup
                 && context.now < failing.streak.last_failure() + period(context);
             failing.is_dormant = !is_background(*activity) || (failing.is_dormant && !resumes);
@@ -234,7 +250,8 @@ impl Health {
     }
 
     fn next(&self, context: &Context<'_>) -> Option<(Instant, Activity)> {
-        // JoinGroup blocks the connection until every member has joined, and may still succeed.
+        // Most failure reports are postponed while JoinGroup is in flight, because it blocks the connection until every
+        // member has joined and may still succeed.
         let is_joining = context.requests.is_in_flight(ApiKey::JoinGroup);
         self.failing
             .iter()
@@ -260,8 +277,8 @@ const fn is_removal(cause: &WireError) -> bool {
 
 fn needs_operator(cause: &WireError) -> bool {
     match cause {
-        // The part that sent the request handles its error codes, and one malformed response does not prove a lasting
-        // fault.
+        // These failures are not reported at once: broker error codes are handled by the component that sent the
+        // request, and one malformed response does not prove a lasting fault.
         WireError::Rejected { .. }
         | WireError::Malformed { .. }
         | WireError::Decode { .. }

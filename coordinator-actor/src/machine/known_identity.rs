@@ -1,5 +1,5 @@
-//! The identity that the application passes to its transactional producer (KIP-447). It is that of the generation in
-//! which the application's current records were delivered.
+//! The member id and generation that the application passes to its transactional producer (KIP-447). They belong to the
+//! generation in which the application's current records were delivered.
 //!
 //! A rebalance can finish between two polls. If it revoked partitions, the application may still commit offsets for
 //! them until it polls. It must use the old generation for that, or the broker would accept offsets of partitions that
@@ -12,7 +12,8 @@ use crate::model::{GroupMetadata, LastPoll};
 #[derive(Debug)]
 pub(super) struct KnownIdentity {
     known: GroupMetadata,
-    /// The identity that the next poll makes visible, and the time at which it changed.
+    /// The new member id and generation that the application will see after its next poll, and the time at which they
+    /// changed.
     next: Option<(Instant, GroupMetadata)>,
     last_poll: LastPoll,
 }
@@ -26,7 +27,8 @@ impl KnownIdentity {
         }
     }
 
-    /// Records the last poll, and applies a pending identity that changed before it.
+    /// Records the application's last poll. If the member id or generation changed before that poll, the new values
+    /// become visible to the application.
     pub(super) fn polled(&mut self, last: LastPoll) {
         self.last_poll = last;
         let next = self.next.take_if(|(at, _)| has_polled(last, *at));
@@ -35,8 +37,9 @@ impl KnownIdentity {
         }
     }
 
-    /// Records a new identity. `revoked_at` is the time of the last revocation. A member that is removed while
-    /// subscribed keeps its old identity until it has a new one, so that the broker rejects its commits.
+    /// Records a new member id and generation. If partitions were revoked (at `revoked_at`) since the last poll, the
+    /// application sees the new values only after its next poll. A subscribed member that was removed from the group
+    /// keeps its old values until it has rejoined, so that the broker rejects its transactional commits.
     pub(super) fn change(
         &mut self,
         now: Instant,
@@ -46,7 +49,8 @@ impl KnownIdentity {
     ) {
         let is_member = identity.generation_id >= 0;
         let has_all = revoked_at.is_none_or(|at| has_polled(self.last_poll, at));
-        // A consumer that was not a member holds no records of an earlier generation.
+        // The new generation is visible at once if nothing was revoked since the last poll, or if the consumer was not
+        // a member before and so holds no records of an earlier generation.
         if is_member && (has_all || self.known.generation_id < 0) {
             self.next = None;
             self.known = identity;
@@ -58,7 +62,7 @@ impl KnownIdentity {
         }
     }
 
-    /// The identity as of the last poll.
+    /// The member id and generation that the application sees, as of its last poll.
     pub(super) const fn get(&self) -> &GroupMetadata {
         &self.known
     }
@@ -87,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn the_visible_identity_is_that_of_the_last_poll() {
+    fn after_a_revocation_the_application_sees_the_old_generation_until_it_polls() {
         let start = actor_kit::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut known = KnownIdentity::new(member(-1), start);
@@ -97,14 +101,15 @@ mod tests {
             known.get().generation_id
         };
         assert_eq!(change(LastPoll::At(at(0)), None, 0, 0, true), 0);
-        // A change is visible at once during a poll, or if nothing was revoked since the last poll.
+        // A new generation is visible to the application at once during a poll, or if nothing was revoked since the
+        // last poll.
         assert_eq!(change(LastPoll::Until(at(9)), Some(1), 1, 1, true), 1);
         assert_eq!(change(LastPoll::At(at(2)), Some(1), 3, 2, true), 2);
-        // After a revocation between polls, the change waits for the next poll.
+        // After a revocation between two polls, the new generation stays hidden until the next poll.
         assert_eq!(change(LastPoll::At(at(2)), Some(3), 3, 3, true), 2);
-        // With a poll between two rebalances, the first one's generation is visible.
+        // If the application polls between two rebalances, it sees the generation of the first rebalance.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 7, 4, true), 3);
-        // A removed member keeps its generation until it has rejoined.
+        // A member that was removed from the group still shows its old generation until it has rejoined.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 8, -1, true), 3);
         assert_eq!(change(LastPoll::Until(at(9)), Some(7), 9, 5, true), 5);
         // A member that has unsubscribed has no generation.
@@ -112,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_makes_the_new_generation_visible() {
+    fn a_poll_makes_the_new_group_generation_visible_to_the_application() {
         let start = actor_kit::now();
         let later = start + Duration::from_secs(1);
         let mut known = KnownIdentity::new(member(1), start);

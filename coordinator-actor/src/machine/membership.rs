@@ -1,8 +1,8 @@
 //! The interface through which the machine drives a member of either group protocol.
 //!
 //! The inputs are the subscription, metadata, responses and group errors. The effects go into the [`Context`]. The
-//! caller must pass a response only if `awaits` accepts its id, and must call `act` after each input and at the time
-//! that `due` returns.
+//! caller must pass a response only if `awaits` returns true for its request id, and must call `act` after each input
+//! and at the time that `due` returns.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -51,16 +51,17 @@ pub(super) trait Membership: fmt::Debug {
 
     fn wants_coordinator(&self) -> bool;
 
-    /// The identity to commit with: `None` for a consumer outside the group, and an error if the member cannot commit
-    /// now.
+    /// The member id and generation for an OffsetCommit request: `None` for a consumer outside the group, and an error
+    /// if the member cannot commit now.
     fn identity(&self, context: &Context<'_>) -> Result<Option<Identity>, GroupError>;
 
-    /// Whether commits must wait, because a join or leave in progress is about to change the identity.
+    /// Whether commits must wait, because a join or leave in progress is about to change the member id or generation.
     fn is_identity_pending(&self) -> bool {
         false
     }
 
-    /// Whether the member waits for the assignment of a new generation. Its heartbeats then show no progress.
+    /// Whether the member is waiting for the assignment of a new generation. During that wait, a successful heartbeat
+    /// does not prove that the rebalance is progressing.
     fn is_rejoining(&self) -> bool {
         false
     }
@@ -98,7 +99,8 @@ pub(super) trait Membership: fmt::Debug {
     fn handle_group_error(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>);
 }
 
-/// The time at which `max.poll.interval.ms` expires. For a poll in progress it counts from that poll's deadline.
+/// The time at which `max.poll.interval.ms` expires. While a poll is in progress, the interval counts from the end of
+/// that poll's timeout.
 pub(super) fn poll_deadline(context: &Context<'_>) -> Option<Instant> {
     let (LastPoll::Until(last) | LastPoll::At(last)) = context.last_poll;
     last.checked_add(context.config.max_poll_interval)

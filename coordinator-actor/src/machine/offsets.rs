@@ -25,8 +25,8 @@ pub(super) struct CommittedOffsets {
     positions: Vec<Wanted>,
     calls: Vec<Call>,
     retry: Retry,
-    /// The last request was for all partitions. Such requests alternate with those that list partitions, which may keep
-    /// failing.
+    /// Whether the last OffsetFetch request was for all of the group's partitions. Such requests alternate with
+    /// requests for listed partitions, so that a partition that keeps failing cannot starve a call for all offsets.
     was_for_all: bool,
 }
 
@@ -41,8 +41,8 @@ struct Wanted {
     partition: PartitionId,
     epoch: FetchEpoch,
     name: TopicPartition,
-    /// The request in flight includes this lookup. The response to an earlier request could predate the previous
-    /// owner's last commit.
+    /// Whether the OffsetFetch request in flight includes this lookup. A request that was sent before the lookup was
+    /// queued must not serve it, because the response could predate the previous owner's last commit.
     is_requested: bool,
 }
 
@@ -50,7 +50,8 @@ struct Wanted {
 struct Call {
     id: CallId,
     missing: BTreeSet<TopicPartition>,
-    /// The call wants all of the group's offsets, which takes a separate request.
+    /// Whether the application requested all of the group's committed offsets, which needs a separate OffsetFetch
+    /// request without a partition list.
     wants_all: bool,
     found: BTreeMap<TopicPartition, Option<OffsetAndMetadata>>,
     deadline: Instant,
@@ -165,8 +166,9 @@ impl CommittedOffsets {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
 
-    /// Handles the response to the request in flight, while the member is `identity`. Returns the group-level error
-    /// code, unless it concerns an earlier identity.
+    /// Handles the response to the OffsetFetch request in flight. `identity` is the member's current id and epoch.
+    /// Returns the group-level error code, except for an UNKNOWN_MEMBER_ID that does not refer to the current id and
+    /// epoch.
     pub(super) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -188,7 +190,8 @@ impl CommittedOffsets {
             }
             Ok(Response::OffsetFetch(Err(error))) => {
                 self.retry.failed(context);
-                // The two member errors end when the member has rejoined or received its new epoch.
+                // UNKNOWN_MEMBER_ID and STALE_MEMBER_EPOCH are retried too, because they stop once the member has
+                // rejoined or received its new epoch.
                 let is_retriable = error.is_retriable()
                     || matches!(
                         error,
@@ -215,14 +218,15 @@ impl CommittedOffsets {
         }
     }
 
-    /// Passes the fetched offsets to the lookups and calls. Returns whether any partition must be requested again.
+    /// Distributes the fetched committed offsets to the buffer's starting-offset lookups and the application's calls.
+    /// Returns whether any partition must be requested again.
     fn found(&mut self, fetched: &Fetched, context: &mut Context<'_>) -> bool {
         let mut again = false;
         let mut positions = Vec::new();
         self.positions
             .retain(|wanted| match fetched.get(&wanted.name) {
                 _ if !wanted.is_requested => true,
-                // The response omits the partition.
+                // The OffsetFetch response omits this partition, so it is requested again.
                 None => {
                     again = true;
                     true
@@ -241,7 +245,8 @@ impl CommittedOffsets {
                 }
                 Some(Err(error)) => {
                     context.push(Effect::NoPosition(wanted.name.clone(), *error));
-                    // The lookup is retried, and the error reported each time, until the application acts on it.
+                    // Even after a non-retriable error, the offset lookup is retried and the error is reported each
+                    // time, until the cause is fixed or the partition is no longer assigned.
                     again = true;
                     true
                 }
@@ -295,7 +300,8 @@ impl CommittedOffsets {
         again
     }
 
-    /// Fails all calls. Position lookups report the error and are retried, since an operator may fix the cause.
+    /// Fails all of the application's pending calls for committed offsets. Lookups of starting offsets stay queued and
+    /// a poll returns the error, since an operator may fix the cause.
     pub(super) fn fail_all(&mut self, why: &GroupError, context: &mut Context<'_>) {
         for call in self.calls.drain(..) {
             context.push(Effect::Fetched(call.id, Err(why.clone())));

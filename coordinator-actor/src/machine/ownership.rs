@@ -20,8 +20,8 @@ use super::context::Context;
 use crate::model::{Effect, EventId, LastPoll, RebalanceEvent};
 use crate::report::History;
 
-/// How long a member waits after `unsubscribe` for a poll to call its listener. The application need not poll again,
-/// and other members may be waiting for the partitions.
+/// How long a member waits after `unsubscribe` for a poll that calls the rebalance listener. The wait is limited
+/// because the application may never poll again, and other members may be waiting for the partitions.
 const LISTENER_GRACE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -29,14 +29,16 @@ pub(super) struct Ownership {
     owned: BTreeSet<TopicPartition>,
     handovers: VecDeque<Handover>,
     events: u64,
-    /// The `Assigned` event that the application has yet to confirm.
+    /// The id of the `Assigned` rebalance event that the application's listener has not finished handling yet.
     announced: Option<EventId>,
-    /// The event whose confirmation shows that the application polls again.
+    /// The id of the event that was sent to the reader after `max.poll.interval.ms` expired. The reader's confirmation
+    /// of that event shows that the application is polling again.
     poll_check: Option<EventId>,
     /// Partitions that other members may own by now, and whose pending commits have yet to be cancelled.
     relinquished: Vec<TopicPartition>,
     revoked_at: Option<Instant>,
-    /// The listener may store offsets, which take a second automatic commit.
+    /// Whether a revocation needs a second automatic commit after the listener's callback, because the callback may
+    /// store further offsets.
     pub(super) commits_after_listener: bool,
     pub(super) history: History,
     /// The member was removed from the group, and has received no assignment since.
@@ -48,38 +50,44 @@ struct Handover {
     kind: Kind,
     partitions: Vec<TopicPartition>,
     deadline: Instant,
-    /// The automatic commit waits for the next poll, which marks the delivered records as processed.
+    /// Whether the automatic commit of the revoked partitions waits for the next poll, which marks the delivered
+    /// records as processed. It is false after an unsubscribe.
     waits_for_poll: bool,
     stage: Stage,
-    /// After an unsubscribe, the time at which the member stops waiting for a poll to call the listener.
+    /// After an unsubscribe, the time at which the member stops waiting for a poll that calls the rebalance listener.
     absent_until: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Revoked,
-    /// Other members may already own the partitions.
+    /// The partitions are lost: the member was removed from the group, so other members may already own them.
     Lost,
-    /// New partitions, which are queued so that the listener sees earlier revocations first.
+    /// The partitions are newly assigned. The assignment is queued behind earlier revocations, so that the listener
+    /// sees those first.
     Assigned,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Begin,
-    /// Waits for a poll to confirm this event, which marks the delivered records as processed.
+    /// The revocation waits for the next poll, which marks the delivered records as processed and confirms the
+    /// `Checkpoint` event with this id.
     Checkpoint(EventId),
-    /// Waits for the automatic commit of the processed records.
+    /// The revocation waits for the automatic commit of the processed records.
     Commit,
-    /// Waits for the listener to handle this event.
+    /// The revocation waits for the application's listener to handle the `Revoked` or `Lost` event with this id.
     Callback(EventId),
-    /// Waits for the automatic commit of the offsets that the listener stored.
+    /// The revocation waits for a second automatic commit, of the offsets that the listener stored.
     Recommit,
-    /// Waits to learn whether there are delivered, uncommitted records.
+    /// The revocation waits for the shell to report whether the partitions have delivered records that are not
+    /// committed yet.
     Inspect,
-    /// Waits until the delivered records are committed, or until the next poll confirms this event.
+    /// The revocation waits until the application has committed the delivered records, or until its next poll confirms
+    /// the event with this id.
     Uncommitted(EventId),
-    /// Waits for the commits that the application has already started.
+    /// The revocation's last stage: it accepts no new commits, and waits for the commits that the application has
+    /// already started.
     Drain,
 }
 
@@ -96,8 +104,9 @@ impl Handover {
     }
 }
 
-/// Whether a revocation must wait for manual commits. With a listener or automatic commits it waits for the next poll
-/// in any case.
+/// Whether a revocation must wait for the application to commit its delivered records manually. This applies only
+/// without a listener and without automatic commits, since with either of them the revocation waits for the next poll
+/// anyway.
 const fn holds_for_commits(context: &Context<'_>) -> bool {
     !context.config.has_listener && context.config.auto_commit.is_none()
 }
@@ -107,7 +116,7 @@ impl Ownership {
         &self.owned
     }
 
-    /// The owned partitions, and the revoked ones that the application has not released yet.
+    /// The owned partitions, plus the revoked partitions whose listener call or commits have not finished yet.
     pub(super) fn held(&self) -> BTreeSet<TopicPartition> {
         let going = self
             .handovers
@@ -117,17 +126,18 @@ impl Ownership {
         self.owned.iter().chain(going).cloned().collect()
     }
 
-    /// Whether a handover is in progress.
+    /// Whether a revocation or assignment is still waiting for the application's listener or for commits.
     pub(super) fn is_handing_over(&self) -> bool {
         !self.handovers.is_empty()
     }
 
-    /// The time of the last revocation. Until it polls again, the application may hold records of those partitions.
+    /// The time of the last revocation. Until the application polls again, it may still be processing records of the
+    /// revoked partitions.
     pub(super) const fn revoked_at(&self) -> Option<Instant> {
         self.revoked_at
     }
 
-    /// Whether the application has yet to confirm new partitions.
+    /// Whether the application's listener has yet to finish handling newly assigned partitions.
     pub(super) const fn is_announcing(&self) -> bool {
         self.announced.is_some()
     }
@@ -174,12 +184,13 @@ impl Ownership {
 
     /// Revokes all partitions.
     pub(super) fn revoke_all(&mut self, lost: bool, context: &mut Context<'_>) {
-        // Queued assignments are cancelled too.
+        // Assignments that are still queued behind a revocation are cancelled too, before the listener sees them.
         self.handovers
             .retain(|handover| handover.kind != Kind::Assigned);
         if lost {
             self.is_removed = true;
-            // A removed member cannot commit, so waiting for commits is pointless.
+            // A member that was removed from the group cannot commit, so pending revocations stop waiting for manual
+            // commits.
             self.stop_holding(context);
         }
         self.revoke(self.owned.iter().cloned().collect(), lost, context);
@@ -208,8 +219,8 @@ impl Ownership {
         }
     }
 
-    /// Handles a new subscription after an unsubscribe: pending handovers wait for polls again, with the normal
-    /// deadline.
+    /// Handles a new subscription after an unsubscribe. The application is expected to poll again, so pending
+    /// revocations once more wait for a poll, for up to `max.poll.interval.ms`.
     pub(super) fn resubscribed(&mut self) {
         for handover in &mut self.handovers {
             handover.absent_until = None;
@@ -217,7 +228,7 @@ impl Ownership {
         }
     }
 
-    /// Assigns partitions. The listener is called even if there are none.
+    /// Adds partitions to the member's assignment. The rebalance listener is called even if the list is empty.
     pub(super) fn assign(&mut self, partitions: Vec<TopicPartition>, context: &mut Context<'_>) {
         self.is_removed = false;
         if context.config.has_listener {
@@ -237,19 +248,21 @@ impl Ownership {
         }
     }
 
-    /// Emits an event whose confirmation shows that the application polls again.
+    /// Sends the reader a `Checkpoint` event after `max.poll.interval.ms` has expired. Only a poll can confirm the
+    /// event, so its confirmation shows that the application is polling again.
     pub(super) fn request_poll_check(&mut self, context: &mut Context<'_>) {
         if self.poll_check.is_none() {
             self.poll_check = Some(self.emit(RebalanceEvent::Checkpoint, context));
         }
     }
 
-    /// Whether the event of [`request_poll_check`](Self::request_poll_check) is still unconfirmed.
+    /// Whether the application has not polled since [`request_poll_check`](Self::request_poll_check) was called.
     pub(super) const fn awaits_poll_check(&self) -> bool {
         self.poll_check.is_some()
     }
 
-    /// Records that the application has handled this event and all earlier ones.
+    /// Records that the application has handled this rebalance event and all earlier ones, and advances the revocation
+    /// that waited for it.
     pub(super) fn confirmed(&mut self, event: EventId, context: &mut Context<'_>) {
         if self.announced.is_some_and(|id| id <= event) {
             self.announced = None;
@@ -280,14 +293,16 @@ impl Ownership {
         }
     }
 
-    /// Emits an [`Effect::Inspect`] if the first handover is waiting for manual commits.
+    /// If the oldest pending revocation is waiting for manual commits, emits an [`Effect::Inspect`] to learn whether
+    /// its partitions still have delivered, uncommitted records.
     pub(super) fn inspect(&self, context: &mut Context<'_>) {
         if let Some(handover) = self.handovers.front().filter(|first| first.is_held()) {
             context.push(Effect::Inspect(handover.partitions.clone()));
         }
     }
 
-    /// Takes the result of [`inspect`](Self::inspect).
+    /// Receives the result of [`inspect`](Self::inspect): whether the revoked partitions have delivered, uncommitted
+    /// records. If they do, the revocation waits for a commit or the next poll. Otherwise it proceeds.
     pub(super) fn inspected(
         &mut self,
         partitions: &[TopicPartition],
@@ -306,7 +321,8 @@ impl Ownership {
         self.handovers.push_front(handover);
     }
 
-    /// Revoked partitions that only wait for commits in progress.
+    /// The revoked partitions that accept no new commits, and whose revocation waits only for commits already in
+    /// progress.
     pub(super) fn draining(&self) -> impl Iterator<Item = &TopicPartition> {
         let draining = self
             .handovers
@@ -315,7 +331,7 @@ impl Ownership {
         draining.flat_map(|handover| &handover.partitions)
     }
 
-    /// Stops waiting for manual commits that have not been started.
+    /// Makes pending revocations stop waiting for manual commits that the application has not started yet.
     fn stop_holding(&mut self, context: &mut Context<'_>) {
         if holds_for_commits(context) {
             for handover in &mut self.handovers {
@@ -324,7 +340,8 @@ impl Ownership {
         }
     }
 
-    /// Ends the handovers whose last commits have ended. Returns whether there was one.
+    /// Completes the pending revocations that were waiting only for commits that have now ended. Returns whether any
+    /// revocation was completed.
     pub(super) fn release(
         &mut self,
         is_committing: impl Fn(&[TopicPartition]) -> bool,
@@ -342,7 +359,7 @@ impl Ownership {
         has_released
     }
 
-    /// Advances the first handover after its automatic commit has succeeded or failed.
+    /// Advances the oldest pending revocation after its automatic commit has succeeded or failed.
     pub(super) fn committed(&mut self, context: &mut Context<'_>) {
         match self.handovers.front_mut() {
             Some(handover) if handover.stage == Stage::Commit => self.call_listener(context),
@@ -351,21 +368,22 @@ impl Ownership {
         }
     }
 
-    /// The deadline of the first handover.
+    /// The deadline of the oldest pending revocation, which is `max.poll.interval.ms` after it began.
     pub(super) fn deadline(&self) -> Option<Instant> {
         Some(self.handovers.front()?.deadline)
     }
 
-    /// When the first handover is cut short: at its deadline, at that of a close, or when the [`LISTENER_GRACE`] ends.
+    /// The time at which the oldest pending revocation stops waiting for the application. It is the earliest of the
+    /// revocation's deadline, the deadline of a close and, after an unsubscribe, the end of the [`LISTENER_GRACE`].
     pub(super) fn due(&self, context: &Context<'_>) -> Option<Instant> {
         let first = self.handovers.front()?;
         let absent_until = match context.last_poll {
-            // The grace restarts with each poll, because the next poll resumes a listener call whose poll was
-            // cancelled.
+            // After an unsubscribe, each poll restarts the wait for the listener (`LISTENER_GRACE`), because a
+            // cancelled poll leaves a listener call unfinished and the next poll resumes that call.
             LastPoll::At(at) => first
                 .absent_until
                 .map(|until| until.max(at + LISTENER_GRACE)),
-            // A poll is in progress, so the listener is running or about to run.
+            // A poll is in progress, so the listener is running or about to run, and `LISTENER_GRACE` does not apply.
             LastPoll::Until(_) => None,
         };
         [Some(first.deadline), absent_until, context.closes_at]
@@ -374,8 +392,8 @@ impl Ownership {
             .min()
     }
 
-    /// Ends the handovers that are overdue. A listener that was not called for their partitions gets a `Lost` event
-    /// before any other.
+    /// Ends the pending revocations whose deadline has passed. If the listener has not been called for their partitions
+    /// yet, it receives a `Lost` event for them before any later event.
     pub(super) fn act(&mut self, context: &mut Context<'_>) {
         while self.due(context).is_some_and(|due| due <= context.now) {
             if let Some(late) = self.handovers.front()
@@ -393,7 +411,7 @@ impl Ownership {
         }
     }
 
-    /// Ends the first handover and releases its partitions.
+    /// Ends the oldest pending revocation, after which the application can start no more commits for its partitions.
     fn end_first(&mut self, context: &mut Context<'_>) {
         let Some(mut ended) = self.handovers.pop_front() else {
             return;
@@ -404,7 +422,8 @@ impl Ownership {
         }
     }
 
-    /// Returns the partitions that were lost or released since the last call.
+    /// Returns the partitions that were lost, or whose revocation has ended, since this method was last called. Their
+    /// pending commits must be cancelled.
     pub(super) fn take_relinquished(&mut self) -> Vec<TopicPartition> {
         std::mem::take(&mut self.relinquished)
     }
@@ -439,11 +458,12 @@ impl Ownership {
                     let Some(assigned) = self.handovers.pop_front() else {
                         return;
                     };
-                    // The event goes first, so that the listener runs before any record of these partitions is
-                    // delivered.
+                    // The `Assigned` event is emitted before the buffer receives the partitions, so that the listener
+                    // runs before any of their records is delivered.
                     let event = RebalanceEvent::Assigned(assigned.partitions.clone());
                     let id = self.emit(event, context);
-                    // The member does not wait again for a listener that has used up the rebalance timeout.
+                    // If the assignment was queued for the whole rebalance timeout, the listener is too slow, so the
+                    // member does not also wait for it to handle the `Assigned` event.
                     self.announced = (context.now < assigned.deadline).then_some(id);
                     self.own(assigned.partitions, context);
                 }
@@ -451,7 +471,8 @@ impl Ownership {
         }
     }
 
-    /// Calls the listener for the first handover, or skips that step if there is no listener.
+    /// Sends the listener the `Revoked` or `Lost` event of the oldest pending revocation, or skips that step if there
+    /// is no listener.
     fn call_listener(&mut self, context: &mut Context<'_>) {
         let Some(handover) = self.handovers.front_mut() else {
             return;

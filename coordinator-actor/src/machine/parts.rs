@@ -1,4 +1,5 @@
-//! Routes each input to the parts of the machine, and passes each part's findings on to the others.
+//! Routes each input to the state machine's components (coordinator discovery, membership, commits, offset lookups and
+//! failure reporting), and passes on what concerns several of them, such as a lost coordinator.
 
 use kafka_protocol::messages::ApiKey;
 use kafka_types::ErrorCode;
@@ -14,7 +15,8 @@ use super::offsets::CommittedOffsets;
 use crate::error::GroupError;
 use crate::model::{Connection, Effect, Identity, RequestId, Response};
 
-/// The parts of the machine, borrowed while it handles an input.
+/// Mutable borrows of the state machine's components, such as the membership and the commit queue, for handling one
+/// input.
 pub(super) struct Parts<'a> {
     pub(super) finder: &'a mut Finder,
     pub(super) member: &'a mut dyn Membership,
@@ -70,7 +72,8 @@ impl Parts<'_> {
         }
     }
 
-    /// Counts the outcome of a request for or against the activities that waited for it.
+    /// Records a request's success or failure in the failure tracking of each kind of work (membership, offset lookup
+    /// or commit) that waited for the request.
     fn observe(
         &mut self,
         id: RequestId,
@@ -83,7 +86,8 @@ impl Parts<'_> {
         if self.member.awaits(id) {
             self.health.observe_session(&sent, response);
         }
-        // Only JoinGroup and SyncGroup show whether a rebalance makes progress.
+        // Heartbeat responses during a rebalance are left out of the failure tracking, because only JoinGroup and
+        // SyncGroup show whether the rebalance makes progress.
         let is_heartbeat_response = sent.api == ApiKey::Heartbeat && response.is_ok();
         if sent.connection == Connection::Spare
             || (is_heartbeat_response && self.member.is_rejoining())
@@ -91,7 +95,9 @@ impl Parts<'_> {
             return;
         }
         let finds = sent.api == ApiKey::FindCoordinator;
-        // Another broker may find the coordinator. If none has ever responded, the metadata actor reports why.
+        // A failed FindCoordinator request is reported at once only after all brokers have been tried, because another
+        // broker may still respond. If no broker has ever returned metadata, the metadata actor reports the cause
+        // instead.
         let is_decisive =
             !finds || (self.finder.has_tried_all() && !context.cluster.brokers.is_empty());
         for activity in Activity::ALL {
@@ -140,8 +146,9 @@ impl Parts<'_> {
 
     fn send_commits(&mut self, context: &mut Context<'_>) {
         if self.member.is_subscribed() {
-            // After an unsubscribe the commits continue: the partitions move only when the member leaves, and leaving
-            // waits for commits.
+            // Pending commits of revoked partitions are cancelled only while the member is subscribed. After an
+            // unsubscribe they can safely continue: the partitions are reassigned only when the member leaves, and it
+            // leaves only after its commits have ended.
             let relinquished = self.member.ownership_mut().take_relinquished();
             let cause = self.health.cause(Activity::Commit);
             self.commits
@@ -152,7 +159,8 @@ impl Parts<'_> {
         self.commits.act(identity, self.ended, context);
     }
 
-    /// Ends the handovers that only waited for commits. Returns whether there was one.
+    /// Completes the pending revocations that were waiting only for commits that have now ended. Returns whether any
+    /// revocation was completed.
     fn release(&mut self, context: &mut Context<'_>) -> bool {
         let is_committing = |partitions: &_| self.commits.concerns(partitions);
         self.member.ownership_mut().release(is_committing, context)
@@ -162,7 +170,8 @@ impl Parts<'_> {
         self.member.identity(context).ok().flatten()
     }
 
-    /// Applies the error of a commit or lookup to the coordinator and the membership.
+    /// Acts on the error code of an OffsetCommit or OffsetFetch response: rediscovers the coordinator, or passes a
+    /// membership error to the group protocol.
     fn apply_error(
         &mut self,
         error: ErrorCode,
@@ -192,7 +201,8 @@ impl Parts<'_> {
         }
     }
 
-    /// Runs all parts until none can make further progress.
+    /// Runs the state machine's components (membership, commits, offset lookups and coordinator discovery) until none
+    /// can make further progress.
     pub(super) fn settle(&mut self, context: &mut Context<'_>) {
         let cause = |activity| self.health.cause(activity).or(self.finder.last_error());
         self.commits
@@ -202,7 +212,8 @@ impl Parts<'_> {
             self.apply_verdict(context);
             self.report_failures(context);
             self.release(context);
-            // Commits go first: a JoinGroup request would hold them up for a whole rebalance.
+            // Commits are sent before the membership's requests, because a JoinGroup request would block the
+            // connection, and so the commits, for a whole rebalance.
             self.send_commits(context);
             if *self.has_failed {
                 self.member.ownership_mut().act(context);
@@ -224,7 +235,8 @@ impl Parts<'_> {
                     && let Some(auto_commit) = self.auto_commit
                 {
                     if ended.outcome.error().is_none() && self.commits.is_idle() {
-                        // An automatic commit with nothing left to commit also ends the failure.
+                        // A periodic automatic commit that succeeds clears the recorded commit failure, even if it had
+                        // no offsets and sent no request.
                         self.health.clear(Activity::Commit, context);
                     }
                     let is_retriable = ended.outcome.error().is_some_and(GroupError::is_retriable);
@@ -245,7 +257,8 @@ impl Parts<'_> {
         self.report_failures(context);
     }
 
-    /// Clears the membership and lookup failures when the application subscribes or unsubscribes.
+    /// Clears the recorded membership and offset lookup failures, and any fatal error, when the application subscribes
+    /// or unsubscribes.
     pub(super) fn recover(&mut self, context: &mut Context<'_>) {
         self.health.clear(Activity::Membership, context);
         self.health.clear(Activity::Lookup, context);
@@ -254,7 +267,8 @@ impl Parts<'_> {
         }
     }
 
-    /// Acts on a lost coordinator, a rejection or a fatal error that a part has recorded.
+    /// Acts on the loss of the coordinator, the broker's rejection of the member, or a fatal error, if a component has
+    /// recorded any of them while handling the current input.
     fn apply_verdict(&mut self, context: &mut Context<'_>) {
         if let Some((why, error)) = context.verdict.lost.take() {
             self.finder.lost(why, error, context);
@@ -263,14 +277,15 @@ impl Parts<'_> {
             self.health.report(Activity::Membership, error, context);
         }
         if let Some(error) = context.verdict.fatal.take() {
-            // The member leaves, or the group would wait until its session expires. A fenced member has already been
-            // replaced.
+            // After a fatal error the member leaves the group, which would otherwise wait for the member's session to
+            // expire. A fenced member does not leave, because another instance has already replaced it.
             if !matches!(error, GroupError::Fenced { .. })
                 && let Some(leave) = self.member.leave_request(FAILED, context.config)
             {
                 context.send(leave);
             }
-            // The error does not matter to an application that has unsubscribed.
+            // The fatal error is reported only while the application is subscribed, since it is irrelevant after an
+            // unsubscribe.
             if self.member.is_subscribed() {
                 *self.has_failed = true;
                 context.push(Effect::Fail(error));

@@ -1,4 +1,5 @@
-//! Builds the [`GroupReport`] and the [`Standing`].
+//! Builds the state machine's diagnostic report ([`GroupReport`]), and the [`Standing`], which shows whether the
+//! member's session is still valid.
 
 use std::time::Instant;
 

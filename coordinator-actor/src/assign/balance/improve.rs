@@ -1,12 +1,13 @@
-//! Turns a flow into the cheapest one by cancelling negative cycles. A cheaper flow exists exactly if partitions can be
-//! passed at a negative cost around a ring of members, or along a chain from a member with more partitions to one with
-//! fewer.
+//! Optimizes a sticky assignment, modelled as a minimum-cost flow of partitions to members, by cancelling negative
+//! cycles. A cheaper assignment exists exactly if moving partitions lowers the cost, either around a ring of members or
+//! along a chain from a member with more partitions to a member with fewer.
 
 use std::collections::BTreeSet;
 
 use super::Flow;
 
-/// Cancels negative cycles until none is left.
+/// Moves partitions between members along negative-cost cycles, until no such cycle is left and the assignment is
+/// optimal.
 pub(super) fn improve(flow: &mut Flow<'_>) {
     let mut passes = Passes::new(flow);
     while let Some(ring) = passes.negative_ring(&flow.loads) {
@@ -16,7 +17,8 @@ pub(super) fn improve(flow: &mut Flow<'_>) {
             flow.unassign(class, from);
             flow.assign(class, to);
             changed.extend([from, to]);
-            // The costs have also changed for the other members that hold partitions of this class.
+            // Moving a partition also changes the transfer costs of every other member that holds partitions with the
+            // same topic and replica racks, so their costs are recomputed too.
             let shares = flow.classes[class].shares.iter();
             changed.extend(
                 shares
@@ -30,7 +32,8 @@ pub(super) fn improve(flow: &mut Flow<'_>) {
     }
 }
 
-/// The cheapest way to pass one partition from a member to another.
+/// The cheapest way to transfer one partition from one member to another: its cost, and the class (topic and replica
+/// racks) of the partition.
 #[derive(Debug, Clone, Copy)]
 struct Pass {
     cost: i32,
@@ -42,15 +45,19 @@ const NO_PASS: Pass = Pass {
     class: 0,
 };
 
-/// The passes between all pairs of members.
+/// For each ordered pair of members, the cheapest way to transfer one partition from the first member to the second.
 #[derive(Debug)]
 struct Passes {
     members: usize,
-    /// A matrix whose rows are the source members and whose columns are the destination members.
+    /// The cheapest transfer of one partition between each pair of members, as a matrix with a row per source member
+    /// and a column per destination member.
     passes: Vec<Pass>,
-    /// The cost of a partition outside its member's rack. A move costs 1, and this exceeds the moves of a whole ring.
+    /// The cost of assigning a partition to a member whose rack holds none of its replicas. Moving a partition from its
+    /// previous owner costs 1, and this value exceeds the number of members, so rack locality outweighs all moves in a
+    /// cycle.
     far: i32,
-    /// The cost of a unit of squared load. It exceeds all that a ring can save in locality and moves.
+    /// The weight of imbalance, which is measured as the sum of the members' squared partition counts. It is so large
+    /// that balance always outweighs rack locality and the number of moved partitions.
     load: i64,
 }
 
@@ -74,7 +81,7 @@ impl Passes {
         self.passes[from * self.members + to]
     }
 
-    /// Recomputes the cheapest pass from the member `from` to each other member.
+    /// Recomputes the cheapest way to transfer one partition from the member `from` to each other member.
     fn update(&mut self, flow: &Flow<'_>, from: usize) {
         let far = |class, rank| {
             if flow.is_far(class, rank) {
@@ -105,8 +112,9 @@ impl Passes {
         }
     }
 
-    /// Finds passes with a negative total cost, using Bellman-Ford. An extra node, the hub, represents the loads: a
-    /// path from the hub to one member and back from another moves load from the first to the second.
+    /// Finds a cycle of partition transfers between members whose total cost is negative, using Bellman-Ford. An extra
+    /// node, the hub, accounts for balance: a cycle that goes from the hub to member A and returns from member B leaves
+    /// A with one partition fewer and B with one more.
     fn negative_ring(&self, loads: &[usize]) -> Option<Vec<(usize, usize)>> {
         let hub = self.members;
         let mut costs = vec![0; self.members + 1];
@@ -154,9 +162,11 @@ fn as_cost(load: usize) -> i64 {
     i64::try_from(load).unwrap_or(i64::MAX)
 }
 
-/// Returns the edges of a cycle in the predecessor graph. One appears eventually if there is a negative cycle.
+/// Returns the edges of a cycle in Bellman-Ford's predecessor graph, if it has a cycle. It eventually does if the cost
+/// graph has a negative cycle.
 fn ring(before: &[Option<usize>]) -> Option<Vec<(usize, usize)>> {
-    // Each node records the first walk that visited it, or 0.
+    // The search follows the predecessors from each start node in turn. For each node, `seen` holds 1 plus the start
+    // node from which it was first reached, or 0 if it is unvisited.
     let mut seen = vec![0; before.len()];
     for start in 0..before.len() {
         let mut node = start;

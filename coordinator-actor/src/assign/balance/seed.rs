@@ -1,5 +1,5 @@
-//! Builds the initial flow. It is balanced and cheap if all subscriptions are equal and racks do not matter, and a good
-//! starting point otherwise.
+//! Builds the initial sticky assignment greedily. If all subscriptions are equal and racks do not matter, the result is
+//! balanced and moves few partitions. Otherwise it is the starting point for the optimization in `improve`.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -60,7 +60,8 @@ fn keep(flow: &mut Flow<'_>) {
 
 fn fill(flow: &mut Flow<'_>) {
     let mut order: Vec<usize> = (0..flow.classes.len()).collect();
-    // Classes with few subscribers go first, because the others can still find lightly loaded members afterwards.
+    // Partitions whose topics have few subscribers are assigned first, because partitions with many subscribers can
+    // still find lightly loaded members afterwards.
     order.sort_by_key(|class| flow.classes[*class].subscribers.len());
     for class in order {
         let free = flow.classes[class].free();

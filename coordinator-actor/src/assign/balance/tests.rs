@@ -1,4 +1,4 @@
-//! Compares the algorithm's result with an exhaustive search, on small groups.
+//! Compares the sticky assignment algorithm's result with an exhaustive search, on small groups.
 
 use fastrand::Rng;
 use kafka_types::TopicPartition;
@@ -8,12 +8,13 @@ use crate::assign::owners::{Claims, Owner, Owners};
 use crate::assign::subscribers::Subscribers;
 use crate::assign::{Member, PartitionMetadata, Subscription, TopicsMetadata};
 
-/// The sum of the squared loads, the number of partitions outside their member's rack, and the number of moved
-/// partitions.
+/// The cost of an assignment, compared lexicographically: the sum of the members' squared partition counts, the number
+/// of partitions without a replica in their member's rack, and the number of moved partitions.
 type Cost = (usize, usize, usize);
 
-/// The candidates for one partition. Each member has `None` if it is not subscribed, and otherwise whether it is
-/// outside the replicas' racks and whether it owned the partition.
+/// The possible owners of one partition, with one entry per member. The entry is `None` if the member is not subscribed
+/// to the topic. Otherwise it holds whether the member's rack lacks a replica, and whether the member owned the
+/// partition before.
 type Choices = Vec<Option<(bool, bool)>>;
 
 fn cost(choices: &[Choices], taken: &[usize], members: usize) -> Cost {
@@ -52,7 +53,7 @@ fn cheapest(choices: &[Choices], members: usize) -> Cost {
 }
 
 #[test]
-fn f022_b148_sticky_matches_an_exhaustive_search() {
+fn f022_b148_the_sticky_assignment_is_as_good_as_the_best_of_an_exhaustive_search() {
     let racks = ["a", "b", "c"];
     let (mut moved, mut far, mut uneven) = (0, 0, 0);
     for seed in 0..3_000 {
@@ -147,7 +148,8 @@ fn f022_b148_sticky_matches_an_exhaustive_search() {
         far += usize::from(best.1 > 0);
         uneven += usize::from(!equal);
     }
-    // The random groups must cover moves, rack mismatches and unequal subscriptions.
+    // The test is meaningful only if enough random groups need partition moves, have partitions outside their member's
+    // rack, and have unequal subscriptions.
     assert!(
         moved > 500 && far > 100 && uneven > 500,
         "{moved} {far} {uneven}"

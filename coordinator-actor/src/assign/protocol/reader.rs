@@ -100,7 +100,8 @@ impl<'a> Reader<'a> {
         field: &'static str,
     ) -> Result<Vec<TopicPartition>, AssignError> {
         let mut partitions = Vec::new();
-        // A topic takes at least 6 bytes: the lengths of its name and of its array.
+        // An encoded topic takes at least 6 bytes: 2 for the length of its name and 4 for the length of its partition
+        // array.
         for _ in 0..self.count(field, 6)? {
             let topic: Arc<str> = self.string(field)?.into();
             for _ in 0..self.count(field, 4)? {

@@ -109,7 +109,7 @@ fn encoded_messages_are_sorted_and_decodable_by_other_clients() {
 }
 
 #[test]
-fn older_versions_omit_newer_fields() {
+fn older_subscription_versions_omit_newer_fields() {
     for version in 0..=3 {
         let bytes = full_subscription().encode(version).unwrap();
         let read = Subscription::decode(&bytes).unwrap();
@@ -137,7 +137,7 @@ fn unknown_fields_of_a_newer_version_are_ignored() {
 }
 
 #[test]
-fn an_invalid_version_is_rejected() {
+fn an_invalid_subscription_or_assignment_version_is_rejected() {
     let negative = Bytes::from_static(&[0xff, 0xff, 0, 0, 0, 0]);
     let rejected = AssignError::UnsupportedVersion {
         message: "Subscription",
@@ -179,7 +179,7 @@ fn empty_input_decodes_as_an_empty_assignment() {
 }
 
 #[test]
-fn f022_every_truncation_is_rejected_and_names_its_field() {
+fn f022_a_truncated_subscription_is_rejected_with_the_name_of_the_incomplete_field() {
     let whole = full_subscription().encode(3).unwrap();
     for end in 0..whole.len() {
         let rejected = Subscription::decode(&whole.slice(..end));
@@ -197,7 +197,8 @@ fn f022_every_truncation_is_rejected_and_names_its_field() {
     );
 }
 
-/// For the first input, kafka-protocol's decoder would allocate two billion names and abort the process.
+/// The first test input declares two billion topics. The decoder of `kafka-protocol` would allocate memory for all of
+/// them and abort the process.
 #[test]
 fn f022_an_invalid_count_or_length_is_rejected_without_allocating() {
     let huge = [0, 3, 0x7f, 0xff, 0xff, 0xff];
@@ -257,7 +258,7 @@ fn negative(field: &'static str, length: i32) -> AssignError {
 }
 
 #[test]
-fn f022_random_bytes_never_panic() {
+fn f022_decoding_corrupted_subscriptions_and_assignments_never_panics() {
     let whole = full_subscription().encode(3).unwrap();
     for seed in 0..20_000 {
         let mut rng = fastrand::Rng::with_seed(seed);
@@ -267,7 +268,7 @@ fn f022_random_bytes_never_panic() {
             bytes[place] = rng.u8(..);
         }
         let bytes = Bytes::from(bytes);
-        // Every decoded value must survive a round trip.
+        // If the corrupted bytes still decode, the value must also survive being encoded and decoded again.
         if let Ok(read) = Subscription::decode(&bytes) {
             let again = Subscription::decode(&read.encode(3).unwrap()).unwrap();
             assert_eq!(again.topics.len(), read.topics.len(), "seed {seed}");
@@ -301,7 +302,7 @@ fn sticky_user_data_matches_the_java_schema() {
         generation,
     };
     assert_eq!(StickyUserData::decode(&bytes), Ok(read(Some(5))));
-    // Version 0 has no generation.
+    // Version 0 of the sticky assignor's user data lacks the trailing generation.
     assert_eq!(
         StickyUserData::decode(&bytes.slice(..bytes.len() - 4)),
         Ok(read(None))

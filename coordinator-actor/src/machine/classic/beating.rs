@@ -1,8 +1,9 @@
 //! Sends heartbeats and handles their responses.
 //!
-//! A broker serves one request per connection at a time, and holds JoinGroup and SyncGroup until the slowest member has sent its own.
-//! A pending request looks the same as a dead connection, so heartbeats use a spare connection meanwhile. The coordinator renews the
-//! session for them in every state of the group.
+//! A broker serves one request per connection at a time, and delays its JoinGroup and SyncGroup responses until the
+//! other members have sent their requests. The member cannot distinguish that delay from a dead connection, so it sends
+//! heartbeats on a second, spare connection meanwhile. The coordinator renews the member's session on a heartbeat in
+//! every state of the group.
 
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
@@ -14,12 +15,13 @@ use super::{Classic, State};
 use crate::model::{Connection, Request, Response};
 
 impl Classic {
-    /// The connection for the next heartbeat, if the member sends any.
+    /// The connection (main or spare) on which to send the next heartbeat, or `None` if the member sends no heartbeats
+    /// in its current state.
     pub(super) fn heartbeat_connection(&self) -> Option<Connection> {
         match self.state {
             _ if !self.is_member() => None,
-            // The pending JoinGroup request keeps the member in the group, and a member without partitions needs no
-            // proof that its session is alive.
+            // A joining member without partitions sends no heartbeats: its pending JoinGroup request keeps it in the
+            // group, and it has no partitions that it could lose unnoticed.
             State::Joining(_) if self.ownership.owned().is_empty() => None,
             State::Joining(_) | State::Syncing(_) => Some(Connection::Spare),
             State::Unjoined | State::Assigning(..) | State::Stable => Some(Connection::Main),
@@ -32,7 +34,8 @@ impl Classic {
         };
         if connection == Connection::Main && self.heartbeat.connection() == Some(Connection::Spare)
         {
-            // A spare connection that does not work must not delay heartbeats after the rebalance.
+            // The rebalance no longer blocks the main connection, so a heartbeat still pending on the spare connection
+            // is abandoned. A broken spare connection would otherwise delay the next heartbeat.
             self.heartbeat.abandon();
         }
         match self.heartbeat.next(context.now) {
@@ -54,18 +57,20 @@ impl Classic {
         let is_member = error.is_ok() || error == ErrorCode::REBALANCE_IN_PROGRESS;
         self.heartbeat.handle_response(context.now, is_member);
         if error == ErrorCode::REBALANCE_IN_PROGRESS && !matches!(self.state, State::Stable) {
-            // The member is already rejoining.
+            // REBALANCE_IN_PROGRESS needs no action, because the member is already rejoining.
             return;
         }
         if error == ErrorCode::ILLEGAL_GENERATION && matches!(self.state, State::Unjoined) {
-            // The response that carried the new generation was lost; the next JoinGroup request recovers it.
+            // ILLEGAL_GENERATION is ignored here: the JoinGroup response that carried the new generation was lost, and
+            // the next JoinGroup request obtains the current generation.
             return;
         }
         self.handle_group_error(error, String::new(), context);
     }
 
-    /// Handles a heartbeat response from the spare connection. Most errors are left to the pending JoinGroup or
-    /// SyncGroup request. If its response is lost, the session timer expires and the member joins again.
+    /// Handles the response to a heartbeat that was sent on the spare connection while JoinGroup or SyncGroup blocks
+    /// the main one. Most error codes are ignored, because the JoinGroup or SyncGroup response reports the same
+    /// problem. If that response never arrives, the session timer expires and the member joins again.
     pub(super) fn handle_spare_heartbeat(
         &mut self,
         response: &Result<Response, WireError>,
@@ -74,9 +79,11 @@ impl Classic {
         let error = response.as_ref().map(Response::error);
         let is_waiting = match error {
             Ok(Some(ErrorCode::REBALANCE_IN_PROGRESS)) => true,
-            // A group that is not rebalancing holds no JoinGroup request.
+            // A successful heartbeat means that the group is not rebalancing. If this member still awaits a JoinGroup
+            // response, that response may be lost, so the session timer is not renewed.
             Ok(None) => !matches!(self.state, State::Joining(_)),
-            // ILLEGAL_GENERATION may have overtaken the response with the new generation.
+            // Other results do not renew the session timer. They do not prove a removal either: a heartbeat's
+            // ILLEGAL_GENERATION may arrive before the JoinGroup response that carries the new generation.
             _ => false,
         };
         self.heartbeat.handle_response(context.now, is_waiting);

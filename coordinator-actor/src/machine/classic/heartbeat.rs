@@ -38,7 +38,8 @@ impl Heartbeat {
         self.interval
     }
 
-    /// Starts the timers for a new generation. A member that sent heartbeats while it joined keeps their schedule.
+    /// Starts the heartbeat and session timers for a new generation. If the member was already sending heartbeats while
+    /// it joined, the time of the next heartbeat is unchanged.
     pub(super) fn begin(&mut self, now: Instant) {
         self.abandon();
         self.next.get_or_insert(now + self.interval);
@@ -52,7 +53,7 @@ impl Heartbeat {
         self.session_end = None;
     }
 
-    /// Stops waiting for the heartbeat in flight, which is then due again.
+    /// Stops waiting for the response to the heartbeat in flight, so that a new heartbeat can be sent at once.
     pub(super) const fn abandon(&mut self) {
         self.in_flight = None;
     }
@@ -82,10 +83,12 @@ impl Heartbeat {
         self.in_flight.is_some_and(|(sent, ..)| sent == id)
     }
 
-    /// Records a response. `is_member` is true if it shows that the coordinator knows this member.
+    /// Records a heartbeat response and schedules the next heartbeat. `is_member` is true if the response shows that
+    /// the coordinator knows this member, which renews the session timer.
     pub(super) fn handle_response(&mut self, now: Instant, is_member: bool) {
         if let Some((_, _, sent)) = self.in_flight.take() {
-            // A slow response must not cause a burst of heartbeats.
+            // The next heartbeat is never scheduled in the past, so that a slow response does not cause a burst of
+            // heartbeats.
             self.next = Some((sent + self.interval).max(now));
             if is_member {
                 self.session_end = Some(sent + self.session_timeout);
@@ -101,7 +104,8 @@ impl Heartbeat {
         self.next = None;
     }
 
-    /// The end of the session or, if it is earlier and a coordinator is known, the time of the next heartbeat.
+    /// The time of the next timer: the session's expiry or the next heartbeat, whichever is earlier. The next heartbeat
+    /// counts only if a coordinator is known and no heartbeat is in flight.
     pub(super) fn due(&self, has_coordinator: bool) -> Option<Instant> {
         let next = self
             .next

@@ -81,7 +81,8 @@ impl Classic {
         let assigned = &self.assigned;
         let metadata = |used: &Arc<dyn Assignor>| {
             let mut subscription = Subscription::new(topics.iter().cloned());
-            // Only the assignor that computed the last assignment receives it.
+            // The previous assignment is passed only to the assignor that computed it. The other assignors build their
+            // user data from an empty assignment.
             let (owned, generation) = if used.name() == &*assigned.assignor {
                 (&assigned.partitions[..], assigned.generation)
             } else {
@@ -109,8 +110,8 @@ impl Classic {
         self.want_rejoin("JoinGroup was rejected");
         if error == ErrorCode::MEMBER_ID_REQUIRED {
             if !self.member_id.is_empty() || member_id.is_empty() {
-                // The member already had an id, or the new one is empty. The backoff prevents a tight loop with such a
-                // broker.
+                // The broker returned MEMBER_ID_REQUIRED although the member sent an id, or it supplied an empty id. A
+                // backoff prevents a tight JoinGroup loop with such a broker.
                 self.retry.failed(context);
             }
             // The member joins again with the id from the response, normally without a backoff (KIP-394).
@@ -151,8 +152,8 @@ impl Classic {
         self.assign(context);
     }
 
-    /// Reports an invalid response from the coordinator or the leader, and rejoins. The next generation may have
-    /// another leader.
+    /// Reports an invalid JoinGroup or SyncGroup result, such as an unknown assignor or an undecodable assignment, and
+    /// rejoins after a backoff. Rejoining can help, because the next generation may have another leader.
     fn start_over(&mut self, error: GroupError, context: &mut Context<'_>) {
         self.forget_generation(context);
         self.want_rejoin("the result of the rebalance was invalid");
@@ -169,8 +170,8 @@ impl Classic {
             return;
         }
         let computes = joined.is_leader && !joined.skip_assignment;
-        // A leader that skips the assignment (KIP-814) waits too, because late metadata would look like a change and
-        // cause a rebalance.
+        // The group leader waits for topic metadata even if it skips the assignment (KIP-814), because metadata that
+        // arrived later would look like a change and cause a rebalance.
         let is_ready = !joined.is_leader || self.leader.knows_enough(context.cluster);
         if !is_ready && context.now < *until {
             return;
@@ -237,7 +238,8 @@ impl Classic {
             .cloned()
             .collect();
         if !foreign.is_empty() {
-            // The subscription changed during the rebalance.
+            // The assignment has topics that are not subscribed, because the subscription changed during the rebalance.
+            // The member rejoins.
             context.log(Note::AssignmentOfOthers(foreign));
             self.want_rejoin("the assignment has topics that are not subscribed to");
             return;
@@ -248,7 +250,8 @@ impl Classic {
         let gone: Vec<_> = owned.difference(&assigned).cloned().collect();
         let new: Vec<_> = assigned.difference(owned).cloned().collect();
         if !gone.is_empty() {
-            // The revoked partitions can be assigned to others only in the next generation (KIP-429).
+            // The member rejoins after revoking, because the revoked partitions can be assigned to other members only
+            // in the next generation (KIP-429).
             self.ownership.revoke(gone, false, context);
             self.want_rejoin("partitions were revoked");
         }

@@ -53,7 +53,7 @@ impl Leader {
         self.topics.iter().all(is_known)
     }
 
-    /// The encoded assignment of each member.
+    /// Runs the assignor, and returns each member's id and encoded assignment for the SyncGroup request.
     pub(super) fn assign(
         &self,
         assignor: &dyn Assignor,
@@ -79,8 +79,8 @@ impl Leader {
         self.last_inputs = Some(self.assignment_inputs(cluster));
     }
 
-    /// The metadata that affects an assignment. Replica racks are included only if a member has a rack (KIP-881), so
-    /// that the loss of a broker does not rebalance other groups.
+    /// The metadata whose change requires a rebalance: the partitions of the group's topics. Replica racks are included
+    /// only if a member has a rack (KIP-881), so that a broker failure does not rebalance a group that ignores racks.
     fn assignment_inputs(
         &self,
         cluster: &ClusterSnapshot,
@@ -93,7 +93,8 @@ impl Leader {
         }
     }
 
-    /// Whether the metadata has changed since the last assignment. Each change is reported once.
+    /// Whether the partitions or replica racks of the group's topics have changed since the last assignment. Returns
+    /// true only once for each change.
     pub(super) fn sees_change(&mut self, cluster: &ClusterSnapshot) -> bool {
         let Some(last_inputs) = &self.last_inputs else {
             return false;

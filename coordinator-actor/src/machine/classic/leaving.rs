@@ -35,7 +35,8 @@ impl Classic {
             LeaveOption::LeaveGroup => false,
             LeaveOption::RemainInGroup => true,
         };
-        // By that time the session has expired, so LeaveGroup is unnecessary.
+        // If no coordinator has been found for a whole session timeout, the member's session has expired and LeaveGroup
+        // is unnecessary.
         let is_forgotten = context.coordinator.is_none() && until <= context.now;
         if stays || self.member_id.is_empty() || is_forgotten {
             self.finish_leaving(context);
@@ -52,8 +53,9 @@ impl Classic {
         }
     }
 
-    /// Whether the JoinGroup response in flight brings the member id (KIP-394). The group's next rebalance waits for
-    /// that id to join or leave, so the response must not be abandoned.
+    /// Whether this is a dynamic member that has no member id yet, and gets one from its JoinGroup response (KIP-394).
+    /// A leaving member waits for that response, because the coordinator delays the group's next rebalance until the
+    /// new id joins or leaves.
     pub(super) fn awaits_member_id(&self, context: &Context<'_>) -> bool {
         self.member_id.is_empty() && context.config.instance_id.is_none()
     }
@@ -66,8 +68,8 @@ impl Classic {
         }
     }
 
-    /// Abandons the join by closing the connection, which is otherwise blocked until all members have joined or the
-    /// leader has assigned.
+    /// Abandons the JoinGroup or SyncGroup request in flight by closing the connection to the coordinator. The
+    /// connection would otherwise stay blocked until all members have joined or the leader has sent the assignment.
     pub(super) fn abandon_join(&mut self, context: &mut Context<'_>) {
         context.lose_coordinator("JoinGroup was abandoned to leave the group", None);
         self.state = State::Unjoined;

@@ -6,7 +6,8 @@ use crate::error::GroupError;
 use crate::machine::context::Context;
 use crate::machine::finder::rejection_error;
 
-/// Whether the same commit may be made again, by the same member.
+/// Whether the error code is a transient coordinator or network failure, after which the member may send the same
+/// commit again.
 pub(super) const fn is_retried(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -26,7 +27,8 @@ pub(super) const fn is_missing(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether the request may have exceeded `max.message.bytes` of `__consumer_offsets`. Kafka 4.4 has no specific code for that.
+/// Whether the error code can mean that the commit exceeded `max.message.bytes` of `__consumer_offsets`. Kafka 4.4 has
+/// no dedicated code for that case, so UNKNOWN_SERVER_ERROR counts too.
 pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -34,7 +36,7 @@ pub(super) const fn may_be_too_large(code: ErrorCode) -> bool {
     )
 }
 
-/// Whether the error leaves the commits of other partitions unaffected.
+/// Whether the error code concerns only one partition, and leaves the commits of other partitions unaffected.
 pub(super) const fn is_about_the_partition(code: ErrorCode) -> bool {
     is_missing(code)
         || matches!(

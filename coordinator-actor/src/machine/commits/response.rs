@@ -17,19 +17,21 @@ use crate::model::{Effect, Identity, Response};
 
 /// The next step for an offset that was not stored.
 enum Fate {
-    /// The offset did not fit into the request, and goes into the next.
+    /// The offset did not fit into the OffsetCommit request, and is sent in the next request.
     Deferred,
-    /// Every commit retries it, except a periodic one, which starts over with newer offsets.
+    /// The offset is sent again after a backoff. The exception is a periodic automatic commit, which fails and is
+    /// repeated with newer offsets.
     Retried(GroupError),
-    /// Only the application's commits retry it: the error may last, and an automatic commit must not hold up a
-    /// rebalance.
+    /// The offset is sent again for manual commits, but fails automatic commits: the error may persist, and an
+    /// automatic commit must not delay a rebalance.
     RetriedByCalls(GroupError),
     Failed(GroupError),
 }
 
 impl Commits {
-    /// Handles the response to the request in flight, while the member is `identity`. Returns the most severe error code, unless it
-    /// concerns an earlier identity.
+    /// Handles the response to the OffsetCommit request in flight. `identity` is the member's current id and
+    /// generation. Returns the most severe error code, or `NONE` if that code is a membership error and the request
+    /// carried an older id or generation.
     pub(in crate::machine) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -67,7 +69,8 @@ impl Commits {
                 }
                 (code, _) => {
                     let (code, error) = if code == ErrorCode::GROUP_ID_NOT_FOUND && is_member {
-                        // The group was deleted after it had removed this member.
+                        // GROUP_ID_NOT_FOUND for a member means that the member was removed and the group was then
+                        // deleted, so it is handled like UNKNOWN_MEMBER_ID.
                         let group = context.group();
                         (
                             ErrorCode::UNKNOWN_MEMBER_ID,
@@ -80,7 +83,9 @@ impl Commits {
                         worst = code;
                     }
                     let fate = match code {
-                        // As in Java, a commit for a topic that this consumer has not read waits for its creation.
+                        // The consumer is not a group member and knows no id for the missing topic, so the topic may
+                        // not have been created yet. As in Java, a manual commit is retried until the topic exists or
+                        // the commit times out.
                         _ if is_missing(code) && !is_member && offset.topic_id.is_none() => {
                             Fate::RetriedByCalls(error)
                         }
@@ -108,7 +113,8 @@ impl Commits {
                         _ if is_retried(code) => Fate::Retried(error),
                         _ => Fate::Failed(error),
                     };
-                    // The backoff delays all partitions, so one partition's final failure does not start it.
+                    // The retry backoff delays the commits of all partitions, so a non-retriable error that concerns
+                    // only one partition does not start the backoff.
                     backs_off |= !(is_about_the_partition(code) && matches!(fate, Fate::Failed(_)));
                     fate
                 }
@@ -118,7 +124,8 @@ impl Commits {
                 | (Fate::Retried(error) | Fate::RetriedByCalls(error), Some(_))
                 | (Fate::Failed(error), _) => Fate::Failed(error),
                 (fate, None) => {
-                    // An offset that was queued meanwhile is newer.
+                    // The offset is queued for a retry, unless a newer offset of the same partition was queued while
+                    // the request was in flight.
                     self.queued.offsets.entry(name.clone()).or_insert(offset);
                     fate
                 }
@@ -150,7 +157,8 @@ impl Commits {
 }
 
 impl Waiter {
-    /// Keeps only the partitions that will be sent again.
+    /// Applies an OffsetCommit response to this commit: records the partitions that failed, and keeps as pending only
+    /// the partitions whose offsets will be sent again.
     fn apply(&mut self, fates: &BTreeMap<TopicPartition, Fate>) {
         self.partitions.retain(|name| match fates.get(name) {
             None => false,

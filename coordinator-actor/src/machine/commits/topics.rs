@@ -10,21 +10,24 @@ use super::codes::commit_error;
 use crate::error::GroupError;
 use crate::machine::context::Context;
 
-/// How long a commit is retried for a partition that the coordinator does not know. That covers the propagation of a new topic, and
-/// the metadata refresh that reveals a recreated one. After that the topic counts as deleted.
+/// How long a commit is retried for a partition that the coordinator reports as unknown. This allows time for a new
+/// topic to reach the coordinator, or for a metadata refresh to reveal that the topic was recreated. Afterwards the
+/// partition's commit fails.
 const GRACE: Duration = Duration::from_secs(2);
-/// How long a missing partition is remembered.
+/// How long the client remembers that the coordinator rejected a partition as unknown. After this time, a new rejection
+/// starts a new retry period.
 const RETENTION: Duration = Duration::from_secs(300);
 
 const DELETED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
-/// The time at which the coordinator first rejected each partition as unknown. The grace period spans commits, so only
-/// the first one waits.
+/// The time at which the coordinator first rejected each partition as unknown. Retries stop a fixed time (`GRACE`)
+/// after that first rejection, so later commits of the partition fail at once instead of each being retried.
 #[derive(Debug, Default)]
 pub(super) struct MissingPartitions(BTreeMap<TopicPartition, Instant>);
 
 impl MissingPartitions {
-    /// Records a rejection, and returns whether to retry.
+    /// Records that the coordinator rejected this partition as unknown, and returns whether to retry its commit.
+    /// Retries stop after `GRACE`, or when metadata shows that the topic is deleted.
     pub(super) fn is_retried(&mut self, name: &TopicPartition, context: &Context<'_>) -> bool {
         let since = *self.0.entry(name.clone()).or_insert(context.now);
         context.now < since + GRACE && !is_deleted(name, context.cluster)
@@ -39,7 +42,8 @@ impl MissingPartitions {
     }
 }
 
-/// Why an offset that is bound to `topic_id` can never be committed, if metadata shows that.
+/// Returns the error for an offset that was read from the topic `topic_id`, if current metadata shows that this topic
+/// has been deleted or recreated.
 pub(super) fn obsolete(
     name: &TopicPartition,
     topic_id: Option<Uuid>,
@@ -54,7 +58,8 @@ pub(super) fn obsolete(
     is_deleted(name, context.cluster).then(|| commit_error(name, DELETED, context))
 }
 
-/// The error for an offset without a topic id, if its topic has been deleted or recreated since `before`.
+/// Returns the error for an offset without a topic id, if its topic exists in the earlier metadata snapshot `before`
+/// and has been deleted or recreated in the current snapshot.
 pub(super) fn deleted_since(
     name: &TopicPartition,
     before: &ClusterSnapshot,

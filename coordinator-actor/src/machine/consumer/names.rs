@@ -11,13 +11,14 @@ use uuid::Uuid;
 #[derive(Debug, Default)]
 pub(super) struct TopicNames {
     names: BTreeMap<Uuid, Arc<str>>,
-    /// The id of each topic. For a recreated topic it is the one that was assigned last.
+    /// The id of each topic, by name. For a recreated topic, this is the id that the coordinator assigned most
+    /// recently.
     ids: BTreeMap<Arc<str>, Uuid>,
 }
 
 impl TopicNames {
-    /// The partitions of the assignment whose topic names are known. The rest are reconciled when their metadata
-    /// arrives.
+    /// Translates an assignment from topic ids to topic names, and returns its partitions. Topics whose names are not
+    /// known yet are omitted, and are reconciled when their metadata arrives.
     pub(super) fn resolve(
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],
@@ -57,7 +58,8 @@ impl TopicNames {
         by_topic.into_iter().collect()
     }
 
-    /// Forgets the topics that have no assigned or held partitions.
+    /// Removes from the cache the topics that are neither in the target `assignment` nor among the `held` partitions,
+    /// which the member still owns.
     pub(super) fn retain(
         &mut self,
         assignment: &[(Uuid, Vec<i32>)],

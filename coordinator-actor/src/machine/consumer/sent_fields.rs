@@ -57,13 +57,14 @@ impl SentFields {
             topics,
             regex,
             assignor: assignor.cloned(),
-            // A joining member must report no owned partitions.
+            // KIP-848 requires a joining heartbeat to list no owned partitions.
             owned: if epoch == JOIN { Vec::new() } else { owned },
         };
         let repeats_owned = std::mem::take(&mut self.repeats_owned);
         let before = self.fields.as_ref().filter(|_| epoch != JOIN);
         let is_full = before.is_none();
-        // An empty pattern serves only to clear a previous one, so a full heartbeat omits it.
+        // An empty subscription regex serves only to clear a regex that was sent earlier, so a heartbeat that carries
+        // all fields omits an empty regex.
         let regex_changed = before.map_or(!now.regex.is_empty(), |sent| sent.regex != now.regex);
         let heartbeat = ConsumerHeartbeat {
             member_id: Arc::clone(member_id),

@@ -19,7 +19,7 @@ fn b140_member_id_required_rejoins_without_a_backoff() {
     world.respond_code("JoinGroup", ErrorCode::MEMBER_ID_REQUIRED);
     assert!(world.is_in_flight("JoinGroup"));
     assert_eq!(&*world.join_request().member_id, "m-new");
-    // A member that already has an id backs off when the error repeats.
+    // A member that already has an id backs off when MEMBER_ID_REQUIRED is returned again.
     world.respond_code("JoinGroup", ErrorCode::MEMBER_ID_REQUIRED);
     assert!(!world.is_in_flight("JoinGroup"));
     world.pass(Duration::from_millis(120));
@@ -27,7 +27,7 @@ fn b140_member_id_required_rejoins_without_a_backoff() {
 }
 
 #[test]
-fn b141_the_join_timeout_covers_max_poll_interval() {
+fn b141_the_join_group_request_timeout_exceeds_max_poll_interval() {
     for (max_poll, request_timeout, limit) in
         [(300, 30, 305), (10, 30, 30), (2_147_483, 30, 2_147_488)]
     {
@@ -67,7 +67,7 @@ fn b142_a_rejected_sync_group_causes_a_rejoin() {
         world.respond_code("SyncGroup", code);
         assert_eq!(&*world.join_request().member_id, member_id, "{code}");
         assert_eq!(world.count("JoinGroup"), 2, "{code}");
-        // A repeated rejection is retried after a backoff.
+        // If SyncGroup is rejected a second time, the member rejoins only after a backoff.
         world.respond("JoinGroup", joined(2));
         world.respond_code("SyncGroup", code);
         assert!(!world.is_in_flight("JoinGroup"), "{code}");
@@ -102,7 +102,7 @@ fn b145_f024_a_member_that_stops_polling_leaves_and_rejoins_on_the_next_poll() {
 }
 
 #[test]
-fn f024_a_long_poll_does_not_exceed_max_poll_interval() {
+fn f024_a_member_stays_in_the_group_during_a_poll_longer_than_max_poll_interval() {
     let mut world = World::member(eager(), &["t-0"]);
     for _ in 0..300 {
         world.pass(HEARTBEAT);
@@ -112,7 +112,7 @@ fn f024_a_long_poll_does_not_exceed_max_poll_interval() {
 }
 
 #[test]
-fn b146_a_session_without_heartbeat_responses_rediscovers_the_coordinator() {
+fn b146_the_coordinator_is_rediscovered_after_a_session_timeout_without_heartbeat_responses() {
     let mut world = World::member(eager(), &["t-0"]);
     world.pass(SESSION);
     assert!(world.is_in_flight("FindCoordinator"));
@@ -148,7 +148,7 @@ fn b147_a_cooperative_member_revokes_only_unsubscribed_topics() {
 }
 
 #[test]
-fn b147_moved_partitions_are_released_before_the_next_join() {
+fn b147_a_cooperative_member_finishes_revoking_moved_partitions_before_it_rejoins() {
     let mut world = World::member(cooperative(), &["t-0", "t-1"]);
     world.rebalance();
     assert_eq!(
@@ -173,7 +173,7 @@ fn b147_moved_partitions_are_released_before_the_next_join() {
 }
 
 #[test]
-fn a_queued_assignment_is_dropped_when_the_generation_is_lost() {
+fn an_assignment_queued_behind_a_revocation_is_dropped_when_the_member_is_removed() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     world.join(2, &["t-1"]);
@@ -188,7 +188,7 @@ fn a_queued_assignment_is_dropped_when_the_generation_is_lost() {
 }
 
 #[test]
-fn an_eager_member_joins_without_partitions_even_after_an_unconfirmed_assignment() {
+fn an_eager_member_rejoins_without_partitions_even_if_its_assigned_callback_was_pending() {
     let mut world = World::member(eager(), &["t-0"]);
     world.rebalance();
     assert_eq!(
@@ -254,7 +254,7 @@ fn b152_f023_a_fenced_static_member_fails_until_it_subscribes_again() {
 }
 
 #[test]
-fn b153_a_pattern_matches_whole_names_and_topics_created_later() {
+fn b153_a_subscription_pattern_matches_whole_topic_names_including_topics_created_later() {
     let mut world = World::new(cooperative());
     world.cluster(&["t"]);
     let pattern = Subscription::Pattern("t.*".into());
@@ -363,7 +363,8 @@ fn f022_the_leader_tolerates_malformed_subscriptions() {
     assert_eq!(counts, [4, 0, 0]);
 }
 
-/// A leader that subscribes to `t`. Another member subscribes to `w`, for which the leader has no metadata yet.
+/// Builds a test fixture in which this member is the group leader and subscribes to topic `t`. Another member
+/// subscribes to topic `w`, for which the leader has no metadata yet.
 fn leader(config: GroupConfig, skip_assignment: bool) -> World {
     let mut world = World::new(config);
     world.cluster(&["t"]);
@@ -400,7 +401,8 @@ fn f025_the_leader_waits_for_metadata_and_rejoins_only_when_partitions_change() 
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
-/// A static leader that returns skips the assignment, but still watches the group's topics (KIP-814).
+/// A static group leader that restarts does not compute an assignment (KIP-814), but still tracks the metadata of all
+/// members' topics.
 #[test]
 fn b152_a_returning_static_leader_does_not_rebalance_on_its_first_metadata() {
     let mut world = leader(static_member(cooperative()), true);
@@ -477,7 +479,7 @@ fn a_commit_error_from_an_old_generation_does_not_affect_the_membership() {
 }
 
 #[test]
-fn negative_generations_and_partitions_are_ignored() {
+fn a_negative_generation_causes_a_rejoin_and_negative_assigned_partitions_are_ignored() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
@@ -507,7 +509,7 @@ fn an_undecodable_assignment_is_reported() {
 
 /// The assignor panics in `user_data`, before the first JoinGroup request.
 #[test]
-fn a_panic_in_user_data_is_reported_with_the_assignors_name() {
+fn a_panic_in_an_assignors_user_data_method_is_reported_with_the_assignors_name() {
     #[derive(Debug)]
     struct Panicking;
     impl Assignor for Panicking {
@@ -567,7 +569,7 @@ fn subscribing_while_leaving_joins_as_a_new_member() {
 }
 
 #[test]
-fn a_leaving_member_heartbeats_until_its_partitions_are_released() {
+fn a_leaving_member_sends_heartbeats_until_the_listener_has_handled_the_revocation() {
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     for _ in 0..5 {

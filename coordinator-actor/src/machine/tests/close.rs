@@ -3,7 +3,7 @@ use super::*;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[test]
-fn b136_b198_a_dynamic_member_commits_and_leaves_a_static_one_stays() {
+fn b136_b198_close_commits_offsets_and_sends_leave_group_only_for_a_dynamic_member() {
     for is_static in [false, true] {
         let config = rare_auto_commit(without_listener(eager()));
         let config = if is_static {
@@ -30,7 +30,7 @@ fn b136_b198_a_dynamic_member_commits_and_leaves_a_static_one_stays() {
 }
 
 #[test]
-fn b198_close_commits_a_manual_assignment_and_sends_no_leave_group() {
+fn b198_close_commits_the_offsets_of_manually_assigned_partitions_and_sends_no_leave_group() {
     let mut world = World::new(rare_auto_commit(eager()));
     world.processed = offsets(&[("t-0", 5)]);
     world.close(LeaveOption::Default, TIMEOUT);
@@ -108,7 +108,7 @@ fn b199_close_waits_for_pending_commits() {
 }
 
 #[test]
-fn b200_close_during_join_uses_a_new_connection() {
+fn b200_close_during_join_sends_leave_group_on_a_new_connection() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     assert!(world.is_in_flight("JoinGroup"));
@@ -145,7 +145,8 @@ fn b136_b198_close_during_join_commits_in_the_new_generation() {
         }
         world.processed = offsets(&[("t-0", 5)]);
         world.close(LeaveOption::Default, TIMEOUT);
-        // The broker would reject a commit between two generations.
+        // No commit is sent while the join is in progress, because the broker would reject a commit between two
+        // generations.
         assert_eq!(world.count("OffsetCommit"), 0, "{state}");
         assert_eq!(world.disconnects, 0, "{state}");
         if state == "syncing" {
@@ -170,7 +171,7 @@ fn b136_b200_close_abandons_a_stalled_join() {
     world.pass(2 * HEARTBEAT);
     assert_eq!(world.disconnects, 1);
     world.find();
-    // The old generation is valid until all members have joined.
+    // The commit carries the old generation, which the broker accepts until all members have joined.
     assert_eq!(committer(&world), 1);
     world.commit_ok();
     world.respond_code("LeaveGroup", ErrorCode::NONE);
@@ -201,7 +202,8 @@ fn unsubscribing_and_subscribing_during_a_join_restarts_the_join() {
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
 }
 
-/// An empty group would accept a commit without a member id, which could overwrite newer offsets.
+/// A removed member must not fall back to committing without a member id. The coordinator accepts such a commit if the
+/// group is empty, and it could overwrite newer offsets.
 #[test]
 fn f018_a_removed_member_does_not_commit_its_former_partitions() {
     for config in [eager(), cooperative(), consumer()] {

@@ -1,8 +1,8 @@
-//! Deleted topics and oversized requests fail no other partition's commit.
+//! Tests that neither a deleted topic nor an oversized OffsetCommit request makes the commits of other partitions fail.
 
 use super::*;
 
-/// Offsets of `t` and `u`, each bound to its topic.
+/// Offsets for one partition each of the topics `t` and `u`, with their topic ids.
 fn of_both_topics() -> BoundOffsets {
     let mut both = bound(offsets(&[("t-0", 10)]), Some(id("t")));
     both.extend(bound(offsets(&[("u-0", 20)]), Some(id("u"))));
@@ -24,7 +24,7 @@ fn large(offset: i64) -> BoundOffsets {
 }
 
 #[test]
-fn a_recreated_topic_fails_only_its_own_queued_offsets() {
+fn recreating_a_topic_fails_the_queued_commit_only_for_that_topics_partitions() {
     let mut world = World::member(eager(), &["t-0", "u-0"]);
     let call = world.commit_bound(of_both_topics());
     world.respond_code("OffsetCommit", ErrorCode::COORDINATOR_LOAD_IN_PROGRESS);
@@ -43,7 +43,7 @@ fn a_recreated_topic_fails_only_its_own_queued_offsets() {
 }
 
 #[test]
-fn an_unknown_topic_id_refreshes_metadata_and_is_retried_only_briefly() {
+fn a_commit_rejected_with_unknown_topic_id_refreshes_metadata_and_is_retried_only_briefly() {
     let mut world = World::member(eager(), &["t-0", "u-0"]);
     let first = world.commit_bound(of_both_topics());
     for _ in 0..2 {
@@ -60,7 +60,7 @@ fn an_unknown_topic_id_refreshes_metadata_and_is_retried_only_briefly() {
 }
 
 #[test]
-fn an_oversized_request_is_split_and_the_limit_recovers() {
+fn an_oversized_commit_request_is_split_and_the_lowered_size_limit_rises_again_later() {
     for code in [
         ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
         ErrorCode::UNKNOWN_SERVER_ERROR,
@@ -69,7 +69,8 @@ fn an_oversized_request_is_split_and_the_limit_recovers() {
         let first = world.commit_bound(large(1));
         world.find();
         world.respond_code("OffsetCommit", code);
-        // Newer offsets of the first half do not starve the second.
+        // The oversized commit is split into two requests of four partitions. A newer commit of all eight partitions
+        // must not starve the four that were deferred.
         let second = world.commit_bound(large(2));
         let mut stored = world.commit_ok();
         assert_eq!(stored.len(), 4);

@@ -18,7 +18,7 @@ fn b123_a_commit_waits_for_the_coordinator_until_its_timeout() {
 }
 
 #[test]
-fn b124_an_overdue_automatic_commit_follows_the_pending_one_at_once() {
+fn b124_an_overdue_automatic_commit_is_sent_as_soon_as_the_previous_commit_ends() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -130,7 +130,7 @@ fn b129_b130_all_commits_are_retried_after_the_coordinator_is_lost() {
 }
 
 #[test]
-fn b131_b167_a_commit_with_a_stale_epoch_is_retried_with_the_new_one() {
+fn b131_b167_a_commit_with_a_stale_member_epoch_is_retried_with_the_new_epoch() {
     let mut world = World::member(consumer(), &["t-0"]);
     let call = world.commit(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -167,7 +167,8 @@ fn f018_a_commit_of_lost_partitions_is_not_retried() {
     world.respond_code("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
     world.confirm();
     world.join(3, &["t-0", "t-1"]);
-    // Another owner may have committed a later offset meanwhile.
+    // The commit from before the partitions were lost now fails. It must not be retried, because another owner may have
+    // committed a later offset meanwhile.
     world.complete(commit, Err(lost()));
     world.find();
     world.pass(Duration::from_secs(1));
@@ -201,7 +202,7 @@ fn a_partition_missing_from_the_response_fails_the_commit() {
 }
 
 #[test]
-fn a_retry_does_not_overwrite_a_newer_offset() {
+fn a_retried_commit_does_not_overwrite_a_newer_offset() {
     let mut world = World::new(eager());
     world.commit(&[("t-0", 1), ("t-1", 1)]);
     world.find();

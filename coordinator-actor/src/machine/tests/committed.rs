@@ -24,11 +24,12 @@ fn b107_b133_concurrent_offset_lookups_share_one_request() {
 }
 
 #[test]
-fn b107_a_response_does_not_serve_lookups_made_after_its_request() {
+fn b107_an_offset_fetch_response_is_not_used_for_lookups_queued_after_the_request_was_sent() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();
-    // The partition moved to another member and back.
+    // A second lookup of the partition arrives while the first is in flight, as if the partition had moved to another
+    // member and back.
     world.look_up("t-0", 2);
     let call = world.fetch(&["t-0"]);
     world.respond("OffsetFetch", found(&[("t-0", 3)]));
@@ -42,7 +43,7 @@ fn b107_a_response_does_not_serve_lookups_made_after_its_request() {
 }
 
 #[test]
-fn partitions_missing_from_the_response_are_retried_after_a_backoff() {
+fn partitions_missing_from_an_offset_fetch_response_are_requested_again_after_a_backoff() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     let call = world.fetch(&["t-1"]);
@@ -56,7 +57,7 @@ fn partitions_missing_from_the_response_are_retried_after_a_backoff() {
 }
 
 #[test]
-fn unstable_offset_commit_is_retried() {
+fn offset_fetch_is_retried_after_an_unstable_offset_commit_error() {
     let mut world = World::new(eager());
     let call = world.fetch(&["t-0"]);
     world.find();
@@ -88,7 +89,7 @@ fn every_offset_fetch_error_fails_the_call_or_is_retried() {
 }
 
 #[test]
-fn a_lookup_of_a_revoked_partition_is_dropped() {
+fn the_committed_offset_lookup_of_a_revoked_partition_is_not_retried() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.look_up("t-0", 1);
     world.lose("OffsetFetch");
@@ -101,7 +102,7 @@ fn a_lookup_of_a_revoked_partition_is_dropped() {
 }
 
 #[test]
-fn a_failing_position_lookup_does_not_block_a_fetch_of_all_offsets() {
+fn a_failing_offset_fetch_for_one_partition_does_not_block_fetching_all_committed_offsets() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();
@@ -126,7 +127,7 @@ fn a_failing_position_lookup_does_not_block_a_fetch_of_all_offsets() {
         world.fetched[&call].as_ref().unwrap(),
         &offsets(&[("u-0", 7)])
     );
-    // The position lookup is still retried.
+    // The failing lookup of the starting offset of `t-0` is still retried after the call for all offsets has finished.
     world.pass(Duration::from_secs(2));
     world.respond("OffsetFetch", found(&[("t-0", 3)]));
     assert_eq!(world.positions.len(), 1);

@@ -14,7 +14,7 @@ fn next(world: &mut World, response: Response) {
 }
 
 #[test]
-fn b156_the_first_heartbeat_is_full_and_the_next_follows_after_the_interval() {
+fn b156_the_first_heartbeat_carries_all_fields_and_the_second_is_sent_after_the_interval() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -69,7 +69,7 @@ fn b157_b176_an_empty_assignment_calls_the_listener_once() {
 }
 
 #[test]
-fn b158_each_topic_id_is_reconciled_when_its_metadata_arrives() {
+fn b158_partitions_assigned_by_topic_id_are_applied_when_the_topics_metadata_arrives() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t", "u"]);
@@ -104,7 +104,8 @@ fn b159_a_fenced_member_loses_its_partitions_and_rejoins() {
             Some(&RebalanceEvent::Lost(parts(&["t-0"])))
         );
         assert!(world.assigned.is_empty());
-        // The rejoin waits for the listener, so that a commit in `lost` is not sent under the new membership.
+        // The rejoin waits for the listener, so that a commit made in its `lost` callback is not sent under the new
+        // membership.
         assert!(!world.is_in_flight("ConsumerHeartbeat"), "{code}");
         world.confirm();
         assert_eq!(
@@ -113,7 +114,7 @@ fn b159_a_fenced_member_loses_its_partitions_and_rejoins() {
             "{code}"
         );
         assert!(world.is_in_flight("ConsumerHeartbeat"), "at once");
-        // A repeated error is retried after a backoff.
+        // If the member is fenced again, it rejoins only after a backoff.
         world.respond_code("ConsumerHeartbeat", code);
         assert!(!world.is_in_flight("ConsumerHeartbeat"));
     }
@@ -143,7 +144,7 @@ fn b160_fencing_discards_the_reconciliation_in_progress() {
 }
 
 #[test]
-fn b162_b170_the_leave_epoch_follows_the_leave_option() {
+fn b162_b170_the_epoch_of_the_leave_heartbeat_depends_on_the_leave_option_and_static_membership() {
     let cases = [
         (false, LeaveOption::Default, Some(-1)),
         (false, LeaveOption::LeaveGroup, Some(-1)),
@@ -210,9 +211,10 @@ fn b163_f024_a_member_that_stops_polling_leaves_once_and_rejoins_on_the_next_pol
     assert_eq!(beat(&world).epoch, 0);
 }
 
-/// The acknowledgement is repeated after an error or a lost response, even if the coordinator has to be rediscovered.
+/// The heartbeat that acknowledges an assignment is repeated after an error or a lost response, even if the coordinator
+/// has to be rediscovered.
 #[test]
-fn b164_an_acknowledgement_that_was_lost_is_repeated() {
+fn b164_a_failed_heartbeat_that_acknowledges_an_assignment_is_sent_again() {
     let rejections = [
         ErrorCode::NOT_COORDINATOR,
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
@@ -242,7 +244,7 @@ fn b164_an_acknowledgement_that_was_lost_is_repeated() {
 }
 
 #[test]
-fn b165_b166_heartbeat_errors_are_fatal_reported_or_retried_in_each_state() {
+fn b165_b166_each_heartbeat_error_code_is_fatal_or_reported_or_retried_in_every_membership_state() {
     let fatal = [ErrorCode::FENCED_INSTANCE_ID];
     let reported = [
         ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -334,14 +336,14 @@ fn b166_a_zero_heartbeat_interval_is_raised_to_the_minimum() {
         assert!(!world.is_in_flight("ConsumerHeartbeat"));
         world.pass(Duration::from_millis(100));
     }
-    // A response with a negative epoch is ignored too.
+    // A heartbeat response with a negative member epoch is invalid, so its assignment is ignored.
     world.respond("ConsumerHeartbeat", heartbeat_response(-7, Some(&["t-0"])));
     assert!(!world.is_in_flight("ConsumerHeartbeat") && world.assigned.is_empty());
     world.assert_alive("an epoch below zero");
 }
 
 #[test]
-fn b168_a_broker_without_consumer_group_heartbeat_is_reported() {
+fn b168_a_broker_without_the_consumer_group_heartbeat_api_causes_a_fatal_error() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -361,7 +363,7 @@ fn b168_a_broker_without_consumer_group_heartbeat_is_reported() {
 
 /// Brokers before 4.0 support KIP-848 without patterns.
 #[test]
-fn b168_a_broker_without_pattern_support_is_reported() {
+fn b168_a_broker_without_pattern_subscription_support_causes_a_fatal_error() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -380,7 +382,7 @@ fn b168_a_broker_without_pattern_support_is_reported() {
 }
 
 #[test]
-fn b169_revoked_partitions_are_reported_as_owned_until_released() {
+fn b169_heartbeats_report_revoked_partitions_as_owned_until_the_commit_and_listener_finish() {
     let mut world = World::member(rare_auto_commit(consumer()), &["t-0", "t-1"]);
     world.processed = offsets(&[("t-0", 7), ("t-1", 9)]);
     next(&mut world, heartbeat_response(2, Some(&["t-0"])));
@@ -417,7 +419,7 @@ fn b170_subscribing_again_before_leaving_restores_the_partitions() {
 }
 
 #[test]
-fn outside_of_the_group_there_is_no_generation() {
+fn the_generation_is_minus_one_until_the_member_has_joined() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     assert_eq!(world.generation(), -1);
@@ -426,15 +428,17 @@ fn outside_of_the_group_there_is_no_generation() {
     assert_eq!(world.generation(), 3);
 }
 
-/// The coordinator assigns `t-1` again and revokes it before the member has reconciled. It then waits for a heartbeat
-/// that reports `t-1` as not owned, and would remove the member if none came.
+/// The coordinator assigns the revoked partition `t-1` again, and revokes it again before the member has reconciled.
+/// The coordinator then waits for a heartbeat that reports `t-1` as not owned, and would remove the member if no such
+/// heartbeat came.
 #[test]
-fn every_target_change_is_acknowledged_with_the_owned_partitions() {
+fn every_target_assignment_change_is_acknowledged_by_a_heartbeat_with_the_owned_partitions() {
     let mut world = World::member(consumer(), &["t-0", "t-1"]);
     next(&mut world, heartbeat_response(1, Some(&["t-0"])));
     let revoked = world.unconfirmed.pop().unwrap();
     world.run(|machine, now, effects| machine.confirmed(now, revoked, effects));
-    // The `Assigned` event, which has no new partitions, is still unconfirmed.
+    // The listener has not yet handled the empty `Assigned` event that follows the revocation, so the reconciliation is
+    // still in progress.
     assert!(!world.unconfirmed.is_empty());
     next(&mut world, heartbeat_response(2, Some(&["t-0", "t-1"])));
     world.confirm();
@@ -442,7 +446,7 @@ fn every_target_change_is_acknowledged_with_the_owned_partitions() {
     assert!(world.is_in_flight("ConsumerHeartbeat"));
     assert_eq!(beat(&world).owned, Some(vec![(id("t"), vec![0])]));
     assert_eq!(world.assigned, parts(&["t-0"]).into_iter().collect());
-    // The acknowledgement is sent only once.
+    // The heartbeat that acknowledges the target assignment is sent only once.
     world.respond("ConsumerHeartbeat", heartbeat_response(3, None));
     assert!(!world.is_in_flight("ConsumerHeartbeat"));
 }

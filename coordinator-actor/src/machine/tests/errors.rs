@@ -73,13 +73,13 @@ fn after(world: &mut World, request: &str, code: ErrorCode) {
     }
 }
 
-/// The topic will never be assigned, so the error is reported once per call of `subscribe`.
+/// An unauthorized or invalid topic will never be assigned, so its error is reported once per call of `subscribe`.
 #[test]
 fn an_unreadable_subscribed_topic_is_reported_by_name() {
     let rejected = [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, 1),
         (ErrorCode::INVALID_TOPIC_EXCEPTION, 1),
-        // These errors are not reported, because the topic may still appear.
+        // The next two error codes are not reported to the application, because the topic may still appear.
         (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, 0),
         (ErrorCode::LEADER_NOT_AVAILABLE, 0),
     ];
@@ -107,9 +107,10 @@ fn an_unreadable_subscribed_topic_is_reported_by_name() {
     }
 }
 
-/// The broker's error message may be empty, and metadata may not identify the topic yet.
+/// The error must name the subscription, because the broker's error message may be empty and metadata may not show yet
+/// which topic is affected.
 #[test]
-fn a_rejection_without_a_message_names_the_subscription() {
+fn a_subscription_error_without_a_broker_message_names_the_topics_or_the_pattern() {
     let topics = Subscription::Topics(["t", "hidden"].map(Arc::from).into());
     let pattern = Subscription::Pattern("t(".into());
     let cases = [

@@ -21,7 +21,8 @@ fn find_coordinator_is_retried_until_a_broker_responds() {
     assert!(world.is_in_flight("JoinGroup"));
 }
 
-/// All the brokers that an idle member knows may have been replaced.
+/// Every broker that an idle member knows may have been replaced, so FindCoordinator must fall back to the bootstrap
+/// servers.
 #[test]
 fn bootstrap_servers_are_tried_when_no_known_broker_responds() {
     let mut world = World::new(consumer());
@@ -36,7 +37,7 @@ fn bootstrap_servers_are_tried_when_no_known_broker_responds() {
 }
 
 #[test]
-fn a_rejection_fails_all_calls_and_is_retried_after_a_backoff() {
+fn a_rejected_find_coordinator_fails_pending_calls_and_is_retried_after_a_backoff() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     let fetch = world.fetch(&["t-0"]);
@@ -52,7 +53,7 @@ fn a_rejection_fails_all_calls_and_is_retried_after_a_backoff() {
 }
 
 #[test]
-fn without_a_subscription_a_rejection_fails_only_the_pending_call() {
+fn without_a_subscription_a_rejected_find_coordinator_fails_only_the_pending_commit() {
     let mut world = World::new(eager());
     let call = world.commit(&[("t-0", 1)]);
     world.respond_code("FindCoordinator", ErrorCode::GROUP_AUTHORIZATION_FAILED);
@@ -69,11 +70,12 @@ fn without_a_subscription_a_rejection_fails_only_the_pending_call() {
 }
 
 #[test]
-fn a_leaving_member_stops_looking_for_the_coordinator_after_its_session() {
+fn a_leaving_member_stops_looking_for_the_coordinator_after_the_session_timeout() {
     let mut world = World::member(eager(), &["t-0"]);
     world.commit(&[("t-0", 1)]);
     world.lose("OffsetCommit");
-    // Time passes without a heartbeat, so the session ends before the deadline for leaving.
+    // Time passes without a heartbeat before the unsubscribe, so the session timer expires earlier than the member's
+    // deadline for finding the coordinator and leaving.
     world.pass(Duration::from_secs(5));
     world.unsubscribe();
     world.confirm();

@@ -15,7 +15,8 @@ fn f019_processed_records_are_committed_before_partitions_move() {
         world.join(2, &["t-1"]);
         assert_eq!(world.last_event(), Some(&RebalanceEvent::Checkpoint));
         assert_eq!(world.count("OffsetCommit"), 0);
-        // The poll that confirms the checkpoint marks more records as processed.
+        // The application processes more records before the poll that handles the `Checkpoint` event, and the automatic
+        // commit must include them.
         world.processed = offsets(&[("t-0", 9), ("t-1", 9)]);
         world.confirm();
         assert_eq!(world.count("JoinGroup"), 2);
@@ -47,7 +48,7 @@ fn f019_a_failed_automatic_commit_does_not_block_the_rebalance() {
 }
 
 #[test]
-fn partitions_without_uncommitted_records_are_released_at_once() {
+fn without_a_listener_or_uncommitted_records_a_revocation_does_not_delay_the_rejoin() {
     let mut world = World::member(without_listener(eager()), &["t-0"]);
     world.rebalance();
     assert!(world.is_in_flight("JoinGroup"));
@@ -55,7 +56,7 @@ fn partitions_without_uncommitted_records_are_released_at_once() {
 }
 
 #[test]
-fn b174_unsubscribe_reports_revoked_and_removal_reports_lost() {
+fn b174_unsubscribe_reports_partitions_as_revoked_and_removal_from_the_group_as_lost() {
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     assert_eq!(
@@ -98,7 +99,7 @@ fn b175_a_blocked_listener_delays_the_rejoin_by_at_most_max_poll_interval() {
 }
 
 #[test]
-fn b176_only_the_assigned_callback_is_called_without_partitions() {
+fn b176_a_member_without_partitions_gets_the_assigned_callback_but_not_revoked_or_lost() {
     let mut world = World::member(eager(), &[]);
     assert_eq!(
         world.last_event(),
@@ -112,7 +113,7 @@ fn b176_only_the_assigned_callback_is_called_without_partitions() {
 }
 
 #[test]
-fn b177_the_revoked_callback_may_commit() {
+fn b177_a_commit_in_the_revoked_callback_succeeds() {
     let mut world = World::member(eager(), &["t-0"]);
     world.rebalance();
     let call = world.commit(&[("t-0", 3)]);

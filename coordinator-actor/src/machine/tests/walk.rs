@@ -8,7 +8,7 @@ struct Walk {
     world: World,
     random: u64,
     generation: i32,
-    /// The last offset used. It rises with every commit.
+    /// The latest offset that the simulated application has processed. It increases with every commit.
     offset: i64,
     /// The offsets that the scripted coordinator has stored.
     stored: BTreeMap<TopicPartition, i64>,
@@ -146,7 +146,7 @@ impl Walk {
 
     fn some_request(&mut self) -> Option<(RequestId, Request)> {
         let ids: Vec<RequestId> = self.world.in_flight.keys().copied().collect();
-        // Responses on one connection arrive in order.
+        // The oldest request in flight is chosen, because responses on one connection arrive in order.
         let id = *ids.first()?;
         let request = self.world.in_flight.remove(&id)?;
         Some((id, request))

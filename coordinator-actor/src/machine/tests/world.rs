@@ -97,7 +97,8 @@ impl World {
         }
     }
 
-    /// A member whose first assignment has arrived and is confirmed.
+    /// Creates a test harness whose member has joined the group and received these partitions, and whose application
+    /// has handled the assignment.
     pub(super) fn member(config: GroupConfig, names: &[&str]) -> Self {
         let mut world = Self::new(config);
         world.cluster(&["t", "u"]);
@@ -124,7 +125,7 @@ impl World {
                 self.perform(effect, &mut effects);
             }
         }
-        // A timeout in the past would make the actor spin.
+        // The next timeout must be in the future, or the actor's timer would fire in a busy loop.
         let due = self.machine.poll_timeout(self.now);
         assert!(
             due.is_none_or(|due| due > self.now),
@@ -331,7 +332,8 @@ impl World {
         self.run(|machine, now, effects| machine.look_up(now, vec![wanted], effects));
     }
 
-    /// Confirms all pending events, and those that follow from them.
+    /// Confirms all pending rebalance events as the application would, including the events that those confirmations
+    /// cause.
     pub(super) fn confirm(&mut self) {
         while let Some(last) = self.unconfirmed.last().copied() {
             self.unconfirmed.clear();
@@ -360,7 +362,7 @@ impl World {
         self.in_flight.values().any(|request| kind(request) == name)
     }
 
-    /// The number of requests of this kind that were sent.
+    /// The number of requests sent so far for the API `name`, such as `"JoinGroup"`.
     pub(super) fn count(&self, name: &str) -> usize {
         let sent = self.sent.iter();
         sent.filter(|(_, request)| kind(request) == name).count()
@@ -386,14 +388,14 @@ impl World {
         self.run(|machine, now, effects| machine.handle_response(now, id, response, effects));
     }
 
-    /// Responds to the latest request of a kind.
+    /// Delivers `response` to the latest request in flight for the API `name`.
     pub(super) fn respond(&mut self, name: &str, response: Response) -> Request {
         let (id, request) = self.take(name);
         self.complete(id, Ok(response));
         request
     }
 
-    /// Responds to the latest request of a kind with this error code, which may be `NONE`.
+    /// Responds to the latest request in flight for the API `name` with this error code, which may be `NONE`.
     pub(super) fn respond_code(&mut self, name: &str, code: ErrorCode) -> Request {
         let (id, request) = self.take(name);
         let response = error(&request, code);
@@ -401,7 +403,7 @@ impl World {
         request
     }
 
-    /// Fails the latest request of a kind with a closed connection.
+    /// Fails the latest request in flight for the API `name` as if its connection had closed.
     pub(super) fn lose(&mut self, name: &str) {
         let (id, _) = self.take(name);
         self.complete(id, Err(lost()));
