@@ -34,7 +34,8 @@ use crate::messages::{
     WatchTopics,
 };
 
-/// The tracing target, which log filters on `consumer_app` must match.
+/// The tracing target of this actor's logs. It begins with `consumer_app`, so that a log filter on that name includes
+/// them.
 const LOG: &str = "consumer_app::metadata::actor";
 
 /// The settings for the metadata actor's connections and requests.
@@ -52,7 +53,7 @@ pub struct Options {
     pub request_timeout: Duration,
     /// `connections.max.idle.ms`.
     pub max_idle: Option<Duration>,
-    /// Opens connections.
+    /// Opens the connections to brokers, including TLS and SASL if they are configured.
     pub connector: Arc<dyn Connect>,
 }
 
@@ -62,19 +63,19 @@ pub struct Options {
 pub struct Neighbours {
     /// The actors that receive each new cluster snapshot.
     pub snapshot: Vec<Recipient<SnapshotChanged>>,
-    /// The buffer, for the results of position lookups.
+    /// The buffer's address for the offsets that ListOffsets found for fetch positions.
     pub found: Recipient<PositionsFound>,
-    /// The buffer, for the end offsets of leader epochs (KIP-320).
+    /// The buffer's address for the end offsets of leader epochs (KIP-320).
     pub epochs_end: Recipient<EpochsEnd>,
-    /// The buffer, for changed topic ids.
+    /// The buffer's address for notifications that a topic's id has changed.
     pub recreated: Recipient<TopicIdChanged>,
-    /// The buffer, for partition errors that `poll` returns.
+    /// The buffer's address for partition errors that `poll` returns.
     pub report: Recipient<ReportError>,
     /// The buffer, which wakes a waiting `poll` after a failure was passed to [`Status`].
     pub wake_reader: Recipient<WakeReader>,
 }
 
-/// Receives the failures that the next poll returns. It is called before the reader is woken.
+/// Receives the failures that the next poll returns. The actor calls this trait before it wakes the reader.
 pub trait Status {
     /// No broker has responded for `default.api.timeout.ms`.
     fn unreachable(&self, source: WireError);
@@ -82,7 +83,7 @@ pub trait Status {
     fn reachable(&self);
     /// Requests to one broker keep failing.
     fn unusable(&self, source: WireError);
-    /// A request to that broker has succeeded.
+    /// A request has succeeded at `peer`, so an earlier `unusable` report about that broker no longer applies.
     fn usable(&self, peer: &Peer);
     /// Metadata for a subscribed topic keeps failing.
     fn topic_failed(&self, topic: Arc<str>, error: ErrorCode);
@@ -106,7 +107,8 @@ pub struct MetadataActor {
     effects: Vec<Effect>,
     alarm: Alarm,
     vital: Vital,
-    /// The failures that were logged, with the broker's id if it is known. Each is logged once, until its address responds.
+    /// The request failures that were already logged, by broker address and kind of error; the value is the broker's
+    /// id, if known. A failure is logged as a warning only once, until the broker at that address responds.
     logged: HashMap<(Option<Address>, Discriminant<WireError>), Option<i32>>,
 }
 
@@ -140,7 +142,7 @@ impl MetadataActor {
         }
     }
 
-    /// Makes the actor report a panic through `vital`.
+    /// Makes the actor report its own panic to the facade, through the `vital` handle.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -213,7 +215,7 @@ impl MetadataActor {
             Effect::Unusable(source) => self.report_to_poll(|status| status.unusable(source)),
             Effect::Listed(query, result) => {
                 if let Some(sender) = self.queries.remove(&query) {
-                    // The caller may have stopped waiting.
+                    // The send fails if the application has stopped waiting for the result, which is harmless.
                     let _ = sender.send(result);
                 }
             }
@@ -229,7 +231,7 @@ impl MetadataActor {
             }
             Effect::Partitions(query, count) => {
                 if let Some(sender) = self.partition_counts.remove(&query) {
-                    // The caller may have stopped waiting.
+                    // The send fails if the application has stopped waiting for the result, which is harmless.
                     let _ = sender.send(count);
                 }
             }

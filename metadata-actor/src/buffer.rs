@@ -1,4 +1,5 @@
-//! Lets the buffer receive snapshots. Its crate is below this one, and cannot name the message.
+//! Implements the buffer actor's handler for cluster snapshots. The handler is here because `buffer-actor` cannot
+//! depend on this crate, which defines the message.
 
 use actix::{Context, Handler};
 use buffer_actor::BufferActor;

@@ -69,7 +69,8 @@ pub(super) fn metadata_request(
 /// and then reject requests that carry it (KAFKA-9212).
 const RELIABLE_LEADER_EPOCHS: i16 = 9;
 
-/// Converts the response to a request for `requested`. Returns its top-level error (KIP-1102) if the response is unusable.
+/// Converts a Metadata response to the machine's `View`. `requested` is the topic selection of the request. Returns the
+/// response's top-level error code (KIP-1102) if the response is unusable.
 pub(super) fn view(
     response: MetadataResponse,
     requested: &Topics,
@@ -167,7 +168,7 @@ const fn first_version(wanted: Wanted) -> i16 {
         Wanted::Offset(OffsetSpec::MaxTimestamp) => 7,
         Wanted::Offset(OffsetSpec::EarliestLocal) => 8,
         Wanted::Offset(OffsetSpec::LatestTiered) => 9,
-        // No version does, because this lookup uses OffsetForLeaderEpoch.
+        // No version of ListOffsets supports this lookup, which uses OffsetForLeaderEpoch.
         Wanted::EpochEnd(_) => i16::MAX,
     }
 }

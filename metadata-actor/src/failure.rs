@@ -23,10 +23,11 @@ impl Failure {
     }
 }
 
-/// Returns how long a failure may last before it is reported. The cause must reach the application within
-/// `default.api.timeout.ms`, and a tenth of that is left for the time it took to notice the failure.
+/// Returns how long a failure may last before it is reported: 90 % of `default.api.timeout.ms`. The error must reach
+/// the application within that timeout, and the other 10 % allow for the delay in detecting the failure.
 pub fn report_interval(api_timeout: Duration) -> Duration {
-    /// Bounds the error rate when the timeout is close to zero.
+    /// The shortest interval between two reports of a failure. It prevents a flood of errors when
+    /// `default.api.timeout.ms` is close to zero.
     const MIN_INTERVAL: Duration = Duration::from_millis(100);
     (api_timeout - api_timeout / 10).max(MIN_INTERVAL)
 }

@@ -19,9 +19,9 @@ pub(crate) type ListingResult = Result<Arc<TopicList>, Option<WireError>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Listings {
-    /// The deadlines of the calls that still need a request to be sent.
+    /// The deadline of each `list_topics` call for which no Metadata request has been sent yet.
     due: BTreeMap<QueryId, Instant>,
-    /// The deadlines of the calls that the next response completes.
+    /// The deadline of each `list_topics` call that waits for the Metadata request in flight.
     in_flight: BTreeMap<QueryId, Instant>,
 }
 
@@ -30,12 +30,13 @@ impl Listings {
         self.due.insert(id, until);
     }
 
-    /// Records that a request for all topics was sent, which covers every call so far.
+    /// Records that a Metadata request for all topics was sent. Its response will complete every `list_topics` call
+    /// made so far.
     pub(super) fn request_sent(&mut self) {
         self.in_flight.append(&mut self.due);
     }
 
-    /// Removes and returns the calls that a response completes.
+    /// Removes and returns the `list_topics` calls that waited for the Metadata request in flight.
     pub(super) fn take_completed(&mut self) -> Vec<QueryId> {
         std::mem::take(&mut self.in_flight).into_keys().collect()
     }

@@ -15,10 +15,12 @@ use super::failure::{Failure, report_interval};
 use super::queries::QueryId;
 use crate::model::OffsetSpec;
 
-/// How often a lookup is retried at a leader whose epoch is older than that of the records already read.
+/// How many times an OffsetForLeaderEpoch lookup is retried at a leader whose epoch is older than the epoch of the
+/// records already read. Such a leader may have been replaced without knowing it.
 const DEPOSED_RETRIES: u32 = 5;
 
-/// A leader change causes fewer consecutive failures than this.
+/// A lookup appears as failing in the health report after this many consecutive failures. An ordinary leader change
+/// causes fewer.
 const LASTING_FAILURES: u32 = 4;
 
 #[derive(Debug)]
@@ -35,7 +37,8 @@ struct Pending {
     failures: u32,
     phase: Phase,
     last_failure: Option<Failure>,
-    /// Only position lookups are reported as stalled, because a call has its own deadline.
+    /// The timer for reporting that the lookup still has no result. It is `None` for the lookups of an application
+    /// call, which fails at its own deadline instead.
     stall: Option<Streak<()>>,
 }
 
@@ -47,7 +50,8 @@ enum Phase {
     BackingOff(Instant),
 }
 
-/// Identifies a lookup. A fetch position has one at a time, and a call has one for each of its partitions.
+/// Identifies a pending lookup. Each partition has at most one lookup for its fetch position, and one for each
+/// application call that includes the partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum Key {
     Position(PartitionId),
@@ -66,7 +70,8 @@ pub(crate) struct PartitionLookup {
 /// The recipient of a lookup's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Requester {
-    /// The buffer. The result applies only while the partition is in this fetch epoch, so it cannot undo a seek.
+    /// The buffer, which needs the result for a partition's fetch position. The result applies only while the partition
+    /// is in this fetch epoch, so it cannot undo a seek.
     Position(PartitionId, FetchEpoch),
     /// A call of the application.
     Query(QueryId),
@@ -144,7 +149,8 @@ impl Lookups {
 
     /// Starts a lookup. It supersedes one in flight for the same partition and requester.
     pub(super) fn insert(&mut self, now: Instant, requested: PartitionLookup) {
-        // Leader changes restart a lookup. The stall timer is kept, or they could postpone the report indefinitely.
+        // A leader change restarts a lookup. The timer for reporting a stalled lookup is carried over, because repeated
+        // leader changes could otherwise postpone the report indefinitely.
         let (stall, last_failure) =
             match (self.pending.remove(&requested.key()), requested.requester) {
                 (Some(former), _) => (former.stall, former.last_failure),
@@ -164,19 +170,19 @@ impl Lookups {
         self.pending.insert(pending.requested.key(), pending);
     }
 
-    /// Cancels the position lookup of a partition.
+    /// Cancels the lookup that resets or validates the fetch position of a partition.
     pub(super) fn remove_position(&mut self, partition: PartitionId) {
         self.pending.remove(&Key::Position(partition));
     }
 
-    /// Cancels the remaining lookups of a call that has ended.
+    /// Cancels the remaining offset lookups of an application call that has ended.
     pub(super) fn remove_query(&mut self, query: QueryId) {
         self.pending
             .retain(|_, pending| pending.requested.requester != Requester::Query(query));
     }
 
-    /// Marks the due lookups as in flight and returns them, grouped by leader and API. The flag is set if a due lookup has no
-    /// known leader.
+    /// Marks the due lookups as in flight and returns them, grouped by leader and API. The returned `bool` is true if
+    /// the partition of a due lookup has no known leader.
     pub(super) fn dispatch(
         &mut self,
         now: Instant,
@@ -212,7 +218,7 @@ impl Lookups {
         (by_leader, leaderless)
     }
 
-    /// Whether a due lookup has no known leader.
+    /// Whether an offset lookup is ready to be sent, but its partition has no known leader.
     pub(super) fn is_leaderless(&self, snapshot: &ClusterSnapshot) -> bool {
         let mut due = self
             .pending
@@ -252,9 +258,9 @@ impl Lookups {
         true
     }
 
-    /// Whether to retry a lookup for an epoch that is newer than the leader's own. Records of that epoch were read, so the leader
-    /// may have been deposed without knowing it. Its failure to find the epoch resets the position only after [`DEPOSED_RETRIES`]
-    /// retries.
+    /// Whether to retry an OffsetForLeaderEpoch lookup for an epoch that is newer than the leader's own epoch. The
+    /// consumer has read records of the newer epoch, so the leader may have been replaced without knowing it. The
+    /// leader's failure to find the epoch therefore resets the position only after [`DEPOSED_RETRIES`] retries.
     pub(super) fn awaits_a_newer_leader(&self, requested: &PartitionLookup) -> bool {
         let Wanted::EpochEnd(sought) = requested.wanted else {
             return false;
@@ -269,7 +275,8 @@ impl Lookups {
         pending.is_some_and(|pending| pending.requested.requester == requested.requester)
     }
 
-    /// The position lookups that are due for a report, with their last failure. A missing leader is reported separately.
+    /// Returns the lookups for fetch positions that have had no result for so long that an error is due, each with its
+    /// last failure. Partitions without a leader are omitted, because they are reported separately.
     pub(super) fn stalled(
         &mut self,
         now: Instant,
@@ -295,7 +302,7 @@ impl Lookups {
         stalled.collect()
     }
 
-    /// The position lookups that have timed out or failed repeatedly.
+    /// Returns the lookups for fetch positions that have timed out or failed repeatedly, for the health report.
     pub(super) fn failing(
         &self,
         snapshot: &ClusterSnapshot,

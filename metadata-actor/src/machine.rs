@@ -103,7 +103,7 @@ pub(super) enum Effect {
     },
     /// Send the changed cluster snapshot to the planner and the other subscribers.
     Publish(Arc<ClusterSnapshot>),
-    /// Send the buffer the offsets that position lookups found.
+    /// Send the buffer the offsets that ListOffsets returned for partitions whose fetch position is being reset.
     Found(Vec<(PartitionId, FetchEpoch, i64)>),
     /// Send the buffer the end offsets of leader epochs, for position validation.
     EpochsEnd(Vec<(PartitionId, FetchEpoch, EpochAnswer)>),
@@ -143,7 +143,8 @@ pub(super) struct MetadataMachine {
     unavailable: UnavailablePartitions,
     topic_ids: TopicIds,
     watch: Watch,
-    /// The report timer of each kind of request whose topic errors keep a subscribed topic from being assigned.
+    /// The timers for reporting that Metadata keeps returning an error for a subscribed topic, which therefore cannot
+    /// be assigned. There is one timer per kind of request: by name, by id or for all topics.
     subscription_stalls: BTreeMap<Kind, Streak<()>>,
     requests: RequestQueue,
     refresh: Refresh,
@@ -151,14 +152,15 @@ pub(super) struct MetadataMachine {
     queries: Queries,
     listings: Listings,
     refreshed: Option<Instant>,
-    /// When the wait for a Metadata response began. Each report of the outage restarts it.
+    /// When the wait for a Metadata response began. It is reset to the current time whenever the application is
+    /// notified that the cluster is unreachable.
     silent_since: Option<Instant>,
     last_error: Option<WireError>,
     /// The number of consecutive lookup requests that got no usable response.
     failed_lookups: u32,
     /// The earliest time for the next [`Effect::Unusable`].
     next_unusable_report: Option<Instant>,
-    /// Whether an outage was reported to the application and has not ended.
+    /// Whether the cluster was reported to the application as unreachable, and has not recovered since.
     reported_unreachable: bool,
 }
 
@@ -240,7 +242,7 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Replaces the set of topics that the group needs metadata for.
+    /// Replaces the set of topics that the consumer group needs metadata for.
     pub(super) fn watch(&mut self, now: Instant, topics: WatchTopics, effects: &mut Vec<Effect>) {
         let former = self.watch.topics();
         let (starts_listing, stops_listing) =
@@ -278,7 +280,7 @@ impl MetadataMachine {
         self.stale(now, effects);
     }
 
-    /// Starts a call for the partition count of a topic.
+    /// Starts the application's request for the partition count of a topic.
     pub(super) fn count_partitions(
         &mut self,
         now: Instant,
@@ -293,7 +295,8 @@ impl MetadataMachine {
                 return;
             }
         } else {
-            // An unused topic is not refreshed, so its cached entry may be stale.
+            // Metadata is not refreshed for a topic that is neither assigned nor subscribed, so the cached partition
+            // count may be stale.
             self.forget(&[Arc::clone(&topic)], effects);
         }
         let until = now + self.config.api_timeout;
@@ -315,7 +318,7 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Starts a call for offsets. `wanted` must not be empty.
+    /// Starts the application's `list_offsets` call. `wanted` must not be empty.
     pub(super) fn list_offsets(
         &mut self,
         now: Instant,
@@ -339,7 +342,7 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Starts a call for the list of all topics.
+    /// Starts the application's `list_topics` call.
     pub(super) fn list_topics(&mut self, now: Instant, id: QueryId, effects: &mut Vec<Effect>) {
         self.listings.begin(id, now + self.config.api_timeout);
         self.requests.want(Kind::All);
@@ -368,7 +371,8 @@ impl MetadataMachine {
             }
             Err(error) => {
                 self.requests.failed();
-                // With `metadata.recovery.strategy=none` this error (KIP-1102) is an ordinary failure, as in the Java client.
+                // With `metadata.recovery.strategy=none`, `REBOOTSTRAP_REQUIRED` (KIP-1102) is an ordinary failure, as
+                // in the Java client.
                 let rebootstrap = matches!(
                     error,
                     WireError::Rejected {
@@ -384,7 +388,8 @@ impl MetadataMachine {
                 let rounds = self.refresh.failed_rounds();
                 let bootstrap = self.bootstrap();
                 self.refresh.failed(now, &self.snapshot, &bootstrap);
-                // The server is not a broker, or not a compatible one. Retries will not help, so the calls fail after one round.
+                // The server is not a Kafka broker, or is incompatible. Retries will not help, so the application's
+                // pending calls fail once every address has been tried.
                 if is_fatal && self.refresh.failed_rounds() > rounds {
                     self.fail_calls(&error, effects);
                     if rounds == 0 {
@@ -438,7 +443,8 @@ impl MetadataMachine {
             });
         }
         let mut gone = self.watch.gone(now);
-        // An assigned topic is dropped only together with the report of its partitions, below.
+        // An assigned topic is not dropped from the snapshot by the subscription's timer. `unavailable.report` below
+        // decides that, at the time when it reports the errors of the topic's partitions.
         gone.retain(|topic| !self.is_assigned(topic));
         let watched = self.watch.clone();
         let is_named = |topic: &str| watched.is_named(topic);
@@ -496,7 +502,7 @@ impl MetadataMachine {
         }
     }
 
-    /// Starts the next queued Metadata request and returns its topics.
+    /// Marks the next queued Metadata request as in flight, and returns the topics to request.
     fn next_topics(&mut self) -> Topics {
         match self.requests.begin() {
             Kind::Names => Topics::Names(self.names()),
@@ -508,8 +514,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Whether the request may create topics. A missing topic that a pattern had matched was deleted, and its consumers must not
-    /// recreate it by requesting its metadata.
+    /// Whether a Metadata request may auto-create `topics`, which requires that the application named all of them. If a
+    /// topic that a pattern had matched is missing, it was deleted, and a request for its metadata must not recreate
+    /// it.
     fn may_create(&self, topics: &Topics) -> bool {
         match topics {
             Topics::Names(names) => names.iter().all(|name| self.watch.is_named(name)),
@@ -517,7 +524,8 @@ impl MetadataMachine {
         }
     }
 
-    /// Returns the sorted names of all topics in use. Watched ids are included once their names are known.
+    /// Returns the sorted names of all topics that are assigned, subscribed or needed by a pending call. A topic that
+    /// the group knows only by id is included once its name is known.
     fn names(&self) -> Vec<Arc<str>> {
         let watched = self.watch.topics();
         let with_id = self.snapshot.topics.iter();

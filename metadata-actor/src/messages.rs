@@ -1,4 +1,4 @@
-//! The messages that the metadata actor exchanges with the actors above it.
+//! The messages that the metadata actor exchanges with the planner, the session actors and the coordinator.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ pub struct NewLeader {
     pub address: Option<Address>,
 }
 
-/// Metadata -> Fetch, Coordinator: the cluster snapshot has changed.
+/// The metadata actor sends this to the planner, the coordinator and the buffer when the cluster snapshot has changed.
 #[derive(Debug, Clone, Message)]
 #[rtype(result = "()")]
 pub struct SnapshotChanged(pub Arc<ClusterSnapshot>);
@@ -35,13 +35,14 @@ pub struct SnapshotChanged(pub Arc<ClusterSnapshot>);
 #[derive(Debug, Clone, PartialEq, Eq, Default, Message)]
 #[rtype(result = "()")]
 pub struct WatchTopics {
-    /// The topics to watch by name.
+    /// The names of the topics whose metadata the group needs.
     pub names: BTreeSet<Arc<str>>,
     /// The topics known only by id, as in a KIP-848 assignment. Each is requested by name once its name is known. An id that
     /// belongs to no topic is absent from the snapshot, and is requested for as long as it is watched.
     pub ids: BTreeSet<Uuid>,
-    /// Whether to list all topics, for patterns that the client matches. They are listed at once and every `metadata.max.age.ms`,
-    /// as in the Java client. A topic that a listing omits is dropped immediately, unless it is watched by name or assigned.
+    /// Whether to request all topics of the cluster, for subscription patterns that the client matches. The list is
+    /// requested at once and every `metadata.max.age.ms`, as in the Java client. A topic that the list omits is dropped
+    /// from the snapshot immediately, unless it is in `names` or assigned.
     pub all: bool,
 }
 
@@ -49,7 +50,8 @@ pub struct WatchTopics {
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct RefreshMetadata {
-    /// The node whose lane noticed it. That node may be down, so the refresh tries the others first.
+    /// The broker whose fetch connection prompted the refresh. That broker may be down, so the refresh tries the others
+    /// first.
     pub node: NodeId,
 }
 
@@ -64,7 +66,7 @@ pub struct LeadersTold(pub Vec<NewLeader>);
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct NodeReached {
-    /// The node.
+    /// The broker that this report is about.
     pub node: NodeId,
     /// Why the node was unreachable or unusable; `None` after a success.
     pub failure: Option<kafka_wire::WireError>,
@@ -77,15 +79,16 @@ pub struct NodeReached {
 #[rtype(result = "()")]
 #[non_exhaustive]
 pub enum FetchStalled {
-    /// Connections or whole requests fail; this is the last cause.
+    /// Connections or whole Fetch requests to a broker keep failing. The value is the latest error.
     Broker(kafka_wire::WireError),
-    /// A request to this broker succeeded after failures, so a report about it is stale.
+    /// A request to this broker succeeded after failures, so an earlier `Broker` report about it no longer applies.
     Recovered(kafka_wire::Peer),
     /// These partitions fail, each with its last error code.
     Partitions(Vec<(buffer_actor::PartitionId, kafka_wire::ErrorCode)>),
 }
 
-/// Fetch -> Metadata: an assigned partition has no leader, or the leader's address is unknown.
+/// The planner sends this to the metadata actor when an assigned partition has no leader, or the leader's address is
+/// unknown.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LeaderUnknown;

@@ -14,8 +14,8 @@ pub enum OffsetSpec {
     Timestamp(i64),
     /// The record with the greatest timestamp (KIP-734, Kafka 3.0+).
     MaxTimestamp,
-    /// The first offset on the broker's own disk; without tiered storage the same as the first of the log (KIP-405, brokers from
-    /// 3.4).
+    /// The first offset on the broker's own disk. Without tiered storage, this is the log start offset (KIP-405, Kafka
+    /// 3.4+).
     EarliestLocal,
     /// The last offset in tiered storage (KIP-1005, brokers from 3.9).
     LatestTiered,
@@ -24,7 +24,7 @@ pub enum OffsetSpec {
 /// The result of an offset lookup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ListedOffset {
-    /// The offset.
+    /// The offset that the broker found.
     pub offset: i64,
     /// The record's Unix time in milliseconds, for lookups by timestamp.
     pub timestamp: Option<i64>,
@@ -32,7 +32,8 @@ pub struct ListedOffset {
     pub leader_epoch: Option<i32>,
 }
 
-/// A topic; Java's list of `PartitionInfo`.
+/// The description of a topic that `list_topics` returns. It corresponds to a list of `PartitionInfo` in the Java
+/// client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TopicInfo {

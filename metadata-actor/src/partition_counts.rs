@@ -26,7 +26,8 @@ pub(super) struct PartitionCounts(BTreeMap<QueryId, Call>);
 struct Call {
     topic: Arc<str>,
     until: Instant,
-    /// An earlier deadline, while the topic does not exist or its error is not retriable.
+    /// A deadline that ends the call before `default.api.timeout.ms`. It is set while brokers report that the topic
+    /// does not exist, or return an error that is not retriable.
     rejected_until: Option<Instant>,
     error: ErrorCode,
 }
@@ -57,7 +58,8 @@ impl PartitionCounts {
         self.0.values().map(|call| &call.topic)
     }
 
-    /// Completes the calls whose topic is in the snapshot, and records the errors of the others.
+    /// Handles a Metadata response: completes the `partitions_for` calls whose topic is in the snapshot, and records
+    /// the topic's error for each other call.
     pub(super) fn refreshed(
         &mut self,
         snapshot: &ClusterSnapshot,

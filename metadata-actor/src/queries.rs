@@ -1,5 +1,5 @@
-//! Pending offset lookups of the application. A call returns the offsets of all its partitions, or fails with those that are
-//! missing.
+//! The application's pending `list_offsets` calls. A call either returns the offsets of all its partitions, or fails
+//! with an error that names the partitions whose lookup failed.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -23,7 +23,7 @@ pub(crate) type Listed = BTreeMap<TopicPartition, Option<ListedOffset>>;
 pub enum OffsetsUnknown {
     /// These partitions last failed with this error code. Others may have failed for another reason.
     Refused(Vec<TopicPartition>, ErrorCode),
-    /// The broker that was needed could not be reached.
+    /// A broker that the lookup needed could not be reached.
     Unreachable(WireError),
 }
 
@@ -40,11 +40,12 @@ struct Query {
 /// A partition whose offset is not known yet.
 #[derive(Debug, Default)]
 struct Missing {
-    /// Why the last Metadata response named no leader.
+    /// The error for this partition in the last Metadata response, which explains why its leader is unknown.
     metadata: Option<ErrorCode>,
     /// Why the last ListOffsets request failed.
     lookup: Option<Failure>,
-    /// An earlier deadline, while the partition does not exist.
+    /// A deadline that ends the `list_offsets` call before `default.api.timeout.ms`. It is set while brokers report
+    /// that the partition does not exist.
     unknown_until: Option<Instant>,
 }
 
@@ -60,7 +61,8 @@ impl Missing {
             .map_or(Some(ErrorCode::REQUEST_TIMED_OUT), |failure| failure.code())
     }
 
-    /// Updates the deadline after a response. Returns the error code if it is not retriable.
+    /// Starts the shorter deadline `unknown_until` if the partition's latest error says that it does not exist, and
+    /// otherwise clears that deadline. Returns the error code if it is not retriable.
     fn review(&mut self, unknown_until: Instant) -> Option<ErrorCode> {
         let code = self.code();
         let is_unknown = code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -87,7 +89,8 @@ impl Queries {
         self.0.insert(id, query);
     }
 
-    /// Records the offset of one partition. Returns the call's result if no partition is left.
+    /// Records the offset of one partition of a `list_offsets` call. Returns the call's result if all its partitions
+    /// now have one.
     pub(super) fn found(
         &mut self,
         id: QueryId,
@@ -119,7 +122,8 @@ impl Queries {
         Some((id, Err(self.0.remove(&id)?.rejected(fatal))))
     }
 
-    /// Records each partition's error in a Metadata response. Ends the calls that meet one that is not retriable.
+    /// Records the error that a Metadata response has for each partition of the pending calls. Fails and returns the
+    /// calls that have a partition whose error is not retriable.
     pub(super) fn refreshed(
         &mut self,
         unknown_until: Instant,
@@ -167,7 +171,7 @@ impl Query {
         unknown.fold(self.until, Instant::min)
     }
 
-    /// Returns why the call reached its deadline.
+    /// Returns the error for a `list_offsets` call that has reached its deadline.
     fn reason(&self, outage: Option<&WireError>) -> OffsetsUnknown {
         if self.deadline() < self.until {
             return self.rejected(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, Jitter};
 use kafka_types::{Address, ClusterSnapshot, Peer};
 
-/// The failover timeout of the first attempt, so that a frozen broker does not delay a refresh for `request.timeout.ms`. It
-/// doubles with each further attempt of a round, and with each failed round, since all brokers may be that slow. It is at least
-/// twice the recent latency, and does not apply when there is no other address to try.
+/// How long the first Metadata request waits before another broker is tried, so that a frozen broker does not delay a
+/// refresh for `request.timeout.ms`. This timeout doubles with each further attempt of a round (one pass over all
+/// addresses) and with each failed round, since all brokers may be slow. It is at least twice the recent response time,
+/// and does not apply when there is no other address to try.
 const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,21 +22,23 @@ pub(super) struct Refresh {
     wanted: bool,
     in_flight: bool,
     not_before: Option<Instant>,
-    /// The addresses that were tried in this round.
+    /// The addresses that were tried in the current round, which is one pass over all known brokers and bootstrap
+    /// servers.
     tried: HashSet<Address>,
     /// The addresses that may be down, which are tried last.
     suspects: HashSet<Address>,
-    /// The number of consecutive rounds without a response.
+    /// The number of consecutive rounds (passes over all addresses) in which no broker responded.
     failed_rounds: u32,
-    /// When the first request since the last response was sent.
+    /// The send time of the first Metadata request after the last response, which is when the wait for a broker began.
     waiting_since: Option<Instant>,
     /// The number of consecutive responses that lacked a needed topic or leader. It sets the retry backoff.
     incomplete_responses: u32,
-    /// The index of the broker that starts the next round. It rotates from a random start, so that clients spread their requests.
+    /// The index of the broker that the next refresh tries first. It rotates from a random start, so that clients
+    /// spread their Metadata requests over the brokers.
     turn: usize,
     /// Where the latest request went, and when.
     last_sent: Option<(Peer, Instant)>,
-    /// A decaying maximum of the time that responses took.
+    /// The longest recent response time of a Metadata request. The value decays by a quarter with each response.
     latency: Duration,
 }
 
@@ -72,7 +75,7 @@ impl Refresh {
         }
     }
 
-    /// Sets whether a request is needed.
+    /// Sets whether a Metadata request is needed.
     pub(super) const fn want(&mut self, wanted: bool) {
         self.wanted = wanted;
     }
@@ -82,13 +85,14 @@ impl Refresh {
         self.suspects.insert(address);
     }
 
-    /// Returns the number of rounds that have failed since the last response.
+    /// Returns how many rounds (passes over all addresses) have failed since the last Metadata response.
     pub(super) const fn failed_rounds(&self) -> u32 {
         self.failed_rounds
     }
 
-    /// Returns the next attempt, if one is due. The bootstrap servers come after the known brokers, but before them once there
-    /// has been no response for `trigger` (KIP-1102), because trying many brokers that time out takes long.
+    /// Returns the destination and timeout of the next Metadata request, if one is due. Known brokers are normally
+    /// tried before the bootstrap servers. After `trigger` without a response, the bootstrap servers come first
+    /// (KIP-1102), because waiting for many brokers to time out takes long.
     pub(super) fn next(
         &mut self,
         now: Instant,
@@ -121,7 +125,8 @@ impl Refresh {
             .chain(first)
             .filter(|peer| !self.tried.contains(&peer.address))
             .collect();
-        // The sort is stable, so the rotation is otherwise kept.
+        // Addresses that may be down move to the end. The sort is stable, so the other addresses keep their round-robin
+        // order.
         candidates.sort_by_key(|peer| self.suspects.contains(&peer.address));
         if overdue {
             candidates.sort_by_key(|peer| peer.node.is_some());
@@ -148,8 +153,8 @@ impl Refresh {
         self.last_sent.as_ref().map(|(peer, _)| peer)
     }
 
-    /// Records a response. If `is_complete`, it had all that was needed, and the backoff before the next request returns to its
-    /// minimum.
+    /// Records a Metadata response. `is_complete` means that it had every needed topic and leader; the backoff before
+    /// the next request then returns to its minimum.
     pub(super) fn succeeded(&mut self, now: Instant, is_complete: bool) {
         self.in_flight = false;
         if let Some((_, sent)) = self.last_sent {
@@ -169,7 +174,8 @@ impl Refresh {
         self.not_before = Some(now + self.retry.delay(attempt, self.jitter.next()));
     }
 
-    /// Records a failed attempt. The next address is tried at once, or after a backoff if the round is over.
+    /// Records a failed Metadata request. The next address is tried at once, or after a backoff if all addresses have
+    /// been tried.
     pub(super) fn failed(
         &mut self,
         now: Instant,
@@ -192,7 +198,7 @@ impl Refresh {
         }
     }
 
-    /// Excludes the known brokers from this round, which leaves the bootstrap servers.
+    /// Marks all known brokers as already tried, so that the next Metadata request goes to a bootstrap server.
     pub(super) fn skip_known_brokers(&mut self, snapshot: &ClusterSnapshot) {
         self.tried.extend(snapshot.brokers.values().cloned());
     }

@@ -1,5 +1,5 @@
-//! The queue of Metadata requests. The three kinds of request take turns, because they cannot be combined: a broker ignores the
-//! topic names in a request that has topic ids.
+//! The queue of Metadata requests. Requests by name, by id and for all topics take turns, because they cannot be
+//! combined: a broker ignores the topic names in a request that has topic ids.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -36,7 +36,8 @@ pub(super) struct RequestQueue {
 }
 
 impl RequestQueue {
-    /// Queues a request of this kind, even if one is in flight, because that one's response may be stale.
+    /// Queues a Metadata request of this kind. It does so even if such a request is in flight, because the response to
+    /// the earlier request may be stale.
     pub(super) fn want(&mut self, kind: Kind) {
         if !self.due.contains(&kind) {
             self.due.push_back(kind);

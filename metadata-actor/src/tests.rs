@@ -169,7 +169,7 @@ impl World {
     }
 }
 
-/// Returns the destination port of each Metadata request.
+/// Returns the destination port of each Metadata request among the effects.
 fn metadata_requests(effects: &[Effect]) -> Vec<u16> {
     effects
         .iter()
@@ -211,7 +211,7 @@ fn published(effects: &[Effect]) -> Option<&kafka_types::ClusterSnapshot> {
 }
 
 #[test]
-fn no_request_is_scheduled_before_an_assignment() {
+fn no_metadata_request_is_scheduled_before_partitions_are_assigned() {
     let world = World::new();
     assert_eq!(world.machine.poll_timeout(), None);
 }
@@ -234,9 +234,9 @@ fn b031_older_leader_epoch_is_ignored_unless_the_topic_was_recreated() {
     );
 }
 
-/// The broker was replaced by an older version, which returns no leader epochs.
+/// The scenario is a broker that was downgraded to an older Kafka version, which returns no leader epochs.
 #[test]
-fn b031_leader_without_an_epoch_is_accepted() {
+fn b031_new_leader_without_a_leader_epoch_replaces_the_cached_leader() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -254,7 +254,7 @@ fn f025_transient_topic_error_keeps_the_cached_metadata() {
     world.wait(Duration::from_millis(120));
     let effects = world.respond(failed_view(ErrorCode::LEADER_NOT_AVAILABLE));
     assert!(published(&effects).is_none());
-    // The topic is requested again.
+    // After the transient error, the topic's metadata is requested again.
     assert_eq!(
         metadata_requests(&world.wait(Duration::from_millis(120))).len(),
         1
@@ -309,7 +309,7 @@ fn b120_topic_that_stays_unknown_is_removed_from_the_snapshot() {
             }
         }
     }
-    // The delay outlasts a transient error (F025).
+    // The topic is removed only after four seconds, so that a briefly unknown topic stays cached (F025).
     assert!(gone >= Some(Duration::from_secs(4)), "{gone:?}");
     world.wait(Duration::from_secs(2));
     let effects = world.respond(view(&[(2, 0)]));
@@ -341,7 +341,7 @@ fn a_missing_topic_is_reported_after_four_seconds_and_again_while_it_lasts() {
         }
     }
     assert_eq!(reports, [(tp(0), 4), (tp(0), 8)]);
-    // The topic finally appears.
+    // The missing topic now appears in a Metadata response, which ends the retries.
     world.wait(Duration::from_secs(2));
     world.respond(view(&[(1, 0)]));
     let next = world.machine.poll_timeout().unwrap();
@@ -389,7 +389,7 @@ fn unreachable_cluster_is_reported_every_default_api_timeout_ms() {
 }
 
 #[test]
-fn b193_server_that_is_not_a_broker_is_reported_after_one_round() {
+fn b193_server_that_is_not_a_broker_is_reported_once_every_address_was_tried() {
     let mut world = World::assigned(1);
     let http = |port| WireError::HttpServer {
         peer: Peer {
@@ -406,7 +406,7 @@ fn b193_server_that_is_not_a_broker_is_reported_after_one_round() {
 }
 
 #[test]
-fn invalid_partition_indices_do_not_size_an_allocation() {
+fn huge_partition_index_in_metadata_does_not_cause_a_huge_allocation() {
     let mut world = World::assigned(1);
     let mut invalid = view(&[(1, 0), (1, 0)]);
     invalid.topics[0].partitions[1].index = i32::MAX;
@@ -439,11 +439,12 @@ fn partition_count_call_returns_the_count_or_the_topic_error() {
             .iter()
             .any(|effect| matches!(effect, Effect::Partitions(_, Ok(2))))
     );
-    // An unassigned topic is not refreshed, so a second call requests it again.
+    // The cached metadata of an unassigned topic may be stale, so a second call for the partition count is not served
+    // from the cache.
     let effects = count(&mut world);
     let is_completed = |effect: &Effect| matches!(effect, Effect::Partitions(..));
     assert!(!effects.iter().any(is_completed));
-    // The count of an assigned topic comes from the cache.
+    // The partition count of an assigned topic comes from the cache.
     world.wait(Duration::from_millis(120));
     world.respond(view(&[(1, 0), (1, 0)]));
     world.assign(1);
@@ -491,7 +492,8 @@ fn f077_partition_count_call_fails_when_no_broker_is_reachable() {
         machine.count_partitions(now, QueryId(2), "u".into(), effects)
     });
     assert_eq!(metadata_requests(&world.fail(http(91))), [92]);
-    // The error is not retriable, so both calls fail after one round.
+    // The error is not retriable, so both partition count calls fail as soon as each bootstrap server has been tried
+    // once.
     let effects = world.fail(http(92));
     let reported: Vec<_> = effects
         .iter()

@@ -7,12 +7,14 @@ use std::time::{Duration, Instant};
 use buffer_actor::messages::IdChange;
 use uuid::Uuid;
 
-/// The previous id is accepted again after this many consecutive responses. Requests rotate among the brokers, so a single broker
-/// with stale metadata does not reach the count.
+/// After a topic's id has changed, its previous id is accepted again only if this many consecutive Metadata responses
+/// carry it. Requests rotate among the brokers, so a single broker with stale metadata does not reach the count.
 const RETURN_RESPONSES: u32 = 3;
-/// Those responses must span this long, which lets a recreation propagate.
+/// A topic's previous id is accepted again only if Metadata responses have carried it for this long, which gives a
+/// topic's recreation time to propagate to all brokers.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
-/// How long a topic is remembered after its last use. It covers a rebalance with the default `max.poll.interval.ms`.
+/// How long a topic's id is remembered after the consumer last used the topic. The time covers a rebalance with the
+/// default `max.poll.interval.ms`.
 const RETENTION: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Default)]
@@ -20,37 +22,41 @@ pub(super) struct TopicIds(BTreeMap<Arc<str>, Ids>);
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Ids {
-    /// Nil if the brokers have no topic ids.
+    /// The topic's current id, or the nil UUID if the brokers do not support topic ids.
     current: Uuid,
     previous: Uuid,
-    /// The time of the first of the consecutive responses with the previous id, and their number.
+    /// Set while consecutive Metadata responses carry the topic's previous id: when the first of them arrived, and how
+    /// many there were.
     returning: Option<(Instant, u32)>,
-    /// The topic was assigned with a cached id, and no response has arrived since.
+    /// Whether the topic was assigned while its id came from the cache, and no Metadata response has confirmed that id
+    /// since.
     is_unconfirmed: bool,
-    /// The id when a partition was last unassigned, and the time.
+    /// The id that the topic had when one of its partitions was last unassigned, and the time of that unassignment.
     released: Option<(Uuid, Instant)>,
     unused_since: Option<Instant>,
 }
 
-/// How the id in a response compares with the known one.
+/// How a topic's id in a Metadata response compares with the id that is known for the topic's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TopicId {
     /// The id is the known one, or the first for this name.
     Current,
     /// The name now refers to a different topic.
     Changed(IdChange),
-    /// The id is the previous one. Further responses show whether the broker's metadata is stale or the topic is back.
+    /// The id is the one that the topic had before its last id change. Further responses will show whether this
+    /// broker's metadata is stale or the earlier id is valid again.
     Previous,
 }
 
-/// What the assignment of a topic requires.
+/// The action that is needed when a topic becomes assigned, depending on whether its cached id can be trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Assigned {
     /// The assignment needs no further action.
     Ready,
     /// A refresh is needed, because the cached id may be stale.
     Unconfirmed,
-    /// The id changed during the rebalance: this member may have committed offsets of the old topic.
+    /// The topic's id changed between the revocation and the new assignment, so the offsets that this member committed
+    /// may belong to the deleted topic.
     Changed,
 }
 
@@ -88,8 +94,8 @@ impl TopicIds {
         }
     }
 
-    /// Records that the topic's first partition is assigned. A group member that gets a topic back counts as having read it
-    /// throughout.
+    /// Records that a topic goes from no assigned partitions to at least one. If a group assigns the topic again soon
+    /// after revoking it, an id change in between is treated as if the topic had stayed assigned.
     pub(super) fn assign(&mut self, now: Instant, name: &str, by_group: bool) -> Assigned {
         let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) else {
             return Assigned::Ready;
@@ -136,11 +142,11 @@ mod tests {
             (0, 7, TopicId::Current),
             (0, 0, TopicId::Current),
             (0, 8, changed),
-            // Two responses are too few.
+            // Two responses with the previous topic id are too few for that id to be accepted again.
             (0, 7, TopicId::Previous),
             (5, 7, TopicId::Previous),
             (5, 8, TopicId::Current),
-            // Three responses within one second span too little time.
+            // Three responses with the previous topic id are not enough either, until they span one second.
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
@@ -155,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn topic_id_change_between_assignments_is_reported_only_within_a_rebalance() {
+    fn topic_id_change_while_unassigned_is_reported_only_if_the_group_soon_reassigns_the_topic() {
         let (mut ids, now) = (TopicIds::default(), start());
         ids.classify(now, &"t".into(), Uuid::from_u128(7));
         ids.release(now, "t");
@@ -169,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn unused_topics_expire() {
+    fn cached_ids_of_unused_topics_expire() {
         let (mut ids, now) = (TopicIds::default(), start());
         for name in ["used", "unused"] {
             ids.classify(now, &name.into(), Uuid::nil());

@@ -14,18 +14,19 @@ use super::view::missing_error;
 /// A partition that is missing from metadata is reported to the application after this time, and then at this interval.
 pub(super) const REPORT_AFTER: Duration = Duration::from_secs(4);
 
-/// How long a new error must last before its first report.
+/// How long the metadata error of an assigned partition must last before it is first reported to the application.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReportDelays {
-    /// For a partition that is missing from metadata.
+    /// The delay for a partition whose topic is unknown, unauthorized or invalid, or that does not exist in its topic.
     pub(super) missing: Duration,
-    /// For all other errors.
+    /// The delay for errors that usually resolve by themselves, such as a missing leader.
     pub(super) other: Duration,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct Entry {
-    /// The error, with the slower report timer for those that usually resolve, such as a leader election.
+    /// The partition's latest error code, and the timer for reporting errors that usually resolve by themselves, such
+    /// as a missing leader. This timer is slower than `next_report`.
     streak: Streak<ErrorCode>,
     /// Whether the error concerns the whole topic rather than this partition alone.
     of_topic: bool,
@@ -99,8 +100,8 @@ impl UnavailablePartitions {
         }
     }
 
-    /// Reports the errors that are due, and returns the topics that are still unknown to the brokers. The deletion of a topic
-    /// that the application did not name is not reported.
+    /// Reports the partition errors that have lasted long enough, and returns the topics that are still unknown to the
+    /// brokers. The deletion of a topic that was only matched by a pattern is not reported.
     pub(super) fn report(
         &mut self,
         now: Instant,
@@ -111,7 +112,8 @@ impl UnavailablePartitions {
         let mut unknown = Vec::new();
         for (name, entry) in &mut self.0 {
             let code = *entry.streak.cause();
-            // A partition whose leader is still cached is fetched despite a topic error.
+            // An unavailable leader is reported only if the snapshot has no leader for the partition. With a cached
+            // leader, fetching continues despite the topic's error.
             if entry.streak.take_due(now)
                 && missing_error(name, code).is_none()
                 && partition_error(name, snapshot).is_some()

@@ -61,7 +61,8 @@ pub(super) fn merge_topic(
         .filter_map(|partition| usize::try_from(partition.index).ok())
         .max()
         .map_or(0, |highest| highest + 1)
-        // An index beyond the number of listed partitions is invalid, and must not size an allocation.
+        // A partition index beyond the number of listed partitions is invalid. The cap keeps such an index from causing
+        // a huge allocation.
         .min(view.partitions.len());
     let leaderless = PartitionLeader {
         node: None,
@@ -86,7 +87,8 @@ pub(super) fn merge_topic(
         match former {
             Some((former, replicas))
                 if former.node.is_some()
-                    // An unknown epoch (-1) does not count as an older one.
+                    // The cached leader is kept only if the response has an older leader epoch. An unknown epoch (-1)
+                    // does not count as older.
                     && (0..former.epoch).contains(&partition.leader_epoch) =>
             {
                 *slot = *former;

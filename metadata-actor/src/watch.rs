@@ -1,4 +1,5 @@
-//! The topics that a group needs metadata for even if they are not assigned, and the errors that brokers return for them.
+//! Tracks the watched topics, which a consumer group needs metadata for even if they are not assigned, and the errors
+//! that brokers return for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use crate::messages::WatchTopics;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Watch {
     topics: WatchTopics,
-    /// The watched topics for which the latest response had an error.
+    /// The topics that the group needs and for which the latest Metadata response had an error.
     failing: BTreeMap<Arc<str>, TopicFailure>,
 }
 
@@ -23,7 +24,7 @@ struct TopicFailure {
 }
 
 impl Watch {
-    /// Replaces the watched topics.
+    /// Replaces the set of topics that the group needs metadata for.
     pub(super) fn replace(&mut self, topics: WatchTopics) {
         self.failing.retain(|name, _| topics.names.contains(name));
         self.topics = topics;
@@ -42,13 +43,13 @@ impl Watch {
         self.is_empty() || (!self.topics.all && self.topics.names.contains(topic))
     }
 
-    /// Clears the error of a topic that a response described.
+    /// Clears the recorded error of a topic, because a Metadata response returned the topic without one.
     pub(super) fn described(&mut self, name: &Arc<str>) {
         self.failing.remove(name);
     }
 
-    /// Records an error for a watched topic. Its cached metadata, `known`, is kept until `gone_at`, or indefinitely if the error
-    /// is transient (F025). Returns true if the topic had no error before.
+    /// Records a Metadata error for a topic that the group needs. The topic's cached metadata, `known`, is kept until
+    /// `gone_at`, or indefinitely if the error is transient (F025). Returns true if the topic had no error before.
     pub(super) fn record_error(
         &mut self,
         name: &Arc<str>,
@@ -77,7 +78,7 @@ impl Watch {
         is_new
     }
 
-    /// Returns the watched names that are missing from `topics`, with their errors.
+    /// Returns the topics that the group needs by name and that `topics` lacks, each with its Metadata error.
     pub(super) fn missing(
         &self,
         topics: &BTreeMap<Arc<str>, TopicMetadata>,
@@ -89,21 +90,22 @@ impl Watch {
             .collect()
     }
 
-    /// Whether an early retry by name may help. Unauthorized and invalid topics wait for the next regular refresh.
+    /// Whether a topic that the group needs has an error that justifies another Metadata request before the regular
+    /// refresh. Errors for unauthorized and invalid topics do not.
     pub(super) fn is_waiting_for_names(&self) -> bool {
         self.failing
             .values()
             .any(|failure| failure.error.is_retriable() || !is_lasting(failure.error))
     }
 
-    /// Whether a watched id belongs to no known topic.
+    /// Whether the group needs a topic id that none of the cached `topics` has.
     pub(super) fn is_waiting_for_ids(&self, topics: &BTreeMap<Arc<str>, TopicMetadata>) -> bool {
         let known = topics.values();
         let known = known.filter(|known| self.topics.ids.contains(&known.topic.id));
         known.count() < self.topics.ids.len()
     }
 
-    /// Returns when the next failing topic is due to be dropped.
+    /// Returns the earliest time at which the cached metadata of a topic with a lasting error must be dropped.
     pub(super) fn next_gone(&self) -> Option<Instant> {
         self.failing
             .values()
@@ -120,7 +122,8 @@ impl Watch {
                 due.map(|_| Arc::clone(name))
             })
             .collect();
-        // Once a topic is dropped, nothing links its name to the watched id, so its error is dropped too.
+        // If the group needs a topic only by id, the cached metadata is the only link from that id to the name. The
+        // error recorded under the name is therefore dropped together with the metadata.
         let names = &self.topics.names;
         self.failing
             .retain(|name, _| names.contains(name) || !gone.contains(name));
@@ -128,7 +131,8 @@ impl Watch {
     }
 }
 
-/// Whether the error is likely to last, unlike that of a leader election.
+/// Whether a topic error is likely to last: the topic is unknown, unauthorized or invalid. Other errors, such as those
+/// during a leader election, are transient.
 pub(super) const fn is_lasting(error: ErrorCode) -> bool {
     matches!(
         error,

@@ -1,4 +1,4 @@
-//! The application's calls, whose callers wait for a result.
+//! The messages with which the application requests partition counts, offsets and the topic list, and their handlers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +37,8 @@ impl Handler<AskPartitions> for MetadataActor {
         self.run(ctx, |machine, now, effects| {
             machine.count_partitions(now, query, message.0, effects);
         });
-        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
+        // The machine completes every application call by its deadline, so the reply channel closes without a result
+        // only if the actor stops. The call then fails with this error.
         let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);
         Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
@@ -55,7 +56,8 @@ impl Handler<ListOffsets> for MetadataActor {
         let (sender, receiver) = oneshot::channel();
         let query = self.new_query();
         self.queries.insert(query, sender);
-        // The machine completes every call by its deadline, so the channel closes only if the actor stops.
+        // The machine completes every application call by its deadline, so the reply channel closes without a result
+        // only if the actor stops. The call then fails with this error.
         let partitions = message.0.keys().cloned().collect();
         let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
         self.run(ctx, |machine, now, effects| {

@@ -1,4 +1,4 @@
-//! Sends the machine's requests, each as one future, and passes the results back to it.
+//! Sends the state machine's requests to brokers, each as one future, and passes the results back to the machine.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -20,7 +20,8 @@ use crate::lookups::PartitionLookup;
 use crate::request_queue::Topics;
 use crate::view::View;
 
-/// A request that cannot fail over to another broker is logged after this time.
+/// A warning is logged if a Metadata request that may use the whole `request.timeout.ms` has no response after this
+/// time.
 const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 
 impl MetadataActor {
@@ -45,7 +46,9 @@ impl MetadataActor {
                 warn!(target: LOG, %peer, "no Metadata response yet; waiting for request.timeout.ms");
                 return request.await;
             }
-            // The failover timeout is not passed to the connection, because that would abort the lookups that share it.
+            // `limit` is the short timeout after which another broker is tried. It is applied here and not by the
+            // connection, because a timeout in the connection would also abort the offset lookups that share the
+            // connection.
             let response = tokio::time::timeout(limit, request).await;
             response.map_err(|_| WireError::NoResponse {
                 peer,
@@ -146,7 +149,8 @@ impl MetadataActor {
         );
     }
 
-    /// Pools a connection that delivered a response, and ends the log suppression for its address.
+    /// Returns a connection to the pool after a response. The next failure at the connection's address is logged as a
+    /// warning again.
     fn keep_connection(&mut self, link: Link) {
         let logged = self.logged.len();
         let address = Some(&link.peer().address);

@@ -22,7 +22,8 @@ use crate::messages::FetchStalled;
 const FAILURES_BEFORE_REPORT: u32 = 3;
 
 impl MetadataMachine {
-    /// Handles a session's report of a success, or of the latest of `failures` consecutive failures.
+    /// Handles a session actor's report about its broker: a success if `failure` is `None`, and otherwise the latest of
+    /// `failures` consecutive failures.
     pub(crate) fn node_reached(
         &mut self,
         now: Instant,
@@ -63,7 +64,8 @@ impl MetadataMachine {
         }
     }
 
-    /// A broker responded to a request other than Metadata. That ends an outage, unless consumption depends on a Metadata response.
+    /// Records that a broker responded to a request other than Metadata. The cluster then counts as reachable again,
+    /// unless a Metadata response is outstanding and a subscribed or assigned topic cannot be read without it.
     pub(super) fn broker_responded(&mut self, effects: &mut Vec<Effect>) {
         if self.silent_since.is_none() || !self.lacks_metadata() {
             self.reachable(effects);
@@ -84,7 +86,8 @@ impl MetadataMachine {
         effects.push(Effect::Unreachable(error));
     }
 
-    /// Returns why there is no Metadata response. The first request may still be in flight.
+    /// Returns the error that explains why no Metadata response has arrived: the last request failure, or a timeout
+    /// error if no request has failed yet.
     fn outage_cause(&self) -> Option<WireError> {
         self.last_error.clone().or_else(|| {
             Some(WireError::NoResponse {
@@ -96,7 +99,8 @@ impl MetadataMachine {
         })
     }
 
-    /// Reports an outage once per `default.api.timeout.ms`. Pending calls keep their own deadlines.
+    /// Reports the cluster as unreachable each time that `default.api.timeout.ms` passes without a Metadata response.
+    /// The application's pending calls are not failed here, because they have their own deadlines.
     pub(super) fn report_outage(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if self
             .silent_since
@@ -148,8 +152,8 @@ impl MetadataMachine {
         }
     }
 
-    /// Reports a stalled broker, unless the whole cluster is unreachable, which has its own report. The rate limit keeps a broker
-    /// from being reported once per partition.
+    /// Reports a broker whose fetches or lookups keep failing, unless the whole cluster is unreachable, which has its
+    /// own report. Reports are rate-limited, so that a broker is not reported once per partition.
     fn report_stalled_broker(&mut self, now: Instant, error: WireError, effects: &mut Vec<Effect>) {
         let half = self.config.api_timeout / 2;
         let is_outage =
@@ -160,8 +164,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Repeats a request whose topic errors may keep a topic from being assigned, and reports them if they last. Returns whether
-    /// there is such an error. A topic that does not exist is no failure, and the coordinator reports one that is forbidden.
+    /// Queues the Metadata request again if its response had an error that may keep a subscribed topic from being
+    /// assigned, and reports the error if it lasts. Returns whether there is such an error. A topic that does not exist
+    /// is not a failure, and the coordinator actor reports an unauthorized topic itself.
     pub(super) fn retry_subscription(
         &mut self,
         now: Instant,
@@ -189,7 +194,8 @@ impl MetadataMachine {
         let stall = self.subscription_stalls.entry(kind);
         let period = report_interval(self.config.api_timeout);
         let stall = stall.or_insert_with(|| Streak::new((), now, period));
-        // The pattern may not match the failing topic, so a consumer that has partitions is not interrupted.
+        // An error in the list of all topics may concern a topic that the subscription pattern does not match. Such an
+        // error is therefore reported only if the consumer has no partitions.
         if stall.take_due(now) && (kind != Kind::All || self.assigned.is_empty()) {
             effects.push(Effect::SubscriptionStalled(Arc::clone(name), error));
         }

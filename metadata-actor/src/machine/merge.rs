@@ -17,10 +17,12 @@ use super::super::view::{TopicView, View, merge_topic};
 use super::{Effect, MetadataMachine};
 
 impl MetadataMachine {
-    /// Merges a response into the snapshot, and queues requests for what is still missing. Returns true if nothing is missing.
+    /// Merges a Metadata response into the snapshot, and queues further requests if a needed topic or leader is still
+    /// missing. Returns true if nothing is missing.
     pub(super) fn merge(&mut self, now: Instant, view: View, effects: &mut Vec<Effect>) -> bool {
         let kind = self.requests.succeeded();
-        // A response for selected topics reveals no new ones, so it must not postpone the next listing for a pattern.
+        // A pattern subscription discovers new topics only through requests for all topics. A response for selected
+        // topics must therefore not restart its `metadata.max.age.ms` timer.
         if kind == Kind::All || !self.watch.topics().all {
             self.refreshed = Some(now);
         }
@@ -38,7 +40,8 @@ impl MetadataMachine {
             topics: self.snapshot.topics.clone(),
             missing: BTreeMap::new(),
         };
-        // A broker that is starting, or that rejects the request, lists no brokers.
+        // A broker that is starting, or that rejects the request, lists no brokers. The previously known brokers are
+        // then kept.
         if next.brokers.is_empty() {
             next.brokers.clone_from(&self.snapshot.brokers);
             next.racks.clone_from(&self.snapshot.racks);
@@ -55,7 +58,8 @@ impl MetadataMachine {
                 described.insert(Arc::clone(&name));
                 match self.topic_ids.classify(now, &name, topic.id) {
                     TopicId::Current => {}
-                    // This effect precedes the snapshot, so that the new topic is not fetched at a position of the old one.
+                    // The buffer is notified of the new topic id before the snapshot is published, so that the
+                    // recreated topic is not fetched at an offset of the deleted topic.
                     TopicId::Changed(change) => self.id_changed(Arc::clone(&name), change, effects),
                     TopicId::Previous => {
                         has_previous_id = true;
@@ -72,8 +76,8 @@ impl MetadataMachine {
             }
         }
         if kind == Kind::All {
-            // A full listing omits both missing and unauthorized topics. A needed topic that it omits counts as unknown until a
-            // request by name returns the reason.
+            // A response for all topics omits both nonexistent and unauthorized topics. A needed topic that is omitted
+            // counts as unknown until a request by name returns the actual error.
             for name in &wanted {
                 if !described.contains(name) {
                     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
@@ -128,7 +132,8 @@ impl MetadataMachine {
             match errors.get(name.topic()) {
                 Some(error) => Some(*error),
                 None if described.contains(name.topic()) => partition_error(name, &self.snapshot),
-                // The call began after the request was sent.
+                // The response does not cover this topic, because the application's `list_offsets` call began after the
+                // Metadata request was sent.
                 None => None,
             }
         });
@@ -152,8 +157,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Whether the topic belongs in the snapshot. A full listing can contain unneeded topics: the watch that requested it may
-    /// have ended, or it may replace a request by id that the broker does not support.
+    /// Whether the topic belongs in the snapshot. A response for all topics can contain unneeded ones: the pattern
+    /// subscription may have ended since the request, or all topics were requested because the broker does not support
+    /// requests by id.
     fn is_needed(&self, kind: Kind, wanted: &[Arc<str>], topic: &TopicView) -> bool {
         let watched = self.watch.topics();
         kind == Kind::Names
@@ -168,7 +174,8 @@ impl MetadataMachine {
         self.assigned.values().any(|name| name.topic() == topic)
     }
 
-    /// Publishes the snapshot if it changed, and queues a request for the watched ids that it lacks.
+    /// Publishes the snapshot if it changed. Queues a Metadata request by id if the snapshot lacks a topic id that the
+    /// group needs.
     pub(super) fn publish(&mut self, mut next: ClusterSnapshot, effects: &mut Vec<Effect>) {
         next.missing = self.watch.missing(&next.topics);
         if next != *self.snapshot {
@@ -182,8 +189,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Removes topics from the snapshot, so that they are no longer fetched. A topic that has been unknown to the brokers for
-    /// long was deleted, and is not just waiting for metadata to propagate.
+    /// Removes topics from the snapshot and publishes the result, so that they are no longer fetched. An assigned topic
+    /// is removed only after brokers have reported it as unknown for some time, which distinguishes a deletion from
+    /// slow metadata propagation.
     pub(super) fn forget(&mut self, topics: &[Arc<str>], effects: &mut Vec<Effect>) {
         let known = &self.snapshot.topics;
         if topics.iter().any(|topic| known.contains_key(topic)) {

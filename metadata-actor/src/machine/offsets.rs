@@ -76,7 +76,8 @@ impl MetadataMachine {
                         found.push((id, epoch, listed.offset));
                     }
                 }
-                // No record is that recent, so the position is the end of the log.
+                // The reset by duration found no record that is recent enough, so the end offset of the log is looked
+                // up instead.
                 (Requester::Position(..), Ok(None))
                     if matches!(requested.wanted, Wanted::Since(_)) =>
                 {
@@ -90,7 +91,8 @@ impl MetadataMachine {
                         );
                     }
                 }
-                // The broker does not know this offset yet.
+                // The broker returned neither an offset nor an error. It does not know the offset yet, so the lookup is
+                // retried.
                 (Requester::Position(..), Ok(None)) => {
                     self.lookups.retry(
                         now,
@@ -110,7 +112,8 @@ impl MetadataMachine {
                         ended.extend(self.queries.found(query, &requested.name, listed));
                     }
                 }
-                // A lookup by time finds nothing in records without timestamps, as in the Java client.
+                // The topic's message format has no timestamps. The result of a lookup by time is then "no offset" and
+                // not an error, as in the Java client.
                 (Requester::Query(query), Err(ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT)) => {
                     if self.lookups.finish(requested) {
                         ended.extend(self.queries.found(query, &requested.name, None));

@@ -16,11 +16,12 @@ use super::MetadataMachine;
 pub struct MetadataReport {
     /// Brokers and leaders.
     pub cluster: Arc<ClusterSnapshot>,
-    /// Why there is no Metadata response, and for how long; `Duration::MAX` once the outage is reported to `poll`.
+    /// If a Metadata response is outstanding: the cause, and how long the wait has lasted. The duration is
+    /// `Duration::MAX` once the cluster was reported to `poll` as unreachable.
     pub outage: Option<(WireError, Duration)>,
     /// The errors of assigned partitions in the last Metadata response.
     pub partition_errors: BTreeMap<TopicPartition, ErrorCode>,
-    /// Position lookups that keep failing.
+    /// The last error of each partition whose fetch position lookup keeps failing.
     pub lookup_errors: BTreeMap<TopicPartition, WireError>,
 }
 
@@ -36,7 +37,8 @@ impl MetadataMachine {
 
     fn outage(&self, now: Instant) -> Option<(WireError, Duration)> {
         let silence = now.saturating_duration_since(self.silent_since?);
-        // Each report to the application restarts `silent_since`.
+        // `silent_since` is reset whenever the outage is reported to the application, so it understates the duration of
+        // a reported outage. `Duration::MAX` stands in for that duration.
         let lasted = if self.reported_unreachable {
             Duration::MAX
         } else {

@@ -81,7 +81,8 @@ fn b118_epoch_lookups_are_batched_per_leader_and_separate_from_list_offsets() {
     assert!(matches!(&effects[..], [Effect::EpochsEnd(found)] if *found == expected));
 }
 
-/// No error completes the validation, not even a permanent one: the position is neither confirmed nor reset.
+/// An OffsetForLeaderEpoch error, even a permanent one, never ends the validation of a position: the position is
+/// neither confirmed nor reset, and the lookup is retried.
 #[test]
 fn b117_epoch_lookup_errors_are_retried_and_authorization_errors_are_reported() {
     for (code, is_reported) in [
@@ -104,7 +105,8 @@ fn b117_epoch_lookup_errors_are_retried_and_authorization_errors_are_reported() 
             .iter()
             .any(|effect| matches!(effect, Effect::Report(..)));
         assert_eq!(reported, is_reported, "{code}");
-        // The Metadata request precedes the request to the partition's new leader.
+        // The error triggers a metadata refresh. The test responds with a new leader, and expects the lookup to be sent
+        // again.
         let mut effects = Vec::new();
         for _ in 0..3 {
             effects.extend(world.wait(Duration::from_millis(300)));
@@ -126,9 +128,10 @@ fn b117_epoch_lookup_errors_are_retried_and_authorization_errors_are_reported() 
     }
 }
 
-/// A deposed leader with stale metadata does not know the epoch of the records that were read from its successor.
+/// A former leader that does not know that it was replaced cannot find the epoch of the records that the consumer read
+/// from the new leader. That must not reset the position at once.
 #[test]
-fn leader_older_than_the_position_is_retried_five_times_before_a_reset() {
+fn epoch_lookup_at_an_outdated_leader_is_retried_five_times_before_the_position_is_reset() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     let mut effects = validate(&mut world, 0, 1, 6);
@@ -161,7 +164,7 @@ fn new_leader(partition: i32, node: i32, epoch: i32, port: Option<u16>) -> NewLe
 }
 
 #[test]
-fn b029_reported_leader_is_used_at_once_if_it_is_newer_and_has_an_address() {
+fn b029_leader_from_a_fetch_response_is_used_if_its_epoch_is_newer_and_its_address_is_known() {
     // Each row has the reported node, epoch and port, and whether that leader is used.
     let table = [
         (999, 104, Some(999), true),
@@ -180,7 +183,7 @@ fn b029_reported_leader_is_used_at_once_if_it_is_newer_and_has_an_address() {
             machine.apply_new_leaders(now, leaders, effects);
         });
         let case = format!("{node} {epoch} {port:?}");
-        // The update needs no Metadata request.
+        // Applying a leader from a Fetch response needs no Metadata request.
         assert!(
             !effects
                 .iter()
@@ -200,7 +203,7 @@ fn b029_reported_leader_is_used_at_once_if_it_is_newer_and_has_an_address() {
         assert_eq!(snapshot.leader("t", 1), Some((NodeId(1), 4)), "{case}");
         let known_address = snapshot.brokers.get(&NodeId(node)).cloned();
         assert_eq!(known_address, Some(address(port.unwrap_or(2))), "{case}");
-        // Stale metadata from a lagging broker does not undo the update.
+        // Stale metadata from a lagging broker does not replace the new leader that the Fetch response reported.
         world.stale();
         world.respond(view(&[(1, 4), (1, 4)]));
         assert_eq!(
@@ -211,7 +214,7 @@ fn b029_reported_leader_is_used_at_once_if_it_is_newer_and_has_an_address() {
 }
 
 #[test]
-fn reported_leaders_of_unassigned_or_unknown_partitions_are_ignored() {
+fn leaders_from_a_fetch_response_are_ignored_for_unassigned_or_unknown_partitions() {
     let mut world = World::assigned(2);
     world.respond(view(&[(1, 4)]));
     let leaders = vec![new_leader(1, 2, 9, None), new_leader(7, 2, 9, None)];

@@ -41,7 +41,7 @@ fn b097_position_lookups_are_batched_per_leader_and_retried_after_a_disconnect()
 }
 
 #[test]
-fn b098_a_newer_lookup_replaces_an_older_one_in_flight() {
+fn b098_newer_offset_lookup_for_a_partition_supersedes_the_lookup_in_flight() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
@@ -86,7 +86,8 @@ fn b099_b100_lookup_reports_authorization_errors_and_stops_on_unassignment() {
     }
 }
 
-/// The reset is that of KIP-1106. The Java client stores no position in this case, and retries indefinitely.
+/// This tests `auto.offset.reset=by_duration` (KIP-1106). If no record is recent enough, the Java client stores no
+/// position and retries indefinitely.
 #[test]
 fn b097_reset_by_duration_uses_the_end_offset_if_no_record_is_recent_enough() {
     let mut world = World::assigned(1);

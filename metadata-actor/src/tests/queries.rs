@@ -84,7 +84,7 @@ fn list_offsets_queries_leaders_in_parallel_and_returns_one_result() {
 }
 
 #[test]
-fn concurrent_calls_and_a_position_lookup_for_one_partition_are_independent() {
+fn list_offsets_calls_and_an_offset_reset_for_one_partition_complete_independently() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let first = requested_lookups(world.list_as(QueryId(1), &[0]));
@@ -125,7 +125,8 @@ fn list_offsets_follows_a_leader_change() {
         Effect::RequestMetadata { .. } => world.respond(view(&[(2, 1)])),
         _ => Vec::new(),
     });
-    // The former leader may be retried before the refresh.
+    // The former leader may receive the request again before the metadata refresh completes, so repeated requests to
+    // one broker are ignored.
     requested.dedup();
     assert_eq!(requested, [1, 2]);
     assert_eq!(offsets(result.unwrap()), [(0, Some(3))]);
@@ -207,9 +208,10 @@ fn b102_list_offsets_fails_at_the_deadline_when_all_brokers_are_down() {
     );
 }
 
-/// The response to an earlier request may be stale.
+/// The response to a Metadata request that was sent before the `list_topics` call may be stale, so it must not complete
+/// the call.
 #[test]
-fn list_topics_uses_a_request_sent_after_the_call() {
+fn list_topics_is_completed_only_by_a_metadata_request_sent_after_the_call() {
     let mut world = World::new();
     let list = |world: &mut World, id| {
         world.run(|machine, now, effects| machine.list_topics(now, QueryId(id), effects))
@@ -229,7 +231,8 @@ fn list_topics_uses_a_request_sent_after_the_call() {
     assert!(metadata_requests(&list(&mut world, 3)).is_empty());
     let effects = world.respond(view(&[(1, 0)]));
     assert_eq!(topics(&effects), [(vec![1], 1)]);
-    // The listed topic is not cached, because nothing else needs it.
+    // A topic that only `list_topics` returned is not kept in the snapshot, because it is neither assigned nor
+    // subscribed.
     assert!(world.machine.snapshot().topics.is_empty());
     let effects = world.wait(Duration::from_secs(1));
     assert_eq!(metadata_requests(&effects).len(), 1);

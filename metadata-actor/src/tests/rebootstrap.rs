@@ -73,7 +73,7 @@ fn without_rebootstrap_known_brokers_are_retried_after_rebootstrap_required() {
 
 /// The client does not wait for every unresponsive broker to time out (KIP-1102).
 #[test]
-fn bootstrap_servers_come_first_after_the_rebootstrap_trigger() {
+fn bootstrap_servers_are_tried_first_once_rebootstrap_trigger_ms_has_passed() {
     let mut world = World::new();
     let config = MetadataConfig {
         rebootstrap: Some(Duration::from_secs(10)),
@@ -101,10 +101,10 @@ fn bootstrap_servers_come_first_after_the_rebootstrap_trigger() {
         known += 1;
     }
     assert_eq!(known, 3, "at 0, 4 and 8 s");
-    // When the bootstrap servers fail too, the remaining brokers are tried.
+    // When the bootstrap servers fail too, the known brokers that were not tried yet come next.
     assert_eq!(metadata_requests(&world.fail(lost(91))), [92]);
     assert!(metadata_requests(&world.fail(lost(92)))[0] < 50);
-    // A response restores the normal order.
+    // After a Metadata response, known brokers are tried before the bootstrap servers again.
     world.respond(view(&[(1, 5)]));
     world.stale();
     assert!(metadata_requests(&world.wait(Duration::from_millis(120)))[0] <= 2);

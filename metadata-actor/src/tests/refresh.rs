@@ -24,7 +24,7 @@ fn f043_refresh_fails_over_through_known_brokers_to_the_bootstrap_servers() {
         published(&effects).unwrap().leader("t", 0),
         Some((NodeId(1), 5))
     );
-    // A refresh waits for the backoff that follows every response.
+    // The next Metadata request is not sent at once, because a backoff follows every response.
     assert!(metadata_requests(&world.stale()).is_empty());
     let first = metadata_requests(&world.wait(Duration::from_millis(120)));
     assert_eq!(first.len(), 1);
@@ -49,7 +49,7 @@ fn f043_node_that_may_be_down_is_tried_last() {
             );
             world.respond(view(&[(1, 5)]));
         }
-        // A node that is not reported again rejoins the rotation.
+        // A broker that is no longer reported as possibly down takes its turn for Metadata requests again.
         world.stale();
         let next = metadata_requests(&world.wait(Duration::from_millis(120)));
         world.respond(view(&[(1, 5)]));
@@ -62,7 +62,7 @@ fn f043_node_that_may_be_down_is_tried_last() {
 }
 
 #[test]
-fn failover_timeout_starts_at_two_seconds_and_doubles() {
+fn timeout_before_trying_the_next_broker_starts_at_two_seconds_and_doubles() {
     let mut world = World::new();
     let limit = |effects: Vec<Effect>| match &effects[..] {
         [Effect::RequestMetadata { limit, .. }] => *limit,
@@ -72,9 +72,10 @@ fn failover_timeout_starts_at_two_seconds_and_doubles() {
     assert_eq!(limit(world.fail(lost(91))), Duration::from_secs(4));
 }
 
-/// All brokers may be slow or distant. With a fixed timeout, none would ever have enough time to respond.
+/// All brokers may be slow or distant. If the timeout for trying the next broker were fixed, no broker would ever have
+/// enough time to respond.
 #[test]
-fn failed_rounds_raise_the_failover_timeout_up_to_request_timeout_ms() {
+fn metadata_timeout_grows_to_request_timeout_ms_while_all_brokers_fail() {
     let mut world = World::new();
     let mut effects = world.assign(1);
     let mut limits = Vec::new();

@@ -99,7 +99,7 @@ const SOON: Duration = Duration::from_millis(1200);
 const MAX_AGE: Duration = Duration::from_secs(300);
 
 #[test]
-fn watched_topics_are_requested_at_once_and_with_every_refresh() {
+fn subscribed_topics_are_requested_at_once_and_with_every_refresh() {
     let mut world = World::new();
     assert_eq!(
         requested_topics(&world.watch(names(["t", "u"]))),
@@ -108,23 +108,23 @@ fn watched_topics_are_requested_at_once_and_with_every_refresh() {
     let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8))]));
     assert_eq!(topics(&snapshot), ["t", "u"]);
     assert_eq!(missing(&snapshot), []);
-    // Watching a subset of the topics needs no request.
+    // Reducing the subscription to a subset of its topics needs no Metadata request.
     assert_eq!(requested_topics(&world.watch(names(["u"]))), None);
     assert_eq!(world.next_request(MAX_AGE), named(["u"]));
     world.respond(response([("u", Ok(8))]));
-    // A refresh covers both assigned and watched topics.
+    // A refresh requests both the assigned topics and the topics that the group subscribes to.
     world.assign(1);
     world.stale();
     assert_eq!(world.next_request(SOON), named(["t", "u"]));
     world.respond(response([("t", Ok(7)), ("u", Ok(8))]));
-    // A topic that is no longer watched is not requested.
+    // A topic that the group no longer subscribes to is not requested.
     world.watch(WatchTopics::default());
     world.stale();
     assert_eq!(world.next_request(SOON), named(["t"]));
 }
 
 #[test]
-fn b041_missing_watched_topic_is_retried_without_an_application_error() {
+fn b041_missing_subscribed_topic_is_requested_again_without_an_application_error() {
     // Each row has the topic's error, and whether the request is retried before the regular refresh.
     let table = [
         (UNKNOWN, true),
@@ -159,10 +159,10 @@ fn b041_missing_watched_topic_is_retried_without_an_application_error() {
                 effects.extend(world.respond(response([("t", Ok(7)), ("u", Err(error))])));
             }
         }
-        // The backoff grows to one second.
+        // The retry backoff grows to one second, so 20 seconds of retries take a little over 20 requests.
         let expected = if again { 18..35 } else { 1..2 };
         assert!(expected.contains(&requested), "{error}: {requested}");
-        // The topic finally appears.
+        // The missing topic now appears in a Metadata response.
         world.stale();
         world.next_request(SOON);
         let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8))]));
@@ -174,7 +174,7 @@ fn b041_missing_watched_topic_is_retried_without_an_application_error() {
 }
 
 #[test]
-fn f025_cached_watched_topic_becomes_missing_only_after_a_lasting_error() {
+fn f025_cached_subscribed_topic_is_marked_missing_only_after_a_lasting_error() {
     for (error, is_lasting) in [(UNKNOWN, true), (ErrorCode::LEADER_NOT_AVAILABLE, false)] {
         let mut world = World::new();
         world.watch(names(["t"]));
@@ -204,7 +204,7 @@ fn f025_cached_watched_topic_becomes_missing_only_after_a_lasting_error() {
                 vec![]
             }
         );
-        // A topic that is no longer watched is not listed as missing.
+        // A topic that the group no longer subscribes to is removed from the snapshot's list of missing topics.
         world.watch(WatchTopics::default());
         assert_eq!(missing(&world.machine.snapshot()), []);
     }
@@ -214,7 +214,7 @@ fn f025_cached_watched_topic_becomes_missing_only_after_a_lasting_error() {
 fn b158_topic_is_requested_by_id_until_its_name_is_known() {
     let mut world = World::new();
     assert_eq!(requested_topics(&world.watch(ids([7]))), Some(with_id(7)));
-    // The brokers do not know the id yet, so the response has no topic name.
+    // The brokers do not know the topic id yet, so the response does not reveal the topic's name.
     assert_eq!(topics(&world.after(response([]))), Vec::<&str>::new());
     assert_eq!(world.next_request(SOON), with_id(7));
     let snapshot = world.after(response([("t", Ok(7))]));
@@ -244,7 +244,7 @@ fn requests_by_name_and_by_id_are_separate_and_alternate() {
     }
     let turns = [with_id(8), named(["t"]), with_id(8), named(["t"])];
     assert_eq!(requested, turns);
-    // A failed request is retried before the other kinds have their turn.
+    // A failed request by id is retried at once, before the queued request by name.
     assert_eq!(world.next_request(SOON), with_id(8));
     assert_eq!(requested_topics(&world.fail(lost(1))), Some(with_id(8)));
 }
@@ -258,14 +258,15 @@ fn f012_recreated_topic_is_detected_by_name_and_by_id() {
     };
     world.watch(watch(7));
     world.respond(response([("t", Ok(7))]));
-    // A request by name reveals the first new id.
+    // The topic is recreated with id 8, which the response to a request by name reveals.
     world.stale();
     world.next_request(SOON);
     let snapshot = world.after(response([("t", Ok(8))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(8));
     assert!(snapshot.topic_with_id(Uuid::from_u128(7)).is_none());
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_some());
-    // The group learns of a second new id before the next request by name.
+    // The topic is recreated again, with id 9. This time the group's assignment has the new id before a request by name
+    // reveals it.
     assert_eq!(world.next_request(SOON), with_id(7));
     world.respond(response([]));
     world.watch(watch(9));
@@ -289,7 +290,8 @@ fn b153_all_topics_are_listed_at_once_and_every_metadata_max_age_ms() {
     let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8)), ("v", Ok(9))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
     let begin = world.now;
-    // A refresh for stale metadata neither lists all topics nor postpones the next listing.
+    // A refresh that is triggered by stale metadata requests only the assigned topic, and does not postpone the
+    // periodic request for all topics.
     world.stale();
     assert_eq!(world.next_request(SOON), named(["t"]));
     let snapshot = world.after(response([("t", Ok(7))]));
@@ -300,19 +302,19 @@ fn b153_all_topics_are_listed_at_once_and_every_metadata_max_age_ms() {
     let unled = Err(ErrorCode::LEADER_NOT_AVAILABLE);
     let snapshot = world.after(response([("t", Ok(7)), ("v", unled), ("w", Ok(10))]));
     assert_eq!(topics(&snapshot), ["t", "v", "w"]);
-    // The pattern subscription ends.
+    // When the pattern subscription ends, only the assigned topic stays in the snapshot.
     let effects = world.watch(WatchTopics::default());
     assert_eq!(topics(published(&effects).unwrap()), ["t"]);
 }
 
 #[test]
-fn needed_topic_missing_from_a_listing_is_requested_by_name() {
+fn subscribed_topic_missing_from_the_list_of_all_topics_is_requested_by_name() {
     let mut world = World::new();
     world.watch(WatchTopics {
         all: true,
         ..names(["secret"])
     });
-    // A listing omits unauthorized topics.
+    // The response to a request for all topics omits unauthorized topics.
     let snapshot = world.after(response([("t", Ok(7))]));
     assert_eq!(missing(&snapshot), [("secret", UNKNOWN)]);
     assert_eq!(world.next_request(SOON), named(["secret"]));
@@ -323,7 +325,7 @@ fn needed_topic_missing_from_a_listing_is_requested_by_name() {
 }
 
 #[test]
-fn listing_that_arrives_after_the_pattern_watch_ends_adds_no_unneeded_topic() {
+fn list_of_all_topics_that_arrives_after_a_pattern_subscription_ends_caches_no_unneeded_topic() {
     let mut world = World::new();
     assert_eq!(
         requested_topics(&world.watch(everything())),
@@ -335,7 +337,7 @@ fn listing_that_arrives_after_the_pattern_watch_ends_adds_no_unneeded_topic() {
 }
 
 #[test]
-fn b120_assigned_topic_missing_from_a_listing_stays_cached_at_first() {
+fn b120_assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_requested_by_name() {
     let mut world = World::assigned(1);
     world.respond(response([("t", Ok(7))]));
     world.watch(everything());
@@ -345,7 +347,8 @@ fn b120_assigned_topic_missing_from_a_listing_stays_cached_at_first() {
     assert_eq!(world.next_request(SOON), named(["t"]));
 }
 
-/// The application did not name the topic, so its deletion is no error and no Metadata request may recreate it.
+/// A topic that was matched by a pattern was not named by the application, so its deletion is not an error, and no
+/// Metadata request may recreate it.
 #[test]
 fn b153_deleted_topic_matched_by_a_pattern_is_dropped_without_an_error() {
     for (watched, may_create, reports) in [
@@ -420,7 +423,7 @@ fn racks_and_replicas_are_published_when_they_change() {
 }
 
 #[test]
-fn a_listing_with_a_transient_topic_error_is_repeated_after_the_backoff() {
+fn request_for_all_topics_is_repeated_after_a_transient_topic_error() {
     let mut world = World::new();
     world.watch(everything());
     world.respond(response([("t", Err(ErrorCode::LEADER_NOT_AVAILABLE))]));
