@@ -47,11 +47,12 @@ pub struct LaneOptions {
     pub fetch_min_bytes: i32,
     /// `isolation.level`.
     pub isolation_level: IsolationLevel,
-    /// `socket.connection.setup.timeout.ms`, for the connection and its first exchange.
+    /// `socket.connection.setup.timeout.ms`: the time limit for opening a connection, including its first request and
+    /// response.
     pub setup_timeout: Duration,
-    /// Opens connections.
+    /// Opens the connections to brokers, including TLS and SASL if they are configured.
     pub connector: Arc<dyn Connect>,
-    /// Provides the buffers that responses are read into.
+    /// Allocates the byte buffers that Fetch responses are read into.
     pub memory: Memory,
     /// The counters that the lanes update.
     pub stats: Arc<FetchStats>,
@@ -61,21 +62,22 @@ pub struct LaneOptions {
 #[doc(alias = "recipients")]
 #[derive(Debug, Clone)]
 pub struct LaneNeighbours {
-    /// The buffer, for the result of each granted request.
+    /// The buffer's address, to which the lane sends the result of each granted Fetch request.
     pub done: Recipient<FetchDone>,
-    /// The buffer, for responses that are larger than their reservation.
+    /// The buffer's address, at which the lane requests more memory when a response is larger than the bytes reserved
+    /// for it.
     pub need_memory: Recipient<NeedMemory>,
-    /// The planner, when the lane can take its next request.
+    /// The planner's address, which the lane notifies when it can take its next request.
     pub idle: Recipient<LaneIdle>,
-    /// The planner, when the lane backs off after a failure.
+    /// The planner's address, which the lane notifies when it begins a backoff after a failure.
     pub unavailable: Recipient<LaneUnavailable>,
-    /// The planner, when the actor stops unexpectedly.
+    /// The planner's address, which is notified when the lane's actor stops unexpectedly.
     pub lost: Recipient<LaneLost>,
-    /// The metadata actor, when metadata may be stale.
+    /// The metadata actor's address, at which the lane requests a refresh when leaders or topic ids may have changed.
     pub refresh: Recipient<RefreshMetadata>,
-    /// The metadata actor, for the new leaders that a response reports (KIP-951).
+    /// The metadata actor's address, to which the lane sends the new leaders that a Fetch response reports (KIP-951).
     pub leaders: Recipient<LeadersTold>,
-    /// The metadata actor, for each new connection and each failure.
+    /// The metadata actor's address, to which the lane reports each new connection and each failure.
     pub reached: Recipient<NodeReached>,
 }
 
@@ -90,14 +92,17 @@ pub struct SessionActor {
     stalls: Option<(Stalls, Recipient<FetchStalled>)>,
     machine: SessionMachine,
     decoder: FetchDecoder,
-    /// The ticket of the granted request in flight. A touch has none.
+    /// The ticket of the Fetch request in flight. It is `None` when no request is in flight, and during a touch, which
+    /// needs no ticket.
     ticket: Option<Ticket>,
     link: Option<Link>,
     effects: Vec<Effect<FetchedRecords>>,
-    /// A response body that arrived together with its length. It is handled after the current effects have been performed.
+    /// A response body that arrived together with its length prefix. The body is handled only after the machine's
+    /// current effects have been performed, so that the machine is not re-entered.
     ready_body: Option<Bytes>,
     alarm: Alarm,
-    /// The error that caused the current event, if it is a failure.
+    /// The connection error that the machine is currently handling. It is kept here for the log and for the report to
+    /// the metadata actor.
     error: Option<WireError>,
     /// Whether a failure was logged since the last successful connection.
     warned: bool,
@@ -108,7 +113,8 @@ pub struct SessionActor {
 
 /// The state of a closing lane that waits for the broker to confirm the end of the session.
 struct Closing {
-    /// The number of responses that are still outstanding.
+    /// The number of responses to read before the connection closes: one for the request that ends the session, and one
+    /// more if a Fetch request was in flight.
     responses: usize,
     /// Dropping this sender signals that the lane has closed.
     _done: oneshot::Sender<()>,
@@ -133,7 +139,7 @@ impl Drop for DeathWatch {
 }
 
 impl SessionActor {
-    /// Creates an idle lane to `peer`. It connects for its first request.
+    /// Creates an idle lane to the broker `peer`. The lane connects only when it has its first request to send.
     pub fn new(
         node: NodeId,
         lane: Lane,
@@ -195,7 +201,8 @@ impl SessionActor {
         self
     }
 
-    /// Passes an event to the stall detector, and sends its report.
+    /// Runs `event` on the stall detector, which tracks how long Fetch requests have been failing, and sends the
+    /// resulting report, if any.
     fn detect_stall(&mut self, event: impl FnOnce(&mut Stalls, Instant) -> Option<FetchStalled>) {
         if let Some((stalls, recipient)) = &mut self.stalls
             && let Some(report) = event(stalls, actor_kit::now())
@@ -204,7 +211,8 @@ impl SessionActor {
         }
     }
 
-    /// Keeps the stall detector informed of the progress of a request.
+    /// Derives the progress of the current request from an effect of the machine, and passes it to the stall detector,
+    /// which reports Fetch requests that keep failing.
     fn track(&mut self, now: Instant, effect: &Effect<FetchedRecords>) {
         let Some((stalls, recipient)) = &mut self.stalls else {
             return;
@@ -319,9 +327,10 @@ impl SessionActor {
         self.error = None;
     }
 
-    /// Reports a failed request to the stall detector and the metadata actor. It logs one warning until the lane reconnects.
+    /// Reports a failed request to the stall detector and the metadata actor. Only the first failure since the lane
+    /// last connected is logged as a warning.
     fn report_failure(&mut self) {
-        // A failure without an error is one of the machine's own timeouts.
+        // If no connection error was stored, the failure is a timeout that the state machine detected.
         let error = self.error.take().unwrap_or_else(|| WireError::Timeout {
             peer: self.peer.clone(),
             what: "Fetch",
@@ -329,7 +338,7 @@ impl SessionActor {
         });
         self.detect_stall(|stalls, now| stalls.failed(now, error.clone()));
         let is_first = !std::mem::replace(&mut self.warned, true);
-        // The metadata actor logs a failure to connect, once for all connections to the broker.
+        // A failure to connect is not logged here. The metadata actor logs it, once for all connections to that broker.
         if is_first && !matches!(error, WireError::Connect { .. }) {
             warn!(lane = %self.lane, %error, "Fetch failed; retrying with backoff");
         }
@@ -395,7 +404,8 @@ impl Handler<CloseLane> for SessionActor {
             self.finish(ctx);
             return;
         }
-        // The lane waits for the response, so that the broker has ended the session before the connection closes.
+        // The lane waits for the response to the request that closes the fetch session, so that the broker has ended
+        // the session before the connection closes.
         self.flush(ctx);
         let limit = self.options.config.fetch_max_wait + CLOSE_GRACE;
         ctx.run_later(limit, |actor, ctx| actor.finish(ctx));

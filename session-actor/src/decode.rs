@@ -13,8 +13,8 @@ use record_batch::AbortedTransaction;
 use crate::fetch_session::FetchSession;
 use crate::machine::{Answer, AnswerPartition};
 
-/// Only a faulty broker returns more partitions than were requested. This many extra ones are still decoded, so that the session
-/// can reject the response.
+/// How many partitions beyond the requested number are decoded from a Fetch response. Only a faulty broker returns
+/// extra partitions; decoding a few lets the fetch session detect them and reject the response.
 const SLACK: usize = 16;
 
 /// Decodes a response whose correlation id has been removed. The records remain slices of `body`.
@@ -57,7 +57,8 @@ pub(crate) fn decode(
     })
 }
 
-/// Returns the new leader of a rejected partition and its address, as far as the response includes them (KIP-951).
+/// Returns the new leader that a Fetch response names for a partition with a leader error, with that leader's address
+/// if the response includes it (KIP-951).
 fn new_leader(
     response: FetchResponse<'_>,
     part: &Partition<'_>,

@@ -11,11 +11,11 @@
 //!
 //! # The caller must
 //!
-//! - Send each plan, and report its outcome before planning the next request: with `receive`, [`lost`](FetchSession::lost) or
-//!   [`skipped`](FetchSession::skipped). Only `close` may be called at any time.
-//! - Use nothing of a rejected response.
-//! - After an accepted response, pass its watermarks to [`observe`](FetchSession::observe), then forward those from
-//!   [`untold`](FetchSession::untold) to the buffer.
+//! - Send each planned request, and report its outcome before planning the next one: with `receive`,
+//!   [`lost`](FetchSession::lost) or [`skipped`](FetchSession::skipped). Only `close` may be called at any time.
+//! - Discard all of a rejected response.
+//! - After an accepted response, pass its watermarks to [`observe`](FetchSession::observe), then send the buffer the
+//!   watermarks that [`untold`](FetchSession::untold) returns.
 
 mod build;
 mod plan;
@@ -43,8 +43,8 @@ const INITIAL_EPOCH: i32 = 0;
 /// The session epoch of a sessionless request, and of the request that closes a session.
 const FINAL_EPOCH: i32 = -1;
 
-/// The backoff before a session is requested again from a broker that had no free slot. The Java client retries with every fetch,
-/// which makes the broker search for a session to evict each time; franz-go never retries.
+/// The backoff before a fetch session is requested again from a broker whose session cache was full. The Java client
+/// retries with every fetch, which makes the broker search for a session to evict each time; franz-go never retries.
 const REFUSED: Backoff = Backoff {
     base: Duration::from_secs(1),
     max: Duration::from_secs(60),
@@ -62,7 +62,8 @@ enum Next {
 struct Entry {
     located: Located,
     sent: Sent,
-    /// The granted offset. A parked partition may be sent at a different one; see [`Entry::parking`].
+    /// The fetch offset that the buffer granted. For a parked partition, the request may carry a different offset; see
+    /// [`Entry::parking`].
     granted: i64,
     /// The fetch epoch under which the current request fetches the partition.
     epoch: FetchEpoch,
@@ -70,10 +71,11 @@ struct Entry {
     parked: bool,
     watermarks: Watermarks,
     isolation: IsolationLevel,
-    /// The number of the last request whose grant had the partition. After a full comparison, an older number means that it has
-    /// left.
+    /// The sequence number of the last request whose grant included this partition. After all partitions of a grant
+    /// have been compared with the session, an older number means that the grant omits this partition, which must then
+    /// be forgotten.
     request: Derived<u64>,
-    /// The number of the last response that included the partition.
+    /// The sequence number of the last response that included the partition.
     response: u64,
 }
 
@@ -87,31 +89,40 @@ pub struct FetchSession {
     creates_session: bool,
     /// Whether the session identifies topics by id. This cannot change within a session.
     topic_ids: bool,
-    /// The partitions of the session, indexed by slot.
+    /// The partitions of the fetch session, indexed by `PartitionId::slot`, the small integer that the buffer gives
+    /// each assigned partition.
     entries: Vec<Option<Entry>>,
-    /// The number of occupied entries.
+    /// The number of partitions in the fetch session.
     len: usize,
-    /// Finds a response's partition: first by topic id or name, then by index.
+    /// The lookup table for the partitions in a Fetch response. It maps a topic id or name, and then a partition index,
+    /// to the `PartitionId`.
     names: BTreeMap<Box<[u8]>, BTreeMap<i32, PartitionId>>,
     refusals: u32,
     retry_session_at: Option<Instant>,
-    /// A response was not read. The broker does not repeat its watermarks, and has counted its records as those partitions' turn.
+    /// Whether the response to a touch was discarded unread, so that the next request for records must be a full one.
+    /// The broker would not repeat the watermarks of that response, and has moved the partitions whose records it
+    /// contained to the end of its serving order.
     has_missed_response: bool,
-    /// The partitions whose watermarks the buffer may not have received under their current fetch epoch.
+    /// The partitions whose cached watermarks may have to be sent to the buffer again, because the buffer may not have
+    /// received them since the partition's fetch epoch changed or while it was parked.
     renewed: Vec<PartitionId>,
-    /// The parked partitions whose offset must be sent again, because a response has since moved their watermarks.
+    /// The parked partitions whose fetch offset must be updated in the next request. That offset follows the
+    /// partition's watermarks, which a response has moved.
     misparked: Derived<Vec<PartitionId>>,
-    /// The grant and table that the entries reflect, if they are known.
+    /// The grant and the partition table from which the last request was built. If it is `None`, the next request
+    /// compares every partition with the session.
     base: Derived<Option<Base>>,
     requests: u64,
     responses: u64,
-    /// An injected fault: the session does not record what a touch sent, so the next request omits changes that it needs (I5).
+    /// A fault that tests inject: the session does not record the offsets and limits that a touch sent, so the next
+    /// request omits changes that the broker needs (I5).
     #[cfg(feature = "mutants")]
     forgets_touches: bool,
 }
 
 impl FetchSession {
-    /// Injects a fault that makes the session ignore its own touches. Only the explorer of `fetch-actor` uses it.
+    /// Injects a fault: the session no longer records the offsets and limits that a touch sent. Only the model checker
+    /// in `fetch-actor/tests/explorer` calls this.
     #[cfg(feature = "mutants")]
     pub const fn forget_touches(&mut self) {
         self.forgets_touches = true;
@@ -122,7 +133,7 @@ impl FetchSession {
         Self::new(true)
     }
 
-    /// Creates the state for lane 2, which takes no slot in the broker's session cache.
+    /// Creates the state for lane 2, whose requests never create a fetch session at the broker.
     pub const fn sessionless() -> Self {
         Self::new(false)
     }
@@ -181,21 +192,23 @@ impl FetchSession {
         }
     }
 
-    /// Returns when a refused session is requested again. It is `None` if none was refused, or if the last planned request is
-    /// that retry.
+    /// Returns when the lane will next try to create a fetch session, after the broker refused one. Returns `None` if
+    /// the broker has not refused, or if the request that was just built is that next attempt.
     #[doc(alias = "next_session_attempt")]
     pub fn asks_again_at(&self) -> Option<Instant> {
         self.retry_session_at.filter(|_| !self.creates_session)
     }
 
-    /// Plans a request that only keeps the session alive: every partition is at its high watermark, with a byte limit of 0. The
-    /// next request lists them all again. Returns `None` without a session.
+    /// Builds a request that only keeps the fetch session alive: it sets every partition to its high watermark, with a
+    /// byte limit of 0. The next request for records restores the real offsets and limits. Returns `None` if there is
+    /// no session.
     pub fn touch(&mut self) -> Option<Plan> {
         let Next::Incremental { id, epoch } = self.next else {
             return None;
         };
         self.requests += 1;
-        // The entries no longer match any grant, so the next request must compare every partition.
+        // The touch overwrites the offsets and limits of the last grant, so the next request cannot rely on a list of
+        // changes and must compare every partition.
         self.base.0 = None;
         self.misparked.clear();
         let mut named = Vec::new();
@@ -228,7 +241,8 @@ impl FetchSession {
         })
     }
 
-    /// Plans the request that closes the session. Returns `None` if there is no session, which includes a second call.
+    /// Builds the request that closes the fetch session. Returns `None` if there is no session, for example because it
+    /// was already closed.
     pub fn close(&mut self) -> Option<Plan> {
         let id = match self.next {
             Next::Incremental { id, .. } => id,
@@ -245,7 +259,8 @@ impl FetchSession {
         })
     }
 
-    /// Returns the partitions of a topic that a response may include, by index.
+    /// Returns the session's partitions of one topic, by partition index. The decoder uses them to identify the
+    /// partitions in a response.
     pub fn topic(&self, key: TopicKey<'_>) -> Option<&BTreeMap<i32, PartitionId>> {
         match key {
             TopicKey::Name(name) => self.names.get(name),
@@ -269,7 +284,7 @@ impl FetchSession {
             .map(|entry| entry.sent.offset)
     }
 
-    /// Returns how many partitions a response may include.
+    /// Returns the number of partitions in the fetch session, which is the most that a valid response can include.
     pub const fn len(&self) -> usize {
         self.len
     }
@@ -293,8 +308,9 @@ impl FetchSession {
         }
     }
 
-    /// Returns the cached watermarks of the partitions that have a new fetch epoch and that the last response omitted. The buffer
-    /// needs them under the new epoch, but a broker does not repeat unchanged values.
+    /// Returns the cached watermarks that the buffer still needs: those of partitions whose fetch epoch has changed,
+    /// for example by a seek, and that the last response omitted. The buffer needs them under the new fetch epoch, but
+    /// a broker does not repeat unchanged values.
     #[doc(alias = "unreported_watermarks")]
     pub fn untold(&mut self) -> Vec<(PartitionId, FetchEpoch, Watermarks)> {
         let mut renewed = std::mem::take(&mut self.renewed);
@@ -303,7 +319,8 @@ impl FetchSession {
         let mut unreported = Vec::new();
         for id in renewed {
             match self.entry(id) {
-                // The other lane's request may fail, so the watermarks are still due when this lane takes over.
+                // The other lane is fetching this parked partition, but its request may fail. The watermarks therefore
+                // stay queued, to be reported once this lane fetches the partition again.
                 Some(entry) if entry.parked => self.renewed.push(id),
                 Some(entry) if entry.response != self.responses && entry.watermarks.high >= 0 => {
                     unreported.push((id, entry.epoch, entry.watermarks));
@@ -314,8 +331,8 @@ impl FetchSession {
         unreported
     }
 
-    /// Validates the response to the last plan and advances the session. `partitions` are those in the response, with `None` for
-    /// any that was not requested.
+    /// Validates the response to the last request, and advances the session epoch. `partitions` are the partitions in
+    /// the response, with `None` for any that was not requested.
     pub fn receive(
         &mut self,
         now: Instant,
@@ -371,7 +388,8 @@ impl FetchSession {
                         "the full Fetch response does not match the requested partitions",
                     );
                 }
-                // A session id that the request did not try to create is ignored, because no broker keeps such a session.
+                // No session exists if the broker returned session id 0. A nonzero id is ignored too if the request did
+                // not try to create a session, because no broker keeps a session in that case.
                 if head.session_id == 0 || !self.creates_session {
                     self.refused(now);
                 } else {
@@ -402,16 +420,17 @@ impl FetchSession {
         Verdict::Accepted
     }
 
-    /// Records that the response to the last plan was lost or not read. The broker's state is unknown, so the next request is a
-    /// full one.
+    /// Records that the response to the last request was lost or not read. The state of the broker's session is then
+    /// unknown, so the next request is a full one.
     pub fn lost(&mut self) {
         if let Some(id) = self.id() {
             self.next = Next::Full { closes: id };
         }
     }
 
-    /// The response to the last plan, a long one, was discarded unread. Touches continue the session, since its errors come in short
-    /// responses. The next request for records replaces it.
+    /// Records that the response to a touch was too large and was discarded unread. A response with a session error is
+    /// small, so the session is still valid and further touches can use it. The next request for records is a full one,
+    /// which replaces the session.
     pub fn skipped(&mut self) {
         self.has_missed_response = true;
         match self.next {
@@ -428,7 +447,8 @@ impl FetchSession {
     fn refused(&mut self, now: Instant) {
         self.next = Next::Full { closes: 0 };
         if self.creates_session {
-            // The value 200 gives no jitter. None is needed, because the retry is part of a Fetch request that is sent anyway.
+            // The second argument of `delay` is the random input for jitter, and 200 yields no jitter. Jitter is
+            // unnecessary, because the next attempt to create a session is part of a Fetch request that is sent anyway.
             self.retry_session_at = Some(now + REFUSED.delay(self.refusals, 200));
             self.refusals = self.refusals.saturating_add(1);
         }
@@ -486,7 +506,8 @@ impl FetchSession {
         self.base.0 = None;
     }
 
-    /// Removes the partition that previously occupied this partition's slot.
+    /// Removes the unassigned partition whose index in `entries` is now reused by `partition`, and returns it for the
+    /// request's list of forgotten partitions.
     fn evict_from_slot(&mut self, partition: PartitionId) -> Option<Forgotten> {
         let former = self.entries.get(partition.slot())?.as_ref()?;
         let former = former.located.partition;
@@ -533,10 +554,10 @@ impl Entry {
         }
     }
 
-    /// Returns the fetch offset for a parked partition. It is at least the high watermark: the other lane may not have fetched
-    /// the latest records yet, and an offset below them would end every long poll at once. With `read_committed` and an open
-    /// transaction it is the last stable offset, because the broker treats a higher offset as a truncated log and also responds
-    /// at once.
+    /// Returns the fetch offset to send for a parked partition. It is normally at least the high watermark, because
+    /// records available at a lower offset would end every long poll at once. With `read_committed` and an open
+    /// transaction it is the last stable offset, because the broker treats a higher offset as a truncated log and also
+    /// responds at once.
     fn parking(&self) -> i64 {
         let Watermarks {
             high, last_stable, ..

@@ -47,7 +47,8 @@ use crate::table::PartitionTable;
 pub struct SessionConfig {
     /// `fetch.max.wait.ms`: how long a long poll may take.
     pub fetch_max_wait: Duration,
-    /// `request.timeout.ms`: the limit from the request to the length of its response, and again for the body.
+    /// `request.timeout.ms`. It limits the time from sending a request until the response's length prefix arrives, and
+    /// separately the time for reading the body.
     pub request_timeout: Duration,
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`.
     pub reconnect: Backoff,
@@ -74,11 +75,13 @@ enum State {
     Waiting {
         work: Work,
         deadline: Instant,
-        /// When the response counts as late, which triggers a metadata refresh because the leader may have changed. The refresh
-        /// repeats every second, since a cluster takes some seconds to notice that a broker is gone.
+        /// When the response counts as late. A late response triggers a metadata refresh, because the leader may have
+        /// changed. The refresh repeats every second, since a cluster takes some seconds to notice that a broker is
+        /// gone.
         late_at: Instant,
     },
-    /// The response is larger than its reservation and waits for memory. The buffer enforces the deadline.
+    /// The response is larger than the memory reserved for it, so the lane waits for the buffer to decide whether the
+    /// body is read or discarded. The buffer limits the duration of this wait.
     WaitingForMemory { work: Work },
     /// The response body is being read.
     Reading {
@@ -103,29 +106,34 @@ pub struct SessionMachine {
     state: State,
     /// When the lane last sent a request or became idle.
     used: Option<Instant>,
-    /// The number of consecutive failures.
+    /// The number of consecutive failures of the connection or of a request, which sets the reconnect backoff.
     failures: u32,
-    /// The number of consecutive rejected responses.
+    /// The number of consecutive responses that were unusable, because of a top-level error or a mismatch with the
+    /// request.
     rejections: u32,
     jitter: Jitter,
 }
 
-/// The maximum wait of a short poll. It bounds the delay for a partition that becomes fetchable while both lanes are busy, and
-/// limits the empty polls for partitions outside the long poll to 20 per second.
+/// The `max_wait_ms` of a Fetch request that the buffer granted with `MaxWait::Short`. The value bounds the delay for a
+/// partition that becomes fetchable while both lanes are busy, and limits such requests to 20 per second when there is
+/// no data.
 const SHORT_WAIT: Duration = Duration::from_millis(50);
 
-/// A response is late once it takes this much longer than the request's maximum wait.
+/// A response counts as late, and triggers a metadata refresh, once it has taken this much longer than the request's
+/// `max_wait_ms`.
 const GRACE: Duration = Duration::from_secs(1);
 
-/// A response body is late after this time. A large one needs some seconds on a slow link.
+/// A response body counts as late, and triggers a metadata refresh, once reading it has taken this long. A large body
+/// needs some seconds on a slow network.
 const BODY_GRACE: Duration = Duration::from_secs(5);
 
-/// The longest wait of a sessionless request to a broker that refused a session, when nothing else depends on that request. It
-/// cuts the requests to a twentieth at the default `fetch.max.wait.ms`, and a hung broker is still noticed well within
-/// `request.timeout.ms`.
+/// The upper limit of the extended `max_wait_ms` that is used when a broker has refused a fetch session and the buffer
+/// permits a longer wait. Without a session every request lists all partitions, so fewer requests are preferable: this
+/// limit cuts idle requests to a twentieth at the default `fetch.max.wait.ms`, and a hung broker is still noticed well
+/// within `request.timeout.ms`.
 const MAX_SESSIONLESS_WAIT: Duration = Duration::from_secs(10);
 
-/// A response to a touch that is longer than this is discarded unread.
+/// The size in bytes above which the response to a touch is discarded unread.
 const MAX_TOUCH_RESPONSE: u64 = 64 * 1024;
 
 impl SessionMachine {
@@ -171,7 +179,8 @@ impl SessionMachine {
     ) {
         let work = Work { job, table };
         if self.state != State::Idle {
-            // I2 rules this out. If it happens anyway, the grant's partitions must still return to the buffer.
+            // The planner never starts a request on a busy lane (I2). If it does so anyway, the grant is failed, so
+            // that custody of its partitions returns to the buffer.
             debug_assert!(false, "a Fetch request was submitted on a busy connection");
             if let Job::Fetch(grant) = work.job {
                 effects.push(Effect::Done(grant.ticket, Outcome::Failed, 0));
@@ -179,8 +188,8 @@ impl SessionMachine {
             return;
         }
         match self.connection {
-            // This works even long after the SASL session expired: the broker closes the connection only when another kind of
-            // request arrives.
+            // Re-authentication can wait until there is a request to send, even long after the SASL session has
+            // expired: the broker closes the connection only when it receives a request other than SASL.
             Some(open) if open.authenticate_at.is_some_and(|at| at <= now) => {
                 let deadline = now + self.config.request_timeout;
                 self.state = State::Authenticating { work, deadline };
@@ -203,7 +212,8 @@ impl SessionMachine {
         }
     }
 
-    /// Handles a successful re-authentication, and sends the request that waited for it. The next one is due at `until`.
+    /// Handles a successful re-authentication, and sends the Fetch request that waited for it. The next
+    /// re-authentication is due at `until`.
     pub fn authenticated<D>(
         &mut self,
         now: Instant,
@@ -248,7 +258,8 @@ impl SessionMachine {
             max_wait,
             max_bytes,
         }));
-        // The Java client uses `request.timeout.ms` alone, which fails every empty long poll if `fetch.max.wait.ms` is longer.
+        // The response deadline is at least 1.25 times the request's maximum wait. The Java client uses
+        // `request.timeout.ms` alone, which fails every empty long poll if `fetch.max.wait.ms` is longer.
         self.state = State::Waiting {
             work,
             deadline: now + self.config.request_timeout.max(max_wait + max_wait / 4),
@@ -257,13 +268,15 @@ impl SessionMachine {
         self.used = Some(now);
     }
 
-    /// Returns the maximum wait of the request that was just planned.
+    /// Returns the `max_wait_ms` for the Fetch request that was just built, given the kind of wait that the buffer
+    /// granted.
     fn max_wait(&self, now: Instant, granted: MaxWait) -> Duration {
         let usual = self.config.fetch_max_wait;
         match (granted, self.session.asks_again_at()) {
             (MaxWait::Zero, _) => Duration::ZERO,
             (MaxWait::Short, _) => usual.min(SHORT_WAIT),
-            // The wait ends by the next attempt to create a session, so that it does not delay that attempt.
+            // The broker has refused a fetch session, so the long poll is extended to save full requests. It lasts only
+            // until the next attempt to create a session is due, so that it does not delay that attempt.
             (MaxWait::Patient, Some(next_attempt)) => next_attempt
                 .saturating_duration_since(now)
                 .min(MAX_SESSIONLESS_WAIT)
@@ -273,7 +286,8 @@ impl SessionMachine {
         }
     }
 
-    /// Handles the length prefix of a response. The request's deadline ends here, and the body gets its own.
+    /// Handles the length prefix of a response. Its arrival ends the request's timeout, and starts a separate timeout
+    /// for reading the body.
     pub fn length<D>(&mut self, now: Instant, length: u64, effects: &mut Vec<Effect<D>>) {
         match std::mem::replace(&mut self.state, State::Idle) {
             State::Waiting { work, .. } => match &work.job {
@@ -316,7 +330,8 @@ impl SessionMachine {
             {
                 self.read(now, work, kept, effects);
             }
-            // The connection was lost in the meantime, and that failure was already reported to the buffer.
+            // The decision is ignored, because the connection was lost while the response waited for memory. That
+            // failure was already reported to the buffer.
             other => self.state = other,
         }
     }
@@ -370,11 +385,13 @@ impl SessionMachine {
         let outcome = match verdict {
             Verdict::Accepted => {
                 self.rejections = 0;
-                // The new leaders go first, because the buffer requests a metadata refresh when it sees the errors.
+                // The new leaders are sent to the metadata actor before the response is sent to the buffer, because the
+                // buffer requests a metadata refresh when it sees the partitions' leader errors.
                 if !response.leaders.is_empty() {
                     effects.push(Effect::LeadersTold(response.leaders));
                 }
-                // An empty throttled response does not confirm that the watermarks are unchanged (KIP-219).
+                // A throttled broker responds without partitions (KIP-219). That does not mean that the watermarks are
+                // unchanged, so no cached watermarks are reported to the buffer.
                 if response.partitions.is_empty() && !response.throttle.is_zero() {
                     Outcome::Reply(Vec::new())
                 } else {
@@ -385,7 +402,8 @@ impl SessionMachine {
                 reason,
                 refresh_metadata,
             } => {
-                // An evicted session is recreated at once. Further rejections back off, to avoid a tight loop.
+                // After the first rejected response, typically for an evicted session, the lane retries at once.
+                // Consecutive rejections cause a backoff, to avoid a tight loop.
                 if let Some(before) = self.rejections.checked_sub(1) {
                     let random = self.jitter.next();
                     delay = delay.max(self.config.reconnect.delay(before, random));
@@ -422,7 +440,8 @@ impl SessionMachine {
                 };
                 self.session.observe(partition, watermarks);
             }
-            // The other lane is responsible for a parked partition, so its result here is ignored.
+            // The other lane fetches a parked partition, so this lane does not pass that partition's result to the
+            // buffer.
             let Some(epoch) = self.session.asked(partition) else {
                 continue;
             };
@@ -541,8 +560,8 @@ impl SessionMachine {
         }
     }
 
-    /// Closes the lane permanently. Returns the plan that closes the fetch session, if there is one and the connection can carry
-    /// it.
+    /// Closes the lane permanently. Returns the request that closes the fetch session, if there is a session and the
+    /// connection can send that request now.
     pub fn close<D>(&mut self, effects: &mut Vec<Effect<D>>) -> Option<Plan> {
         let state = std::mem::replace(&mut self.state, State::Closed);
         let mid_exchange = matches!(
@@ -562,8 +581,8 @@ impl SessionMachine {
             State::Idle | State::Resting { .. } | State::Closed => {}
         }
         let plan = self.session.close();
-        // The closing request can follow a request in flight. It is not sent in the middle of a response body or an
-        // authentication, which would have to finish first.
+        // The request that closes the fetch session may be sent while another request is in flight. It is not sent
+        // during a response body or a re-authentication, which would have to finish first.
         self.connection.take().filter(|_| !mid_exchange)?;
         plan
     }

@@ -11,13 +11,13 @@ use tokio::sync::oneshot;
 use crate::fetch_session::SessionState;
 use crate::table::PartitionTable;
 
-/// Fetch -> Session: send a request. The lane must be idle (I2).
+/// The planner sends this to a session actor to start a request. The lane must be idle (I2).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct StartJob {
     /// The request to send.
     pub job: LaneJob,
-    /// The topic and index of each partition in the grant.
+    /// The topic and partition index of each `PartitionId` in the grant.
     pub table: Arc<PartitionTable>,
 }
 
@@ -35,40 +35,42 @@ pub enum LaneJob {
     Touch,
 }
 
-/// Session -> Fetch: the lane can take a request. It is sent after [`FetchDone`](buffer_actor::messages::FetchDone) (I7).
+/// A session actor sends this to the planner when its lane can take a request. It follows the
+/// [`FetchDone`](buffer_actor::messages::FetchDone) of the previous request (I7).
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneIdle {
-    /// The broker.
+    /// The broker that the lane connects to.
     pub node: NodeId,
-    /// The lane of that broker.
+    /// Which of the broker's two lanes is idle.
     pub lane: Lane,
-    /// The state of the lane's fetch session. The planner keeps a live session from being evicted, and passes a refusal on to the
-    /// buffer.
+    /// The state of the lane's fetch session. If the session is live, the planner schedules touches so that the broker
+    /// does not evict it. If the broker refused a session, the planner reports that to the buffer in its next
+    /// reservation.
     pub session: SessionState,
 }
 
-/// Session -> Fetch: the lane cannot be used until it sends [`LaneIdle`].
+/// A session actor sends this to the planner after a failure. The lane cannot be used until it sends [`LaneIdle`].
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneUnavailable {
-    /// The broker.
+    /// The broker that the lane connects to.
     pub node: NodeId,
-    /// The lane of that broker.
+    /// Which of the broker's two lanes is unavailable.
     pub lane: Lane,
 }
 
-/// Session -> Fetch: the actor stopped without a [`CloseLane`], for example after a panic.
+/// The planner receives this when a session actor stops without a [`CloseLane`], for example after a panic.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LaneLost {
-    /// The broker.
+    /// The broker that the lane was connected to.
     pub node: NodeId,
-    /// The lane of that broker.
+    /// Which of the broker's two lanes has stopped.
     pub lane: Lane,
 }
 
-/// Fetch -> Session: end the session at the broker, then stop.
+/// The planner sends this to make a session actor close its fetch session at the broker and then stop.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CloseLane {

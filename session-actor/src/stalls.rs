@@ -1,4 +1,5 @@
-//! Decides when Fetch retries have failed for so long that the application must learn the cause. It has no clock and does no I/O.
+//! The stall detector. It decides when Fetch requests have been failing for so long that the cause must be reported to
+//! the application. It has no clock and does no I/O.
 
 #[cfg(test)]
 mod tests;
@@ -13,7 +14,8 @@ use kafka_types::{ErrorCode, Peer};
 use kafka_wire::WireError;
 use metadata_actor::messages::FetchStalled;
 
-/// The time that a healthy broker may need to connect, or to respond after its maximum wait.
+/// The time that a healthy broker may need to accept a connection, or to respond once a request's `max_wait_ms` has
+/// passed.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A connection or response that the lane is waiting for.
@@ -23,17 +25,19 @@ struct Attempt {
     late_at: Instant,
 }
 
-/// The failure streaks of one lane.
+/// Tracks how long the requests of one lane have been failing, for the broker as a whole and for each partition.
 #[derive(Debug)]
 pub(crate) struct Stalls {
     peer: Peer,
     lane: Lane,
     interval: Duration,
-    /// A streak without a retry for this long is over: its partitions were paused or have moved.
+    /// If a failed request is not retried for this long, its series of failures counts as ended, because the partitions
+    /// were paused or have moved to another broker.
     max_gap: Duration,
     attempt: Option<Attempt>,
     last_attempt: Option<Instant>,
-    /// The last response was throttled, so the partitions that it omits may still fail.
+    /// Whether the last response was throttled. A throttled response can be empty, so a partition that it omits has not
+    /// necessarily recovered.
     pub(crate) is_throttled: bool,
     broker: Option<Streak<WireError>>,
     partitions: BTreeMap<PartitionId, Streak<(FetchEpoch, ErrorCode)>>,
@@ -63,7 +67,8 @@ impl Stalls {
         let max_gap = self.max_gap;
         self.last_attempt = Some(now);
         if !self.partitions.is_empty() {
-            // A retry may have to wait for memory or for a quota.
+            // A partition's failures are remembered for at least one report interval, because its retry may be delayed
+            // by a lack of memory or by a broker quota.
             let max_gap = max_gap.max(self.interval);
             self.partitions
                 .retain(|_, streak| now - streak.last_failure() <= max_gap);
@@ -81,8 +86,8 @@ impl Stalls {
         });
     }
 
-    /// Records that a response has begun to arrive, or that the lane is idle. Waiting for memory or reading a large body is not a
-    /// stall.
+    /// Records that the lane no longer waits for the broker, because a response has begun to arrive or the lane is
+    /// idle. Time spent waiting for memory or reading a large body is not reported as a failure.
     pub(crate) const fn stop_waiting(&mut self) {
         self.attempt = None;
     }
@@ -90,13 +95,13 @@ impl Stalls {
     /// Records that the connection or the whole request failed.
     pub(crate) fn failed(&mut self, now: Instant, cause: WireError) -> Option<FetchStalled> {
         let attempt = self.attempt.take();
-        // The session lane takes over the partitions of a failed quick lane.
+        // Failures of the quick lane are not reported, because the session lane takes over its partitions.
         if self.lane == Lane::Quick {
             return None;
         }
         let began = match (attempt, &cause) {
             (Some(attempt), _) if attempt.late_at <= now => attempt.began,
-            // The body of a response stopped arriving.
+            // The response body timed out, so the failure is dated back to the start of that timeout.
             (None, WireError::Timeout { after, .. }) => now.checked_sub(*after).unwrap_or(now),
             _ => now,
         };
@@ -109,14 +114,16 @@ impl Stalls {
             .then(|| FetchStalled::Broker(streak.cause().clone()))
     }
 
-    /// Records an accepted response, which ends the broker's streak.
+    /// Records an accepted response, which ends the broker's series of failures. Returns a `Recovered` report if there
+    /// was such a series.
     pub(crate) fn succeeded(&mut self) -> Option<FetchStalled> {
         self.broker
             .take()
             .map(|_| FetchStalled::Recovered(self.peer.clone()))
     }
 
-    /// Records the partition errors of an accepted response. A requested partition that it omits has no error (KIP-227).
+    /// Records the partition errors of an accepted response, and returns a report of the partitions that have been
+    /// failing for too long. A requested partition that the response omits has no error (KIP-227).
     pub(crate) fn responded<D>(
         &mut self,
         now: Instant,
@@ -134,7 +141,8 @@ impl Stalls {
             if !is_retried_silently(code) {
                 continue;
             }
-            // OFFSET_OUT_OF_RANGE is a stall only if it persists across offset resets, which change the fetch epoch.
+            // A single `OFFSET_OUT_OF_RANGE` is resolved by an offset reset. The error continues a series of failures
+            // only if it recurs after a reset, which shows as a new fetch epoch.
             let earlier = before.remove(&reply.partition).filter(|streak| {
                 if streak.cause().0 == reply.epoch {
                     code != ErrorCode::OFFSET_OUT_OF_RANGE
@@ -157,7 +165,8 @@ impl Stalls {
         (!stalled.is_empty()).then_some(FetchStalled::Partitions(stalled))
     }
 
-    /// Returns why the broker fails, and for how long it has. An overdue response counts even before its timeout.
+    /// Returns why requests to the broker are failing, and for how long. An overdue response counts as a failure even
+    /// before the request times out.
     pub(crate) fn failure(&self, now: Instant) -> Option<(WireError, Duration)> {
         if let Some(streak) = &self.broker {
             return Some((streak.cause().clone(), now - streak.began()));
@@ -172,7 +181,8 @@ impl Stalls {
         Some((cause, now - attempt.late_at + GRACE))
     }
 
-    /// The last error of each partition that is retried without a report, and when it occurred.
+    /// Returns the time and code of the last error of each partition that the buffer is retrying without an immediate
+    /// report to the application.
     pub(crate) fn partition_errors(&self) -> BTreeMap<PartitionId, (Instant, ErrorCode)> {
         let streaks = self.partitions.iter();
         streaks
@@ -180,8 +190,8 @@ impl Stalls {
             .collect()
     }
 
-    /// Returns when `timeout` must be called next. A report that falls due during a late attempt does not wait for that attempt
-    /// to time out.
+    /// Returns when `timeout` must be called next. If a report of failing requests becomes due while a connection or
+    /// response is overdue, it is sent without waiting for that attempt to time out.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let Some(Attempt { began, late_at }) = self.attempt.filter(|_| self.lane == Lane::Session)
         else {
@@ -201,7 +211,7 @@ impl Stalls {
     pub(crate) fn timeout(&mut self, now: Instant) -> Option<FetchStalled> {
         self.poll_timeout().filter(|due| *due <= now)?;
         let Some(attempt) = self.attempt else {
-            // The lane has stopped fetching from this broker, so the streak ends.
+            // The lane has stopped fetching from this broker, so its earlier failures are treated as resolved.
             return self.succeeded();
         };
         let streak = self.broker.get_or_insert_with(|| {
@@ -220,7 +230,8 @@ impl Stalls {
     }
 }
 
-/// Whether the buffer retries this error without reporting it. It reports the other codes at once.
+/// Whether the buffer retries a partition with this error code without notifying the application. The buffer reports
+/// all other codes at once.
 const fn is_retried_silently(code: ErrorCode) -> bool {
     match code {
         ErrorCode::UNKNOWN_SERVER_ERROR | ErrorCode::OFFSET_OUT_OF_RANGE => true,

@@ -17,7 +17,7 @@ pub struct FetchStats {
     sessions_lost: AtomicU64,
     connections: AtomicU64,
     messages: AtomicU64,
-    /// The samples of the last minute. A lane takes the lock once per response.
+    /// The latency, size and throttle time of the last minute's responses. A lane takes the lock once per response.
     recent: Mutex<Recent>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct ResponseFacts {
     pub(crate) throttle: Duration,
 }
 
-/// A reading of [`FetchStats`].
+/// The values of the [`FetchStats`] counters at one moment.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct FetchCounts {
     /// Fetch requests sent, touches included.
@@ -64,11 +64,12 @@ pub struct FetchCounts {
     pub responses_with_data: u64,
     /// Bytes of all fetch responses, their length fields included.
     pub bytes_received: u64,
-    /// Session resets, after a rejected response or a connection failure during a request.
+    /// The number of times that a fetch session was reset, after a rejected response or a connection failure during a
+    /// request.
     pub sessions_lost: u64,
     /// Connections made for fetching.
     pub connections: u64,
-    /// Messages delivered to the sessions' mailboxes.
+    /// The number of `StartJob` and `MemoryDecision` messages that the session actors have handled.
     pub messages: u64,
 }
 

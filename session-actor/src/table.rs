@@ -16,15 +16,15 @@ pub struct Located {
     pub index: i32,
 }
 
-/// The topic and index of every assigned partition, by slot. The planner shares it with the sessions, and replaces it when it
-/// changes.
+/// The topic and partition index of every assigned partition, looked up by `PartitionId`. The planner shares the table
+/// with the session actors, and replaces it when its contents change.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct PartitionTable {
     slots: Vec<Option<Located>>,
 }
 
 impl PartitionTable {
-    /// Returns a partition's entry, unless another partition has taken its slot.
+    /// Returns the topic and index of a partition, or `None` if the table has no entry for this exact `PartitionId`.
     pub fn get(&self, partition: PartitionId) -> Option<&Located> {
         self.slots
             .get(partition.slot())?
@@ -32,7 +32,8 @@ impl PartitionTable {
             .filter(|located| located.partition == partition)
     }
 
-    /// Inserts a partition, replacing the previous occupant of its slot.
+    /// Inserts a partition. It replaces any earlier entry whose `PartitionId` has the same table index
+    /// (`PartitionId::slot`).
     pub fn insert(&mut self, located: Located) {
         let slot = located.partition.slot();
         if self.slots.len() <= slot {

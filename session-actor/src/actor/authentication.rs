@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::SessionActor;
 
 impl SessionActor {
-    /// Sends the first SASL request. The read that is outstanding between requests holds the reader, and returns it when the
-    /// response arrives.
+    /// Begins a re-authentication by sending the first SASL request. The read half of the socket is held by a pending
+    /// read at this point, so the exchange continues in `finish_authentication` when that read sees the response.
     pub(super) fn authenticate(&mut self, ctx: &mut Context<Self>) {
         if let Some(link) = &mut self.link
             && let (Some(authenticator), Some(writer)) = (&link.authenticator, &mut link.writer)
@@ -23,7 +23,8 @@ impl SessionActor {
         self.link.as_ref().is_some_and(|link| link.authenticating)
     }
 
-    /// Runs the rest of the exchange, now that the first response has returned the reader. The machine enforces the timeout.
+    /// Runs the rest of the SASL exchange once the first response has begun to arrive and the read half of the socket
+    /// is available again. The state machine enforces the timeout.
     pub(super) fn finish_authentication(&mut self, ctx: &mut Context<Self>) {
         let Some(link) = &mut self.link else {
             return;
@@ -33,8 +34,8 @@ impl SessionActor {
             link.reader.take(),
             link.writer.take(),
         ) else {
-            // The broker responded before the request was fully written. The connection is left alone until the machine's
-            // timeout.
+            // The broker responded before the SASL request was fully written, so the write half of the socket is still
+            // in use. Nothing more is done, and the state machine's timeout will fail the connection.
             return;
         };
         let finishing = async move {

@@ -24,8 +24,8 @@ use crate::fetch_session::Plan;
 use crate::machine::{Opened, Request};
 use crate::stats::ResponseFacts;
 
-/// The largest initial capacity of a response buffer. Beyond it, the buffer grows with the bytes that arrive, not with the
-/// declared length.
+/// The most bytes that are allocated for a response body before any of it has arrived. A larger body's allocation grows
+/// with the bytes that arrive, so that a false length prefix cannot cause a huge allocation.
 const FIRST_CAPACITY: usize = 64 << 20;
 
 /// An open connection. The reader or the writer is `None` while a future uses it.
@@ -54,7 +54,8 @@ impl SessionActor {
         let peer = self.peer.clone();
         let opening = async move {
             let (connector, limit) = (options.connector.as_ref(), options.setup_timeout);
-            // The connection needs no frame limit, because every length is checked before memory is allocated for it.
+            // The connection needs no limit on the frame size, because the lane checks the length of every response
+            // before it allocates memory for the body.
             let longest = i32::MAX as usize;
             Connection::open(connector, peer, &options.client_id, longest, limit).await
         };
@@ -188,7 +189,8 @@ impl SessionActor {
             Poll::Ready(Ok(())) => link.writer = Some(writer),
             Poll::Ready(Err(error)) => {
                 link.writer = Some(writer);
-                // The failure is deferred, because the machine must not be re-entered while its effects are being performed.
+                // The write error is handled in a later callback, because the state machine must not be re-entered
+                // while its effects are being performed.
                 ctx.run_later(Duration::ZERO, move |actor, ctx| {
                     actor.failed(error, "connection lost", ctx);
                 });
@@ -249,8 +251,8 @@ impl SessionActor {
         }
     }
 
-    /// Reads the body of the response whose length has arrived. A body that is already buffered needs no future, and goes to
-    /// [`ready_body`](SessionActor::ready_body).
+    /// Reads the body of the response whose length has arrived. If the whole body is already in the connection's read
+    /// buffer, no future is spawned, and the body is stored in [`ready_body`](SessionActor::ready_body).
     pub(super) fn read_body(&mut self, ctx: &mut Context<Self>) {
         let memory = self.options.memory.clone();
         let Some(link) = &mut self.link else {
@@ -308,7 +310,8 @@ impl SessionActor {
         drop(body);
         match decoded {
             Ok(response) => {
-                // A touch has no ticket that would account for the response's memory.
+                // The response to a touch has no ticket through which its memory would be counted, so its bytes are
+                // charged to the budget here.
                 if self.ticket.is_none() {
                     self.options.memory.charge(received);
                 }

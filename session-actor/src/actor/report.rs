@@ -17,9 +17,9 @@ use crate::stalls::Stalls;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct LaneReport {
-    /// The broker.
+    /// The broker that the lane connects to.
     pub node: NodeId,
-    /// The lane of that broker.
+    /// Which of the broker's two lanes this report describes.
     pub lane: Lane,
     /// Whether a connection is open.
     pub is_connected: bool,
@@ -29,17 +29,17 @@ pub struct LaneReport {
     pub session: Option<(i32, i32)>,
     /// The number of partitions in the session.
     pub partitions: usize,
-    /// The broker had no free slot for a session.
+    /// Whether the broker refused to create a fetch session, because its session cache was full.
     pub is_session_refused: bool,
     /// The remaining throttle time.
     pub throttle: Option<Duration>,
-    /// Why requests fail, and for how long they have.
+    /// Why the lane's requests are failing, and how long they have been failing.
     pub failure: Option<(WireError, Duration)>,
     /// The last retriable error of each failing partition, and when it occurred.
     pub partition_errors: BTreeMap<PartitionId, (Instant, ErrorCode)>,
 }
 
-/// A lane that is closing has no report.
+/// Responds to a health inspection with the lane's state, or with `None` if the lane is closing.
 impl Handler<Inspect<Option<LaneReport>>> for SessionActor {
     type Result = MessageResult<Inspect<Option<LaneReport>>>;
 

@@ -1,4 +1,5 @@
-//! Builds the request that makes the broker's cached partitions equal a grant.
+//! Builds the Fetch request that updates the broker's fetch session to hold exactly the partitions, offsets and limits
+//! of a grant.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -9,8 +10,8 @@ use super::{
     FINAL_EPOCH, FetchSession, Forgotten, INITIAL_EPOCH, Named, Next, PartitionTable, Plan, sent,
 };
 
-/// The grant and table that a session's entries reflect. If the next grant lists its changes since this one, only the changed
-/// partitions need to be compared.
+/// The grant and the partition table from which the last request was built. If the next grant lists its changes
+/// relative to this grant, only the changed partitions need to be compared with the session.
 #[derive(Debug, Clone)]
 pub(super) struct Base {
     grant: TicketId,
@@ -27,7 +28,8 @@ struct Difference {
 }
 
 impl FetchSession {
-    /// Plans the request for a grant. `ids_allowed` is true if the broker supports Fetch v13.
+    /// Builds the Fetch request for a grant. `ids_allowed` is true if the broker supports Fetch v13, which identifies
+    /// topics by id.
     pub fn build(
         &mut self,
         now: Instant,
@@ -43,7 +45,8 @@ impl FetchSession {
             grant: grant.ticket,
             table: Arc::clone(table),
         });
-        // A new table forces a full comparison, because topics may have been recreated.
+        // If the table of topic names and ids was replaced, topics may have been recreated, so every partition must be
+        // compared with the session.
         let base = base.filter(|base| Arc::ptr_eq(&base.table, table));
         if let Next::Incremental { id, epoch } = self.next
             && let Some(changes) = &*grant.changes
@@ -85,7 +88,8 @@ impl FetchSession {
         self.creates_session =
             self.wants_session && self.retry_session_at.is_none_or(|at| at <= now);
         let mut order: Vec<&Ask> = asks.iter().collect();
-        // A broker rotates partitions only within a session (KAFKA-12330), and sends an oversized batch only for the first with records.
+        // The least recently served partition is listed first, so that none starves: a broker rotates partitions only
+        // within a session (KAFKA-12330), and returns an oversized batch only for the first partition that has records.
         order.sort_by_key(|ask| ask.served);
         let mut named = Vec::with_capacity(asks.len());
         for ask in order {
@@ -106,7 +110,8 @@ impl FetchSession {
         }
     }
 
-    /// Compares the entries with the whole grant, updates them and returns the changes.
+    /// Compares the session's partitions with every partition of the grant, updates the session and returns the changes
+    /// that the request must carry.
     fn difference(&mut self, asks: &[Ask], table: &PartitionTable) -> Difference {
         let mut difference = Difference::default();
         self.misparked.clear();
@@ -191,8 +196,9 @@ impl FetchSession {
             renewed,
         } = difference;
         self.renewed.extend(renewed);
-        // The broker applies additions before removals, so a partition that returned under a new `PartitionId` must not be
-        // forgotten.
+        // A partition that was unassigned and assigned again has a new `PartitionId`, so it would be both added and
+        // forgotten. The broker applies additions before removals, so the partition must be taken off the forgotten
+        // list.
         forgotten.retain(|gone| {
             let indices = self.names.get(&self.key(&gone.topic));
             indices.is_none_or(|indices| !indices.contains_key(&gone.index))
@@ -207,7 +213,8 @@ impl FetchSession {
         }
     }
 
-    /// Whether a full comparison would find no further changes.
+    /// Whether the session already matches every partition of the grant. Debug builds use this to verify a request that
+    /// was built from the grant's list of changes.
     fn matches_grant(&self, asks: &[Ask], table: &Arc<PartitionTable>) -> bool {
         let mut whole = self.clone();
         whole.requests += 1;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kafka_types::Topic;
 
-/// The session fields and partitions of a Fetch request.
+/// The fetch session fields of a Fetch request, and the partitions that it lists and forgets.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Plan {
     /// The session id, or 0 for none.
@@ -13,7 +13,7 @@ pub struct Plan {
     pub session_epoch: i32,
     /// Whether topics are identified by id, which needs Fetch v13. Up to v12 they are identified by name.
     pub topic_ids: bool,
-    /// The partitions to list, in this order.
+    /// The partitions that the Fetch request lists, in the order in which they are sent.
     pub named: Vec<Named>,
     /// The partitions that leave the session.
     pub forgotten: Vec<Forgotten>,
@@ -70,7 +70,8 @@ pub enum SessionState {
     None,
     /// There is a session, which the broker may evict if it stays unused.
     Live,
-    /// The broker had no free slot for a session. The lane retries after a backoff, and sends full requests until then.
+    /// The broker refused to create a session, because its session cache was full. The lane retries after a backoff,
+    /// and sends full requests until then.
     Refused,
 }
 
@@ -81,14 +82,14 @@ pub enum Verdict {
     Accepted,
     /// The response has a top-level error or does not match the request. None of it may be used.
     Rejected {
-        /// The reason, for the log.
+        /// Why the response was rejected, as text for the log.
         reason: &'static str,
         /// Whether metadata may be out of date.
         refresh_metadata: bool,
     },
 }
 
-/// The offsets of a partition's log, as a response returned them.
+/// A partition's high watermark, last stable offset and log start offset, as a Fetch response returned them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Watermarks {
     /// The high watermark, or -1 if unknown.

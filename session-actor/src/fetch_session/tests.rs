@@ -1,4 +1,5 @@
-//! The cases of the Java client's `FetchSessionHandlerTest`, plus parked partitions, touches and reused slots.
+//! Tests of the fetch session: the cases of the Java client's `FetchSessionHandlerTest`, plus parked partitions,
+//! touches and partitions that are unassigned and assigned again.
 
 mod changes;
 
@@ -130,7 +131,7 @@ fn start() -> Instant {
 
 use uuid::Uuid;
 
-/// Returns the index and offset of each partition that the plan lists.
+/// Returns the partition index and fetch offset of each partition that the request lists.
 fn named(plan: &Plan) -> Vec<(i32, i64)> {
     plan.named
         .iter()
@@ -151,7 +152,8 @@ fn b040_refused_session_is_retried_with_exponential_backoff() {
     let mut world = World::new(FetchSession::incremental());
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
     assert_eq!(world.respond_in_full(0, 1), Verdict::Accepted);
-    // Unlike in the Java client, the requests during the backoff are sessionless and do not try to create a session.
+    // During the backoff after a refused session, requests are sessionless (epoch -1). The Java client would try to
+    // create a session with each of them.
     for _ in 0..3 {
         let plan = world.build(&[ask(0, 5)]);
         assert_eq!((session(&plan), named(&plan)), ((0, -1), vec![(0, 5)]));
@@ -180,7 +182,7 @@ fn b041_b042_b053_incremental_request_lists_added_then_changed_partitions() {
     assert_eq!(session(&plan), (123, 1));
     assert_eq!(named(&plan), [(2, 1), (0, 4)]);
     assert!(plan.forgotten.is_empty());
-    // The response has no partitions.
+    // An incremental response without partitions is valid, and advances the session epoch.
     assert_eq!(world.respond(head(123), &[]), Verdict::Accepted);
     let plan = world.build(&[ask(0, 6), ask(1, 10), ask(2, 1)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 2), vec![(0, 6)]));
@@ -211,18 +213,18 @@ fn b044_lost_response_leads_to_a_full_request_that_closes_the_session() {
     world.build(&[ask(0, 1)]);
     world.session.lost();
     assert_eq!(session(&world.build(&[ask(0, 1)])), (123, 0));
-    // After a second lost response, the request still closes the same session.
+    // If the response to the full request is lost too, the next full request again closes the old session 123.
     world.session.lost();
     assert_eq!(session(&world.build(&[ask(0, 1)])), (123, 0));
 }
 
 #[test]
-fn b045_f008_partitions_missing_from_the_grant_are_forgotten() {
+fn b045_f008_partitions_missing_from_the_grant_are_removed_from_the_fetch_session() {
     let mut world = World::live(3);
     let plan = world.build(&[ask(1, 0)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 1), vec![]));
     assert_eq!(forgotten(&plan), [0, 2]);
-    // The session no longer resolves the forgotten partitions.
+    // The forgotten partitions are removed from the session's lookup tables, so a response can no longer refer to them.
     assert_eq!(world.session.asked(id(0)), None);
     let key = TopicKey::Id(Uuid::from_bytes(T));
     assert_eq!(
@@ -232,7 +234,7 @@ fn b045_f008_partitions_missing_from_the_grant_are_forgotten() {
 }
 
 #[test]
-fn b046_forgetting_all_partitions_ends_the_session() {
+fn b046_removing_all_partitions_from_a_fetch_session_ends_the_session() {
     let mut world = World::live(1);
     let plan = world.build(&[]);
     assert_eq!((session(&plan), forgotten(&plan)), ((123, 1), vec![0]));
@@ -241,7 +243,7 @@ fn b046_forgetting_all_partitions_ends_the_session() {
 }
 
 #[test]
-fn b047_f009_new_topic_id_is_added_and_the_old_id_is_forgotten() {
+fn b047_f009_recreated_topic_joins_the_session_under_its_new_id_and_the_old_id_is_forgotten() {
     let mut world = World::live(1);
     world.locate(id(0), 9, 0);
     let plan = world.build(&[ask(0, 0)]);
@@ -255,7 +257,8 @@ fn b047_f009_new_topic_id_is_added_and_the_old_id_is_forgotten() {
             .is_none()
     );
 
-    // A partition is forgotten under the topic id that it joined with, even if the table has changed.
+    // A partition is forgotten under the topic id with which it joined the session, even if the partition table no
+    // longer has that id.
     let mut world = World::live(1);
     world.locate(PartitionId::new(0, 2), 0, 0);
     let plan = world.build(&[ask(1, 0)]);
@@ -288,7 +291,8 @@ fn b049_responses_that_do_not_match_the_requested_partitions_are_rejected() {
     world.build(&[ask(0, 0), ask(1, 0)]);
     assert_ne!(world.respond(head(123), &[2]), Verdict::Accepted);
     assert_eq!(session(&world.build(&[ask(0, 0), ask(1, 0)])), (123, 0));
-    // A duplicate partition is invalid but harmless, and counts once.
+    // A response that lists a partition twice is accepted, because the duplicate is harmless. The partition counts
+    // once.
     assert_eq!(world.respond(head(5), &[0, 1, 1]), Verdict::Accepted);
 }
 
@@ -305,7 +309,7 @@ fn b050_empty_throttled_response_to_a_full_request_is_rejected() {
 }
 
 #[test]
-fn b051_b202_close_sends_the_session_id_only_once() {
+fn b051_b202_closing_a_fetch_session_twice_sends_only_one_request() {
     let mut world = World::live(1);
     let plan = world.session.close().unwrap();
     assert_eq!((session(&plan), named(&plan)), ((123, -1), vec![]));
@@ -330,7 +334,7 @@ fn b052_session_epoch_increments_and_wraps_to_one() {
 }
 
 #[test]
-fn b054_forgotten_partition_is_listed_again_when_it_returns() {
+fn b054_partition_removed_from_the_session_is_added_again_when_it_is_granted_again() {
     let mut world = World::live(2);
     world.build(&[ask(0, 0)]);
     world.respond(head(123), &[]);
@@ -369,7 +373,7 @@ fn parked_partition_stays_in_the_session_with_a_byte_limit_of_zero() {
 }
 
 #[test]
-fn parked_partition_is_sent_at_the_latest_high_watermark() {
+fn fetch_offset_of_a_parked_partition_follows_the_high_watermark() {
     let mut world = World::live(2);
     let parked = Ask {
         offset: 50,
@@ -378,7 +382,8 @@ fn parked_partition_is_sent_at_the_latest_high_watermark() {
         ..ask(1, 0)
     };
     world.build(&[ask(0, 0), parked]);
-    // This response carries new records. At offset 50, the next request would return the same batch at once.
+    // The response raises the parked partition's high watermark to 60. If its fetch offset stayed at 50, the broker
+    // would return the same batch at once for every request.
     world.session.observe(id(1), watermarks(60));
     world.respond(head(123), &[1]);
     let plan = world.build(&[ask(0, 0), parked]);
@@ -392,7 +397,7 @@ fn parked_partition_is_sent_at_the_latest_high_watermark() {
 
 /// With `read_committed`, nothing after the last stable offset is readable, and a broker responds at once to a fetch beyond it.
 #[test]
-fn parked_partition_is_sent_at_the_last_stable_offset_with_read_committed() {
+fn fetch_offset_of_a_parked_partition_is_the_last_stable_offset_with_read_committed() {
     for (isolation, expected) in [
         (IsolationLevel::ReadCommitted, 40),
         (IsolationLevel::ReadUncommitted, 60),
@@ -414,7 +419,7 @@ fn parked_partition_is_sent_at_the_last_stable_offset_with_read_committed() {
         world.session.observe(id(1), open);
         world.respond(head(123), &[1]);
         assert_eq!(named(&world.build(&[ask(0, 0), parked])), [(1, expected)]);
-        // The transaction commits.
+        // The open transaction commits, so the last stable offset reaches the high watermark.
         world.session.observe(id(1), watermarks(60));
         world.respond(head(123), &[1]);
         let plan = world.build(&[ask(0, 0), parked]);
@@ -443,7 +448,8 @@ fn unchanged_watermarks_are_reported_again_under_a_new_fetch_epoch() {
     world.build(&[ask(0, 10), ask(1, 10)]);
     world.respond(head(123), &[]);
     assert_eq!(world.session.untold(), []);
-    // After a seek, the response omits both partitions. The watermarks of partition 0 were reported only under the old epoch.
+    // A seek gives partition 0 a new fetch epoch, and the next response omits the partition. Its cached watermarks must
+    // be reported again, because the buffer received them only under the old epoch.
     let sought = |partition| Ask {
         epoch: FetchEpoch(9),
         ..ask(partition, 20)
@@ -457,21 +463,23 @@ fn unchanged_watermarks_are_reported_again_under_a_new_fetch_epoch() {
     world.build(&[sought(0), ask(1, 10)]);
     world.respond(head(123), &[]);
     assert_eq!(world.session.untold(), []);
-    // Watermarks that the response includes are not reported a second time.
+    // Partition 1 gets a new fetch epoch too, but the response includes it, so its cached watermarks need no separate
+    // report.
     world.build(&[sought(0), sought(1)]);
     world.respond(head(123), &[1]);
     assert_eq!(world.session.untold(), []);
 }
 
 #[test]
-fn session_id_that_was_not_requested_is_ignored() {
+fn session_id_in_the_response_to_a_sessionless_request_is_ignored() {
     let mut world = World::new(FetchSession::sessionless());
     world.build(&[ask(0, 0)]);
     assert_eq!(world.respond_in_full(9, 1), Verdict::Accepted);
     assert_eq!(world.session.id(), None);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
 
-    // Lane 1 also ignores a session id during its backoff.
+    // Lane 1 also ignores a session id in the response to a sessionless request, which it sends during the backoff
+    // after a refused session.
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0)]);
     world.respond_in_full(0, 1);
@@ -501,7 +509,7 @@ fn keep_alive_touch_parks_all_partitions_and_the_next_request_restores_them() {
 }
 
 #[test]
-fn after_an_unread_response_touches_continue_and_the_next_fetch_is_full() {
+fn discarded_response_keeps_the_session_for_touches_but_forces_a_full_request_for_records() {
     let mut world = World::live(1);
     world.build(&[ask(0, 0)]);
     world.session.skipped();
@@ -515,9 +523,10 @@ fn after_an_unread_response_touches_continue_and_the_next_fetch_is_full() {
 }
 
 #[test]
-fn partition_reassigned_to_another_slot_is_not_forgotten() {
+fn partition_assigned_again_under_a_new_id_stays_in_the_fetch_session() {
     let mut world = World::live(1);
-    // Partition 0 is unassigned, partition 5 takes its slot, and partition 0 is assigned again in another slot.
+    // Partition 0 is unassigned, and partition 5 reuses its index in the session's table. Partition 0 is then assigned
+    // again, with a different `PartitionId`.
     let (other, back) = (PartitionId::new(0, 2), PartitionId::new(1, 2));
     world.locate(other, T[0], 5);
     world.locate(back, T[0], 0);
@@ -551,9 +560,10 @@ fn sessionless_request_lists_the_least_recently_served_partition_first() {
     assert_eq!(session(&world.build(&[ask(0, 1)])), (0, -1));
 }
 
-/// An idle lane is touched repeatedly while producers keep writing.
+/// An idle lane sends repeated touches while producers keep raising the high watermark. The list of parked partitions
+/// whose offset needs an update must not grow with each touch.
 #[test]
-fn repeated_keep_alive_touches_do_not_grow_the_list_of_parked_offsets_to_resend() {
+fn repeated_keep_alive_touches_do_not_accumulate_pending_offset_updates_in_the_session() {
     let mut world = World::live(1);
     for high in 1..100 {
         world.session.touch().unwrap();

@@ -77,11 +77,12 @@ pub enum Effect<D> {
     Send(Request),
     /// Read the body of the response whose length has arrived.
     Read,
-    /// Read and discard the body of that response.
+    /// Read and discard the body of the response whose length has arrived.
     Skip,
     /// Drop the connection.
     Disconnect,
-    /// Request memory from the buffer: this ticket's response exceeds its reservation by this many bytes.
+    /// Request more memory from the buffer, because the response for this ticket is larger than the memory reserved for
+    /// it by this many bytes.
     NeedMore(TicketId, u64),
     /// Send the buffer the outcome of a granted request and the bytes received. This always precedes [`Effect::Idle`] (I7).
     Done(TicketId, Outcome<D>, u64),
@@ -103,6 +104,7 @@ pub enum Effect<D> {
 pub struct Opened {
     /// Whether the broker supports Fetch v13 or later, which identifies topics by id.
     pub ids_allowed: bool,
-    /// The time from which the lane must re-authenticate before it sends a request.
+    /// When the connection's SASL session is due for renewal. From then on, the lane must re-authenticate before it
+    /// sends a request.
     pub authenticate_at: Option<Instant>,
 }

@@ -260,9 +260,9 @@ fn with_sasl_expiry() -> World {
     world
 }
 
-/// Re-authentication follows KIP-368.
+/// A lane renews its SASL session on the open connection (KIP-368), and only when it has a request to send.
 #[test]
-fn lane_reauthenticates_before_the_first_request_after_it_is_due() {
+fn lane_reauthenticates_before_its_next_request_once_the_sasl_session_is_due_for_renewal() {
     let mut world = with_sasl_expiry();
     world.now += Duration::from_secs(59);
     let sent = world.start(Job::Fetch(grant(2)));
@@ -275,7 +275,7 @@ fn lane_reauthenticates_before_the_first_request_after_it_is_due() {
     let [Effect::Send(request)] = &sent[..] else {
         panic!("{sent:?}");
     };
-    // The fetch session continues.
+    // Re-authentication keeps the fetch session: the request has the same session id and the next epoch.
     assert_eq!(
         (request.plan.session_id, request.plan.session_epoch),
         (9, 2)
@@ -338,7 +338,8 @@ fn b044_connection_lost_in_flight_fails_the_request_and_recreates_the_session() 
 fn f038_response_timeout_fails_the_request() {
     let mut world = World::busy();
     let begin = world.now;
-    // The late response triggers a refresh every second, because the leader may change at any time.
+    // While the response is overdue, the lane requests a metadata refresh every second, because the leader may change
+    // at any time.
     for late in 0..29 {
         assert_eq!(world.wait(), [Effect::RefreshMetadata]);
         assert_eq!(world.now - begin, Duration::from_millis(1500 + 1000 * late));
@@ -347,12 +348,13 @@ fn f038_response_timeout_fails_the_request() {
     assert_eq!(world.now - begin, Duration::from_secs(30));
     assert!(effects.contains(&Effect::Unavailable));
 
-    // The response body has its own deadline.
+    // Once the length prefix has arrived, the response body gets a new `request.timeout.ms` of its own.
     let mut world = World::busy();
     world.now += Duration::from_secs(29);
     world.length(100);
     let begin = world.now;
-    // The body is late after five seconds, because the broker may have stopped while sending it.
+    // A body that is still incomplete triggers a metadata refresh every five seconds, because the broker may have
+    // stopped while sending it.
     for late in 1..6 {
         assert_eq!(world.wait(), [Effect::RefreshMetadata]);
         assert_eq!(world.now - begin, Duration::from_secs(5 * late));
@@ -376,7 +378,8 @@ fn consecutive_rejected_responses_cause_a_backoff() {
         world.run(|machine, now, effects| machine.answer(now, response, 0, effects))
     };
     for _ in 0..2 {
-        // An evicted session is recreated at once.
+        // After the first `FETCH_SESSION_ID_NOT_FOUND`, the lane is idle at once, so that it can recreate the session
+        // without a backoff.
         let effects = reject(&mut world, 1);
         assert_eq!(effects.last(), Some(&Effect::Idle(SessionState::None)));
         for backoff in [50, 100, 200] {
@@ -395,7 +398,7 @@ fn consecutive_rejected_responses_cause_a_backoff() {
 }
 
 #[test]
-fn response_larger_than_its_reservation_waits_for_the_buffers_decision() {
+fn response_larger_than_its_reserved_memory_is_read_or_discarded_as_the_buffer_decides() {
     let mut world = World::busy();
     assert_eq!(world.length(1500), [Effect::NeedMore(TicketId(1), 300)]);
     assert_eq!(world.machine.poll_timeout(), None);
@@ -410,7 +413,7 @@ fn response_larger_than_its_reservation_waits_for_the_buffers_decision() {
     assert_eq!(skip, [Effect::Skip]);
     let effects = world.run(|machine, now, effects| machine.skipped(now, effects));
     assert_eq!(effects[0], Effect::Done(TicketId(1), Outcome::Discarded, 0));
-    // A memory decision that arrives too late is ignored.
+    // The buffer's decision to read the response is ignored if the request has already ended.
     let late = world.run(|machine, now, effects| machine.memory(now, TicketId(1), true, effects));
     assert_eq!(late, []);
 }
@@ -442,7 +445,7 @@ fn keep_alive_touch_has_no_wait_and_fetches_no_records() {
         world.run(|machine, now, effects| machine.answer(now, response(9, 0), 50, effects));
     assert_eq!(effects, [IDLE]);
 
-    // A long response is discarded unread, and the session continues.
+    // A large response to a touch is discarded unread, and the fetch session stays alive.
     world.start(Job::Touch);
     assert_eq!(world.length(1 << 20), [Effect::Skip]);
     let effects = world.run(|machine, now, effects| machine.skipped(now, effects));
@@ -482,7 +485,7 @@ fn unsolicited_response_closes_the_connection() {
     assert_eq!(world.length(10), [Effect::Disconnect]);
 }
 
-/// Returns the maximum wait of the request that is being sent.
+/// Returns the maximum wait of the Fetch request in `effects`, which must hold exactly one `Send`.
 fn max_wait(effects: &Effects) -> Duration {
     let [Effect::Send(request)] = &effects[..] else {
         panic!("{effects:?}");
@@ -498,7 +501,7 @@ fn patient(ticket: u64) -> Grant {
 }
 
 #[test]
-fn requests_after_a_refused_session_wait_until_the_next_session_attempt() {
+fn long_polls_after_a_refused_session_last_until_the_next_attempt_to_create_one() {
     let mut world = World::busy();
     let mut waits = Vec::new();
     for ticket in 2..40 {
@@ -511,7 +514,8 @@ fn requests_after_a_refused_session_wait_until_the_next_session_attempt() {
         waits.push(wait.as_millis());
         world.now += wait;
     }
-    // Attempts to create a session use the normal wait. The requests between them wait for the growing backoff, but at most 10 s.
+    // A request that tries to create a session waits the normal 500 ms. The sessionless requests in between wait until
+    // the next attempt, whose backoff grows, but for at most 10 s each.
     let expected = [
         1000, 500, 2000, 500, 4000, 500, 8000, 500, 10_000, 6000, 500,
     ];
@@ -521,7 +525,7 @@ fn requests_after_a_refused_session_wait_until_the_next_session_attempt() {
 }
 
 #[test]
-fn extended_wait_needs_a_refused_session_and_a_grant_that_allows_it() {
+fn long_poll_exceeds_fetch_max_wait_only_if_the_session_was_refused_and_the_grant_allows_it() {
     let mut world = World::busy();
     world.respond();
     let in_session = world.start(Job::Fetch(patient(2)));

@@ -56,7 +56,7 @@ fn reports(lane: Lane, events: &str) -> Vec<u32> {
 }
 
 #[test]
-fn only_uninterrupted_failures_are_reported_and_once_per_interval() {
+fn fetch_failures_are_reported_only_if_uninterrupted_and_once_per_interval() {
     for events in ["xxxxxxxxxx", "eeeeeeeeee", "rrrrrrrrrr"] {
         assert_eq!(reports(Lane::Session, events), [4, 8], "{events}");
     }
@@ -75,7 +75,7 @@ fn only_uninterrupted_failures_are_reported_and_once_per_interval() {
 }
 
 #[test]
-fn a_long_poll_stalls_only_after_its_maximum_wait() {
+fn long_poll_without_a_response_is_reported_as_stalled_only_after_its_maximum_wait() {
     let (mut stalls, start) = (stalls(Lane::Session), actor_kit::now());
     stalls.waiting(start, 10 * SECOND);
     assert!(stalls.timeout(start + 10 * SECOND).is_none());

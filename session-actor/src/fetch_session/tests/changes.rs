@@ -22,7 +22,7 @@ enum Step {
     Recreate(i32),
     /// A request is built, and its response reports this high watermark for the partition.
     Fetch(i32, i64),
-    /// A grant never reaches the session.
+    /// The buffer issues a grant that never reaches the session, so the session misses that grant's list of changes.
     Abandon,
     /// A touch keeps the session alive between two grants.
     Touch,
@@ -45,7 +45,8 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A model of the buffer: the partitions of the next grant, and those that may have changed since the last one.
+/// A model of the buffer. It holds the partitions of the next grant, and tracks which of them may have changed since
+/// the previous grant.
 struct Buffer {
     asks: BTreeMap<i32, Ask>,
     visited: BTreeSet<i32>,
@@ -77,7 +78,7 @@ impl Buffer {
     }
 }
 
-/// Returns the contents of a plan, regardless of order.
+/// Returns the contents of a request in a form that compares equal regardless of the order of its partitions.
 fn contents(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
     let named = plan.named.iter();
     let named: BTreeMap<_, _> = named
@@ -93,7 +94,7 @@ fn contents(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
 
 proptest! {
     #[test]
-    fn plans_built_from_changes_equal_plans_built_from_a_full_comparison(
+    fn requests_built_from_a_list_of_changes_equal_those_built_by_comparing_all_partitions(
         steps in proptest::collection::vec(step(), 1..60)
     ) {
         let mut world = World::new(FetchSession::incremental());
