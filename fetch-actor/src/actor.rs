@@ -22,26 +22,27 @@ use tracing::debug;
 use crate::machine::{Effect, PlannerMachine};
 use crate::messages::CloseAll;
 
-/// The addresses of an open lane.
+/// The addresses at which the planner sends commands to the session actor of an open lane.
 #[derive(Debug, Clone)]
 pub struct LaneHandle {
-    /// Receives the lane's requests.
+    /// The address to which the planner sends each request that the lane is to make.
     pub start: Recipient<StartJob>,
-    /// Receives the command to close the lane.
+    /// The address to which the planner sends the command to close the lane.
     pub close: Recipient<CloseLane>,
 }
 
-/// Opens a lane. It starts a session actor, or a probe in tests.
+/// The function that the planner calls to open a lane. It starts a session actor, or a stand-in actor in tests.
 pub type OpenLane = Box<dyn FnMut(NodeId, Lane, Address, LaneReports) -> LaneHandle>;
 
-/// The planner's addresses for the state changes of a lane.
+/// The planner's own addresses. The planner passes them to each lane that it opens, and the lane uses them to report
+/// that it is idle, has failed or has stopped.
 #[derive(Debug, Clone)]
 pub struct LaneReports {
-    /// Notified when the lane can take its next request.
+    /// The lane sends to this address when it can take its next request.
     pub idle: Recipient<LaneIdle>,
-    /// Notified when the lane backs off after a failure.
+    /// The lane sends to this address when it begins a backoff after a failure.
     pub unavailable: Recipient<LaneUnavailable>,
-    /// Notified when the lane's actor stops unexpectedly.
+    /// This address is notified when the lane's actor stops unexpectedly.
     pub lost: Recipient<LaneLost>,
 }
 
@@ -49,13 +50,13 @@ pub struct LaneReports {
 #[doc(alias = "recipients")]
 #[derive(Debug, Clone)]
 pub struct Neighbours {
-    /// The buffer, for offers of idle lanes.
+    /// The buffer's address, at which the planner offers each idle lane for a Fetch request.
     pub reserve: Recipient<Reserve>,
-    /// The buffer, for withdrawn offers.
+    /// The buffer's address, at which the planner withdraws its offer of a lane that can no longer be used.
     pub withdraw: Recipient<Withdraw>,
-    /// The buffer, for partitions whose leader changed.
+    /// The buffer's address, to which the planner reports the partitions whose leader changed.
     pub leaders_changed: Recipient<LeadersChanged>,
-    /// The metadata actor, when a partition has no known leader.
+    /// The metadata actor's address, which the planner notifies when an assigned partition has no known leader.
     pub leader_unknown: Recipient<LeaderUnknown>,
 }
 
@@ -65,10 +66,12 @@ pub struct FetchActor {
     neighbours: Neighbours,
     open: OpenLane,
     lanes: BTreeMap<(NodeId, Lane), LaneHandle>,
-    /// The lanes that are still closing their fetch sessions. [`CloseAll`] waits for them too: a member that leaves its group
-    /// loses its partitions first, so all its lanes are here by then.
+    /// The completion signals of lanes that are closing and may still be ending their fetch sessions. [`CloseAll`]
+    /// waits for these lanes too, because a consumer that leaves its group loses its partitions first, so all its lanes
+    /// are already closing by then.
     closing: Vec<oneshot::Receiver<()>>,
-    /// The tickets of the grant being handled, and of grants that wait for a touch to end.
+    /// The tickets that the planner has not passed to a lane yet: that of the grant being handled, and those of grants
+    /// whose lane must first finish a touch.
     tickets: Vec<Ticket>,
     effects: Vec<Effect>,
     alarm: Alarm,
@@ -77,7 +80,8 @@ pub struct FetchActor {
 }
 
 impl FetchActor {
-    /// Creates a planner with no assignment and no metadata. For `uses_quick_lane`, see [`Policy`](buffer_actor::Policy).
+    /// Creates a planner with no assignment and no metadata. `uses_quick_lane` enables each broker's second,
+    /// sessionless fetch connection; see [`Policy`](buffer_actor::Policy).
     pub fn new(uses_quick_lane: bool, neighbours: Neighbours, open: OpenLane) -> Self {
         Self {
             machine: PlannerMachine::new(uses_quick_lane),
@@ -93,7 +97,7 @@ impl FetchActor {
         }
     }
 
-    /// Makes the actor report a panic through `vital`.
+    /// Makes the actor report its own panic to the facade, through the `vital` handle.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -145,7 +149,7 @@ impl FetchActor {
                     .leaders_changed
                     .do_send(LeadersChanged(moved));
             }
-            // Dropping a ticket returns its partitions to the buffer (I4).
+            // Dropping a ticket returns custody of its partitions to the buffer (I4).
             Effect::Abandon(id) => self.tickets.retain(|ticket| ticket.id() != id),
             Effect::Open(node, lane, address) => {
                 debug!(%node, %lane, %address, "starting a session actor");
@@ -291,7 +295,8 @@ impl Handler<CloseAll> for FetchActor {
             .collect();
         let all = async move {
             for lane in closed {
-                // A lane drops its sender when it has closed.
+                // The wait ends with an error, which is expected: a lane signals that it has closed by dropping the
+                // sender.
                 let _ = lane.await;
             }
             drop(message.done);

@@ -2,8 +2,8 @@
 //! clock and does no I/O.
 //!
 //! The planner never decides what goes into a request. It *offers* an idle lane to the buffer together with the node's
-//! partitions, and sends exactly what the buffer *grants*. Each list of partitions has a *plan* number, which identifies grants
-//! for an outdated list.
+//! partitions, and sends exactly what the buffer *grants*. Each list of partitions has a *plan* number, which the grant
+//! repeats, so that the planner can recognize a grant for an outdated list.
 //!
 //! # Inputs
 //!
@@ -46,30 +46,32 @@ const TOUCH_AFTER: Duration = Duration::from_secs(60);
 /// An action that the shell must perform for the machine, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum Effect {
-    /// Offer the buffer this idle lane for these partitions.
+    /// Offer this idle lane to the buffer, which may then grant a Fetch request for some of these partitions.
     Reserve {
-        /// The broker.
+        /// The broker that the offered lane connects to.
         node: NodeId,
-        /// The lane of that broker.
+        /// Which of the broker's two lanes is offered.
         lane: Lane,
-        /// The number that identifies this list of candidates.
+        /// The version number of `candidates`. The buffer repeats it in its grant, so that the planner can recognize a
+        /// grant for an outdated list of partitions.
         plan: u64,
         /// The partitions that are fetched from this broker, as leader or as preferred replica.
         candidates: Candidates,
         /// Whether the broker has refused a fetch session.
         refused: bool,
     },
-    /// Withdraw the offer of this lane from the buffer.
+    /// Notify the buffer that this lane, which the planner had offered for a Fetch request, is no longer available.
     Withdraw(NodeId, Lane),
     /// Notify the buffer that these partitions have a new leader, so that requests in flight to the old one are stale.
     LeadersChanged(Vec<PartitionId>),
-    /// Return an unused grant to the buffer.
+    /// Drop the ticket of a grant that cannot be used, which returns custody of its partitions to the buffer.
     Abandon(TicketId),
     /// Open a lane, which starts out idle.
     Open(NodeId, Lane, Address),
     /// Close a lane and its fetch session.
     Close(NodeId, Lane),
-    /// Pass this job to the lane. The table has the topic and index of each partition in the grant.
+    /// Make the lane send this Fetch request or touch. The table has the topic and partition index of each partition in
+    /// the grant.
     Start(NodeId, Lane, Job, Arc<PartitionTable>),
     /// Request a metadata refresh, because an assigned partition has no leader or the address of its broker is unknown.
     RefreshMetadata,
@@ -79,9 +81,11 @@ pub enum Effect {
 struct Assigned {
     name: TopicPartition,
     leader: Option<(NodeId, i32)>,
-    /// The preferred read replica (KIP-392). It is used only while the snapshot has its address.
+    /// The preferred read replica (KIP-392). It is used only while the cluster snapshot has that broker's address.
     replica: Option<NodeId>,
-    /// Whether the buffer waits for a new offer that includes this partition, even if its node's candidates are unchanged.
+    /// Whether the planner must offer the lanes of this partition's broker to the buffer again, even if that broker's
+    /// list of partitions is unchanged. After a change of read replica, the buffer does not fetch the partition until
+    /// it receives such an offer.
     needs_offer: bool,
 }
 
@@ -101,7 +105,7 @@ struct Node {
 struct LaneState {
     opened: bool,
     phase: Phase,
-    /// The plan that is currently offered to the buffer, if any.
+    /// If this lane is currently offered to the buffer, the version number of the partition list in that offer.
     offered: Option<u64>,
 }
 
@@ -110,7 +114,7 @@ enum Phase {
     Idle,
     /// A request is in flight.
     Busy,
-    /// A touch is in flight. A grant that arrives meanwhile is held here.
+    /// A touch is in flight. A grant that arrives meanwhile is stored here until the touch ends.
     Touching(Option<Grant>),
     /// The lane is in its reconnect backoff.
     Unavailable,
@@ -121,7 +125,7 @@ enum Phase {
 pub struct PlannerMachine {
     uses_quick_lane: bool,
     snapshot: Arc<ClusterSnapshot>,
-    /// The assigned partitions, ordered by slot.
+    /// The assigned partitions, with the leader and the preferred read replica of each.
     assigned: BTreeMap<PartitionId, Assigned>,
     table: Arc<PartitionTable>,
     nodes: BTreeMap<NodeId, Node>,
@@ -129,7 +133,8 @@ pub struct PlannerMachine {
 }
 
 impl PlannerMachine {
-    /// Creates a planner with no assignment and no metadata. For `uses_quick_lane`, see [`Policy`](buffer_actor::Policy).
+    /// Creates a planner with no assignment and no metadata. `uses_quick_lane` enables each broker's second,
+    /// sessionless fetch connection; see [`Policy`](buffer_actor::Policy).
     pub fn new(uses_quick_lane: bool) -> Self {
         Self {
             uses_quick_lane,
@@ -164,11 +169,12 @@ impl PlannerMachine {
         self.replan(now, effects);
     }
 
-    /// Applies the buffer's choice of replica for these partitions; `None` means the leader. The buffer does not grant them again
-    /// until they appear in a new offer, for any node.
+    /// Sets the replica from which each of these partitions is fetched, as chosen by the buffer (KIP-392); `None` means
+    /// the leader. The buffer does not fetch these partitions again until the planner has listed them in a new offer of
+    /// a lane.
     ///
-    /// One response may redirect thousands of partitions. They arrive in one call, because each replanning scans the whole
-    /// assignment.
+    /// One Fetch response may redirect thousands of partitions. They are passed in one call, because every call scans
+    /// the whole assignment.
     pub fn read_from(
         &mut self,
         now: Instant,
@@ -199,7 +205,8 @@ impl PlannerMachine {
         self.replan(now, effects);
     }
 
-    /// Recomputes the leaders, candidates, lanes and offers from the assignment and the snapshot.
+    /// Recomputes which broker each assigned partition is fetched from. It then closes the lanes of brokers that have
+    /// no partitions left, and updates the offers of idle lanes to the buffer.
     fn replan(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let mut moved = Vec::new();
         let mut leaderless = false;
@@ -231,7 +238,8 @@ impl PlannerMachine {
             if let Some((leader, leader_epoch)) = assigned.leader {
                 let brokers = &self.snapshot.brokers;
                 let replica = assigned.replica.filter(|node| brokers.contains_key(node));
-                // The replica may have joined the cluster after this snapshot, so an unknown one triggers a refresh.
+                // The preferred replica may have joined the cluster after this snapshot was taken, so a replica without
+                // a known address triggers a metadata refresh.
                 leaderless |= replica != assigned.replica;
                 let node = replica.unwrap_or(leader);
                 if std::mem::take(&mut assigned.needs_offer) {
@@ -267,7 +275,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Updates a node's candidates and offers. Returns whether its address is known.
+    /// Updates the list of partitions that are fetched from a broker, and offers the broker's idle lanes to the buffer.
+    /// Returns whether the broker's address is known.
     fn plan_node(
         &mut self,
         now: Instant,
@@ -322,7 +331,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Offers the node's idle lanes with its latest plan, and withdraws the offers of the other lanes.
+    /// Offers each idle, usable lane of a broker to the buffer, with the broker's current list of partitions. Withdraws
+    /// the offer of any lane that is busy or unusable.
     fn offer(&mut self, id: NodeId, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -356,7 +366,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Starts the request that the buffer granted. A grant for a withdrawn or outdated offer is abandoned.
+    /// Starts the Fetch request that the buffer granted. If the lane's offer was withdrawn or its list of partitions
+    /// has changed since, the grant is returned to the buffer unused.
     pub fn granted(&mut self, now: Instant, grant: Grant, effects: &mut Vec<Effect>) {
         let (id, lane) = (grant.node, grant.lane);
         let Some(node) = self.nodes.get_mut(&id) else {
@@ -366,7 +377,8 @@ impl PlannerMachine {
         let state = &mut node.lanes[lane as usize];
         let current = state.offered.is_some() && grant.plan == node.plan;
         if !current {
-            // Any newer offer remains at the buffer, which considers it once this ticket has returned.
+            // The grant is outdated and is returned unused. If the planner has sent a newer offer for this lane, the
+            // buffer still has that offer, and considers it once this grant's ticket has come back.
             effects.push(Effect::Abandon(grant.ticket));
             return;
         }
@@ -412,7 +424,8 @@ impl PlannerMachine {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        // The report comes from a closed lane, which sent it before it received the close. Its replacement is not open yet.
+        // This lane is not open, so the report was sent by an earlier session actor of the lane before that actor
+        // received the command to close. The report is ignored.
         if !node.lanes[lane as usize].opened {
             return;
         }
@@ -435,8 +448,9 @@ impl PlannerMachine {
 
     /// Handles a lane's report that it failed. The lane is not used until it reports that it is idle.
     pub fn unavailable(&mut self, id: NodeId, lane: Lane, effects: &mut Vec<Effect>) {
-        // Only a lane with a job can fail, so a report about an idle lane comes from its closed predecessor. Applying it would
-        // block the new lane permanently, because that lane would never report that it is idle.
+        // Only a lane with a request in flight can fail. If the lane is idle, the report comes from an earlier session
+        // actor of the lane, which has been closed. Applying the report would block the lane permanently, because the
+        // current actor would never report that it is idle.
         let is_idle = |node: &Node| node.lanes[lane as usize].phase == Phase::Idle;
         if self.nodes.get(&id).is_none_or(is_idle) {
             return;
@@ -444,7 +458,7 @@ impl PlannerMachine {
         self.end_job(id, lane, Phase::Unavailable, effects);
     }
 
-    /// Handles a lane whose actor stopped unexpectedly. The next grant opens a new lane.
+    /// Handles a lane whose session actor stopped unexpectedly. The next grant for that lane starts a new actor.
     pub fn lost(&mut self, id: NodeId, lane: Lane, effects: &mut Vec<Effect>) {
         if let Some(node) = self.nodes.get_mut(&id) {
             node.lanes[lane as usize].opened = false;
@@ -452,7 +466,7 @@ impl PlannerMachine {
         self.end_job(id, lane, Phase::Idle, effects);
     }
 
-    /// Ends a lane's job after a failure, and regards its fetch session as lost.
+    /// Records that a lane's request ended in a failure: the lane enters `phase`, and its fetch session counts as lost.
     fn end_job(&mut self, id: NodeId, lane: Lane, phase: Phase, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -476,7 +490,8 @@ impl PlannerMachine {
             .min()
     }
 
-    /// Touches the sessions that have been unused for too long. Their lanes remain offered meanwhile.
+    /// Sends a touch for each fetch session that has been unused for too long. The lane's offer to the buffer stays
+    /// valid during the touch.
     pub fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         for (&id, node) in &mut self.nodes {
             let state = &mut node.lanes[Lane::Session as usize];

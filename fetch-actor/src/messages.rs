@@ -4,7 +4,8 @@ use actix::Message;
 pub use metadata_actor::messages::LeaderUnknown;
 use tokio::sync::oneshot;
 
-/// Facade -> Fetch: close all lanes and their fetch sessions. The planner itself keeps running until it is stopped.
+/// The facade sends this to make the planner close all lanes and their fetch sessions. The planner itself keeps running
+/// until it is stopped.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CloseAll {

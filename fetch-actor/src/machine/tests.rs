@@ -113,7 +113,7 @@ impl World {
         })
     }
 
-    /// Builds a grant for the node's latest plan.
+    /// Builds a grant such as the buffer would send in response to the planner's current offer of this lane.
     fn grant(&mut self, node: NodeId, lane: Lane) -> Grant {
         self.tickets += 1;
         let plan = self.machine.nodes.get(&node).map_or(0, |node| node.plan);
@@ -171,7 +171,7 @@ impl World {
     }
 }
 
-/// Formats an effect compactly, with lanes as `node/lane` and partitions by slot.
+/// Formats an effect as a short string for assertions. A lane appears as `node/lane`, and a partition as its number.
 fn short(effect: &Effect) -> String {
     let number = |lane: &Lane| *lane as usize + 1;
     match effect {

@@ -1,4 +1,5 @@
-//! Drives the buffer's and the planner's machines as their shells do: it delivers a message and performs the effects.
+//! Drives the state machines of the buffer and the planner as their actors would: this module delivers each message to
+//! a machine and performs the resulting effects.
 
 use std::time::Instant;
 
@@ -18,7 +19,8 @@ use crate::{fingerprint::Shared, world::Fault};
 type Effects = Vec<Effect<Data>>;
 
 impl World {
-    /// Runs one event of the buffer, after returning the memory that was released.
+    /// Passes one input to the buffer's state machine and performs its effects. The memory of dropped records is first
+    /// returned to the budget.
     pub(crate) fn buffer<R>(
         &mut self,
         event: impl FnOnce(&mut BufferMachine<Data>, Instant, &mut Effects) -> R,
@@ -26,8 +28,8 @@ impl World {
         let mut effects = Effects::new();
         self.notice_drops();
         self.account(&mut effects);
-        // Grants caused by the release are checked against the current state, because the event may remove the reason why a
-        // partition was omitted.
+        // Released memory may cause grants. They are checked now, before `event` runs, because `event` may remove the
+        // reason that allowed a grant to omit a partition.
         for effect in std::mem::take(&mut effects) {
             self.perform(effect);
         }
@@ -57,8 +59,8 @@ impl World {
         }
     }
 
-    /// Accounts for dropped records. Dropping the last part of a response releases its memory, and wakes a buffer that waits for
-    /// memory.
+    /// Updates the model's memory accounting for the records that were dropped. When the last records of a Fetch
+    /// response are dropped, the response's memory is released, and the buffer is woken if it waits for memory.
     pub(crate) fn notice_drops(&mut self) {
         for dropped in collect() {
             self.alive[dropped.partition] -= u64::from(dropped.bytes);
@@ -109,7 +111,7 @@ impl World {
                     .push_back(ToPlanner::Assignment(added, removed));
             }
             Effect::Answer(id, Lease { items }) => {
-                // The shell delivers no records of an unassigned partition.
+                // Like the real buffer actor, the model removes the records of unassigned partitions from a lease.
                 let assigned = |item: &Item<Data>| match item {
                     Item::Data(completed) => self.table.entry(completed.partition).is_some(),
                     Item::Error(_) => true,
@@ -164,7 +166,8 @@ impl World {
         }
     }
 
-    /// Checks I2 for a new grant, and records what the I5 check needs when the request reaches its broker.
+    /// Checks that the lane of a new grant has no other live ticket (I2). Also records which partitions the grant may
+    /// omit, for the check of I5 when the request reaches its broker.
     fn note_grant(&mut self, grant: &Grant) {
         let rival = self
             .tickets
@@ -218,7 +221,8 @@ impl World {
         });
     }
 
-    /// Whether I5 allows the node's request to omit the partition. Having buffered records is not a valid reason.
+    /// Whether invariant I5 allows a Fetch request to this broker to omit the partition, for example because it is
+    /// paused or has moved. Having buffered records is not a valid reason.
     fn may_be_left_out(&self, partition: usize, node: usize) -> bool {
         let Some(entry) = self.table.entries[partition] else {
             return true;
@@ -275,7 +279,8 @@ impl World {
                 if matches!(outcome, Outcome::Failed) {
                     self.note_failure(ticket);
                 }
-                // Released memory is returned first, because it may cause a grant that precedes this response.
+                // The buffer first accounts for released memory in a separate step. That may cause a grant, which must
+                // be checked against the state before this response.
                 self.buffer(|_, _, _| ());
                 self.tickets.retain(|live| live.id != ticket);
                 self.note_replies(&outcome);
@@ -303,7 +308,7 @@ impl World {
         }
     }
 
-    /// Records that the partitions of a failed lane 2 request are left to lane 1.
+    /// If the failed request was on lane 2, records that its partitions are now expected to wait for lane 1.
     fn note_failure(&mut self, ticket: buffer_actor::TicketId) {
         let mut live = self.tickets.iter();
         if let Some(live) = live.find(|live| live.id == ticket && live.lane == Lane::Quick) {
@@ -327,7 +332,7 @@ impl World {
         }
     }
 
-    /// Runs one event of the planner.
+    /// Passes one input to the planner's state machine and performs its effects.
     pub(crate) fn planner(
         &mut self,
         event: impl FnOnce(&mut PlannerMachine, Instant, &mut Vec<PlannerEffect>),
@@ -479,5 +484,6 @@ impl World {
     }
 }
 
-/// The timeout of a poll, which is longer than every other deadline.
+/// The timeout of the application's polls in the model. It is longer than every other deadline, so a poll never times
+/// out first.
 const LONG: std::time::Duration = std::time::Duration::from_secs(100_000_000);

@@ -30,7 +30,8 @@ pub(crate) struct Wanted {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 struct Cached {
     wanted: Wanted,
-    /// The high watermark last returned. A value of -1 makes the next response include the partition.
+    /// The high watermark that the broker last returned for the partition. A value of -1 makes the next response
+    /// include the partition.
     high_watermark: i64,
 }
 
@@ -73,14 +74,14 @@ pub(crate) struct ReplyPart {
     pub(crate) largest_batch: u32,
 }
 
-/// The state that the brokers share.
+/// The partitions' logs and leaders, which both simulated brokers share.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Logs {
     /// The number of batches in each partition.
     pub(crate) batches: [i64; PARTITIONS],
-    /// The sizes in bytes of each partition's even and odd batches.
+    /// For each partition, the size in bytes of its even-numbered batches and of its odd-numbered batches.
     pub(crate) sizes: [[u32; 2]; PARTITIONS],
-    /// The index of each partition's leader.
+    /// For each partition, the index of the broker that leads it.
     pub(crate) leaders: [usize; PARTITIONS],
     pub(crate) leader_epochs: [i32; PARTITIONS],
 }
@@ -120,7 +121,7 @@ pub(crate) struct Broker {
     pub(crate) begun: i32,
 }
 
-/// The broker either responds to a request at once or holds it as a long poll.
+/// The broker's reaction to a Fetch request: an immediate response, or a long poll that waits for data.
 pub(crate) enum Received {
     Response(Reply),
     Wait(Pending),
@@ -205,8 +206,10 @@ impl Broker {
         }
     }
 
-    /// Whether the response is due now. A partition with a byte limit of 0 counts when the request arrives, because its first
-    /// batch is sent whole. It does not count later, because the broker then sees 0 bytes to send.
+    /// Whether the broker must respond to a Fetch request now instead of continuing the long poll. Records of a
+    /// partition with a byte limit of 0 cause a response only at the moment when the request arrives, because the first
+    /// batch is then sent regardless of the limit. Records that are produced later do not, because the waiting broker
+    /// counts 0 available bytes.
     pub(crate) fn is_due(
         &self,
         node: usize,
@@ -225,7 +228,8 @@ impl Broker {
     pub(crate) fn respond(&mut self, node: usize, logs: &Logs, pending: &Pending) -> Reply {
         let index = match pending.session {
             None => None,
-            // A request whose session was evicted meanwhile is served from its own copy of the partitions.
+            // If the session was evicted during the long poll, the request is still served, from the list of partitions
+            // that was saved when it arrived.
             Some((id, _)) => self.find(id),
         };
         if let (Some(index), Some((_, epoch))) = (index, pending.session)
@@ -265,7 +269,8 @@ impl Broker {
             return 0;
         }
         self.begun += 1;
-        // The id is too large for the fingerprint to treat it as a counter.
+        // The session id is made large, because the state fingerprint treats small integers as counters and hashes only
+        // their order.
         let id = 1_000_000 + self.begun;
         let cached = |(&wanted, part): (&Wanted, &ReplyPart)| Cached {
             wanted,
@@ -312,8 +317,8 @@ impl Session {
             .position(|part| part.wanted.partition == partition)
     }
 
-    /// Returns whether the response includes the partition, and caches its high watermark. A partition that returned records
-    /// moves to the end of the session (KAFKA-12330).
+    /// Returns whether an incremental response must include the partition, and caches its high watermark. A partition
+    /// that returned records moves to the end of the session's serving order (KAFKA-12330).
     fn update_cached(&mut self, part: &ReplyPart) -> bool {
         let Some(at) = self.position(part.partition) else {
             return true;
@@ -322,7 +327,8 @@ impl Session {
         let changed = part.records.is_some()
             || part.error_code != 0
             || cached.high_watermark != part.high_watermark;
-        // An error caches -1, so the next success is included too.
+        // After an error the cached high watermark is -1, so the partition's next successful result differs from the
+        // cache and is included in the response.
         cached.high_watermark = part.high_watermark;
         if part.records.is_some() {
             let last = self.parts.remove(at);

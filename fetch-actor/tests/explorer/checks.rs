@@ -8,7 +8,8 @@ use crate::events::Event;
 use crate::lane::{Body, Wire, lane_index};
 use crate::world::{FETCH_MAX_WAIT, Place, World, node_of};
 
-/// An upper bound on what the buffer reserves for the framing of a response with both partitions.
+/// An upper bound on the bytes that the buffer reserves for the non-record fields of a Fetch response with both of the
+/// model's partitions.
 const FRAMING: u64 = 1_000;
 
 impl World {
@@ -24,7 +25,8 @@ impl World {
         self.check_custody()
     }
 
-    /// Checks I8: if the buffer lets the reader skip sending a take, that take would have had no effect other than to wait.
+    /// Checks part of I8. The buffer can signal that it has nothing to deliver, so that the reader need not send a
+    /// take. This check sends a take to a copy of the buffer in that state, and fails if the take has any effect.
     fn check_take(&self) -> Result<(), String> {
         if !self.buffer.is_new() || !self.buffer.get().take_would_wait() {
             return Ok(());
@@ -96,14 +98,15 @@ impl World {
         Ok(())
     }
 
-    /// Checks I4: every live ticket belongs to a lane that is working on it.
+    /// Checks that no ticket has leaked (I4): every live ticket belongs to a request that a lane is sending, or is
+    /// about to send after a touch.
     fn check_tickets(&self) -> Result<(), String> {
         for live in &self.tickets {
             let actor = self.lane_at(lane_index(node_of(live.node), live.lane));
             let work = actor.and_then(|actor| actor.work.as_ref());
             let worked_on = match live.place {
                 Place::Session => work.is_some_and(|work| work.ticket == Some(live.id)),
-                // The planner may hold a ticket until a touch ends.
+                // The planner may keep a ticket while the lane finishes a touch.
                 Place::Planner => work.is_some_and(|work| work.ticket.is_none()),
                 Place::ToPlanner | Place::ToBuffer => false,
             };
@@ -117,7 +120,8 @@ impl World {
         Ok(())
     }
 
-    /// Checks I8: a partition is in flight, or the buffer's reason why it is not is true.
+    /// Checks I8 for one partition: either it is in a request in flight, or the reason that the buffer states for not
+    /// fetching it really holds in the model.
     fn check_liveness(&self, p: usize) -> Result<(), String> {
         let Some(entry) = self.table.entries[p] else {
             return Ok(());
@@ -149,14 +153,16 @@ impl World {
             }
             Reason::Budget => self.memory_is_short(),
             Reason::NextRequest => busy(session) || busy(quick),
-            // After an error, a partition is retried on lane 2 only. A node with both lanes in use has not been offered since it
-            // became the leader.
+            // `NoNode` means that no lane was offered for the partition. That is valid if lane 1 is backing off; if
+            // lane 2, which alone retries a partition after an error, is backing off; or if neither lane has been free
+            // since this broker became the leader.
             Reason::NoNode => {
                 is_backing_off(session)
                     || (self.last_failed[p] && is_backing_off(quick))
                     || (busy(session) && (busy(quick) || is_backing_off(quick)))
             }
-            // The other reasons cannot apply, because this model has no invalid batches.
+            // The buffer's remaining reasons for not fetching cannot be true here, because this model has no invalid
+            // batches.
             _ => false,
         };
         if !true_reason {
@@ -174,7 +180,8 @@ impl World {
         }
         let work = session.and_then(|lane| lane.work.as_ref());
         let polls = work.is_some_and(|work| work.is_long_poll) && !self.left_to_lane_1[p];
-        // Lane 1's request may take long, so the partition must not wait for it.
+        // A long poll on lane 1 may take a long time, so a partition that it does not include must be fetched on lane 2
+        // instead of waiting.
         let has_extended_wait = work.is_some_and(|work| work.has_extended_wait);
         let waits = reason == Reason::NextRequest && (polls || has_extended_wait);
         if waits && !busy(quick) && !is_backing_off(quick) {
@@ -186,8 +193,8 @@ impl World {
         Ok(())
     }
 
-    /// Whether the free memory is too small for any request or for the retry of a discarded response, or a response waits for
-    /// memory.
+    /// Whether a lack of memory justifies not fetching: too little of the budget is free for a new request or for the
+    /// retry of a discarded response, or a response is waiting for memory.
     fn memory_is_short(&self) -> bool {
         let limit = self.frame.scenario.memory;
         let free = limit.saturating_sub(self.buffer.get().memory_used());
@@ -197,20 +204,23 @@ impl World {
         });
         let sizes = self.frame.scenario.sizes.into_iter().flatten();
         let largest = sizes.max().map_or(0, u64::from);
-        // The retry reserves the discarded response, framing included, and the framing of a full response.
+        // After a response was discarded for lack of memory, its retry needs room for the largest batch plus twice the
+        // non-record bytes: once as part of the discarded response's size, and once for the new request.
         let holds_room =
             self.buffer.get().counters().discarded_replies > 0 && free < largest + 2 * FRAMING;
         waits || holds_room || free < limit / 2 + FRAMING
     }
 
-    /// Whether the partition's buffered, unleased records leave no room in its credit for another full fetch.
+    /// Whether the partition has reached its prefetch limit: the records that the buffer holds for it, not counting
+    /// those leased to the reader, leave no room for another fetch of the full size.
     fn is_at_credit(&self, p: usize) -> bool {
         let Some(entry) = self.table.entries[p].filter(|entry| !entry.paused) else {
             return false;
         };
         let buffered = self.alive[p].saturating_sub(self.reader.bytes_of(p));
         let buffer = self.buffer.get();
-        // Only an eviction may reduce the fetch size.
+        // The buffer may fetch less than `max.partition.fetch.bytes` for a partition only after it has dropped a paused
+        // partition's records to free memory.
         let reduced = buffer
             .fetch_bytes(entry.id)
             .filter(|_| buffer.counters().dropped_paused > 0);

@@ -1,7 +1,9 @@
-//! Model records that report when they are dropped, as the slices of a real response do.
+//! Stand-ins for fetched records. They report when they are dropped, so that the model can release a response's memory
+//! at the same moment as the real consumer.
 //!
-//! A response's memory is released when the last of its partitions' records is dropped, whether in a queue, a lease or a message.
-//! Drops count only while [`record`] is on, so discarding a state of the search releases nothing.
+//! A response's memory is released when the last of its partitions' records is dropped, whether in a queue, a lease or
+//! a message. Drops count only while recording is turned on with [`record`], so that the search can discard a copy of
+//! the model's state without releasing anything.
 
 use std::cell::RefCell;
 
@@ -11,10 +13,12 @@ use buffer_actor::FetchEpoch;
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Data {
     pub(crate) partition: usize,
-    /// The number of the response whose memory the records share.
+    /// The sequence number of the Fetch response that these records came in. All records of a response share its
+    /// memory.
     pub(crate) reply: u64,
     pub(crate) bytes: u32,
-    /// The fetch epoch of the request. `requested` is its fetch offset.
+    /// The fetch epoch of the request that fetched these records. The next field, `requested`, is the fetch offset of
+    /// that request.
     pub(crate) epoch: FetchEpoch,
     pub(crate) requested: i64,
     /// The first offset of the records.
@@ -23,7 +27,7 @@ pub(crate) struct Data {
     pub(crate) next: i64,
 }
 
-/// Records that were dropped.
+/// The notice that one partition's records from one Fetch response were dropped.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Dropped {
     pub(crate) partition: usize,
@@ -49,12 +53,12 @@ impl Drop for Data {
     }
 }
 
-/// Turns the recording of drops on or off, and discards those that were not collected.
+/// Turns the recording of dropped records on or off. Drops that were recorded but not yet collected are discarded.
 pub(crate) fn record(on: bool) {
     DROPPED.set(on.then(Vec::new));
 }
 
-/// Returns the drops since the last call.
+/// Returns the notices of the records that were dropped since the last call.
 pub(crate) fn collect() -> Vec<Dropped> {
     DROPPED.with_borrow_mut(|dropped| dropped.as_mut().map(std::mem::take).unwrap_or_default())
 }

@@ -6,13 +6,15 @@ use crate::broker::PARTITIONS;
 use crate::events::{Allowances, Event};
 use crate::world::World;
 
-/// The limit on rounds, many times what a correct system needs.
+/// The maximum number of rounds in the progress check, where a round runs each possible event once. A correct system
+/// needs far fewer.
 const ROUNDS: usize = 400;
-/// The limit on how often time may pass, for backoffs, waits for memory and touches.
+/// How many times the progress check may let simulated time pass, which backoffs, waits for memory and touches need.
 const WAITS: usize = 60;
 
 impl World {
-    /// Drains a copy of this state.
+    /// Checks that the system can make progress from this state: on a copy that runs without further faults, every
+    /// record must reach the application and nothing may leak.
     pub(crate) fn check_progress(&self) -> Result<(), String> {
         let mut world = self.clone();
         world.left = Allowances::ALL;
@@ -56,7 +58,7 @@ impl World {
         self.check()
     }
 
-    /// Runs each enabled event once. Returns whether anything other than an empty poll happened.
+    /// Runs each event that can currently occur once. Returns whether anything other than an empty poll happened.
     fn round(&mut self) -> Result<bool, String> {
         let mut events = Vec::new();
         self.steps(&mut events);
@@ -73,7 +75,7 @@ impl World {
         let before = self.next_offset();
         let mut happened = false;
         for event in events {
-            // An earlier event of this round may have disabled this one.
+            // An event that ran earlier in this loop may have made this event impossible, so it is checked again.
             if event == Event::Poll || self.is_still_enabled(event) {
                 self.go(event)?;
                 happened |= event != Event::Poll;
@@ -97,7 +99,9 @@ impl World {
         self.table.entries.map(|entry| entry?.next_offset)
     }
 
-    /// Expires the long polls, or advances to the next deadline if there are none. Every eighth call prefers the deadline.
+    /// Lets simulated time pass: ends the waiting long polls, or advances the clock to the next deadline if there are
+    /// none. Every eighth call advances the clock even if there are long polls, so that timers also fire. Returns false
+    /// if nothing is left to wait for, or the limit of calls is reached.
     fn let_time_pass(&mut self, waits: &mut usize) -> Result<bool, String> {
         *waits += 1;
         if *waits > WAITS {
@@ -137,7 +141,8 @@ impl World {
                 }
             }
         }
-        // Any message makes the buffer account for released memory.
+        // The buffer accounts for released memory only when it handles an input, so it gets an empty one before its
+        // memory use is checked.
         self.go(Event::Cancel)?;
         self.buffer(|_, _, _| ());
         let used = self.buffer.get().memory_used();

@@ -1,4 +1,5 @@
-//! The events that can occur in the model, when each is enabled, and what it does.
+//! The events that can occur in the model, with the conditions under which each is possible and its effect on the
+//! state.
 
 use buffer_actor::{CommittedOffset, EpochAnswer, EpochEnd, ResetTo, Sought, Start};
 
@@ -8,7 +9,7 @@ use crate::lane::{Wire, lane_of};
 use crate::notes::Seen;
 use crate::world::{World, node_id};
 
-/// The slot and the offset of the one partition for which the group has a committed offset.
+/// The number of the only partition for which the group has a committed offset, and that offset.
 const COMMITTED: (usize, i64) = (0, 1);
 
 /// One step of the model.
@@ -18,25 +19,26 @@ pub(crate) enum Event {
     Buffer,
     /// The planner handles the first message in its mailbox.
     Planner,
-    /// A connection advances: it opens, its request reaches the broker, its response arrives, or the body is read.
+    /// The connection of the lane with this index advances by one step: it opens, its request reaches the broker, its
+    /// response arrives, or the response body is read.
     Wire(usize),
     /// A long poll ends without data.
     Expire(usize),
     /// A connection is lost.
     Lose(usize),
-    /// A lookup of a position or an epoch's end offset completes.
+    /// The metadata actor returns the result of a ListOffsets or OffsetForLeaderEpoch lookup.
     Found,
     /// The coordinator returns a committed offset.
     Committed,
     /// The application polls.
     Poll,
-    /// A waiting poll continues with the buffer's response.
+    /// A waiting poll continues, because the buffer has responded to its take.
     Continue,
     /// The caller cancels a waiting poll.
     Cancel,
-    /// Something outside the buffer needs the application's attention, so a waiting poll is woken.
+    /// An event that does not come from the buffer, such as a rebalance or a consumer-wide error, wakes a waiting poll.
     Wake,
-    /// The application drops records that it had kept.
+    /// The application drops records that it had kept after an earlier poll, which may release their memory.
     DropRecords,
     /// The application seeks the partition to this target.
     Seek(usize, Target),
@@ -64,11 +66,11 @@ pub(crate) enum Event {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Target {
     Begin,
-    /// The application's current position.
+    /// A seek to the application's current position.
     Here,
-    /// This many records ahead, which may already be buffered.
+    /// A seek this many records ahead of the current position, to an offset that may already be buffered.
     Ahead(u8),
-    /// The start of the log, which needs a lookup.
+    /// A seek to the start of the log, whose offset must first be looked up.
     Earliest,
 }
 
@@ -110,7 +112,7 @@ const KINDS: usize = 19;
 pub(crate) struct Allowances(pub(crate) [u8; KINDS]);
 
 impl Allowances {
-    /// The maximum of every kind, which is in effect unlimited.
+    /// A limit of 255 events of every kind, which is in effect unlimited.
     pub(crate) const ALL: Self = Self([u8::MAX; KINDS]);
 
     pub(crate) const fn of<const N: usize>(list: [(Allowance, u8); N]) -> Self {
@@ -129,7 +131,7 @@ impl Allowances {
 }
 
 impl Event {
-    /// Returns the name under which the event is counted.
+    /// Returns the name of the event's kind, under which the search statistics count it.
     pub(crate) const fn kind(self) -> &'static str {
         match self {
             Self::Buffer => "buffer",
@@ -194,7 +196,7 @@ impl Event {
 }
 
 impl World {
-    /// Returns the events that can occur now, within the allowances.
+    /// Returns the events that can occur now, omitting the kinds whose limit in the scenario is used up.
     pub(crate) fn enabled(&self) -> Vec<Event> {
         let mut events = Vec::with_capacity(16);
         let left = &self.left;
@@ -250,7 +252,8 @@ impl World {
         events
     }
 
-    /// Appends the events that eventually occur without outside input.
+    /// Appends the pending internal events, which need no action of the application, the clock or a fault: message
+    /// deliveries, network steps and lookup results.
     pub(crate) fn steps(&self, events: &mut Vec<Event>) {
         if !self.to_buffer.is_empty() {
             events.push(Event::Buffer);
@@ -346,7 +349,7 @@ impl World {
         }
     }
 
-    /// Returns the next deadline, or `None` if one is already due.
+    /// Returns the earliest timer deadline of all machines, or `None` if there is none or it has already passed.
     pub(crate) fn next_deadline(&self) -> Option<std::time::Instant> {
         let lanes = (0..4).filter_map(|index| self.lane_at(index)?.deadline());
         let next = [
@@ -360,7 +363,7 @@ impl World {
         (next > self.now).then_some(next)
     }
 
-    /// Runs the events that need no outside input until none is left.
+    /// Runs pending internal events, such as message deliveries and network steps, until none is left.
     pub(crate) fn settle(&mut self) {
         loop {
             let mut steps = Vec::new();
@@ -372,7 +375,7 @@ impl World {
         }
     }
 
-    /// Runs one event and charges it to its allowance.
+    /// Runs one event, and counts it against the scenario's limit for events of that kind.
     pub(crate) fn step(&mut self, event: Event) {
         self.log(|| format!("* {event:?}"));
         if let Some(allowance) = event.allowance() {
@@ -396,7 +399,8 @@ impl World {
                 self.buffer(|machine, now, effects| match sought {
                     Sought::End(_) => machine.position_found([(id, epoch, 0)], effects),
                     Sought::EpochEnd(leader_epoch) => {
-                        // The model's logs are never truncated.
+                        // The model's logs are never truncated, so the leader epoch is reported to end after every
+                        // possible position.
                         let end = EpochAnswer::Ends(EpochEnd {
                             leader_epoch,
                             offset: i64::MAX,
@@ -466,7 +470,8 @@ impl World {
         let (records, keeps) = (scenario.poll_records, scenario.keeps);
         let mut takes = Vec::new();
         let run = self.reader.run(&mut self.table, records, keeps, &mut takes);
-        // However far the poll got, it first checked for events outside the buffer.
+        // A poll always begins by checking for events that do not come from the buffer, such as rebalances, so any such
+        // event has now been seen.
         self.has_outside_event = false;
         for take in takes {
             self.send_take(take);
@@ -485,7 +490,8 @@ impl World {
             Target::Ahead(_) => self.reader.lease_of(p).cloned(),
             _ => None,
         };
-        // The copy is one more slice of its response.
+        // Cloning the leased records creates one more reference to their Fetch response's memory, which the model must
+        // count.
         if let Some(leased) = &leased
             && let Some(held) = self
                 .held
@@ -513,7 +519,8 @@ impl World {
             Target::Earliest => machine.seek_to(now, &name, ResetTo::Earliest, effects),
         });
         if skipped && let Some((entry, since)) = self.table.entries[p].as_mut().zip(fetched_since) {
-            // Fetching continues as if there had been no seek.
+            // The seek stayed within the records already fetched, so fetching is unaffected. The model's fetch state
+            // from before the seek is restored.
             self.notes.see(Seen::Skipped);
             (self.newly_fetchable[p], self.last_failed[p]) = fetch_state;
             entry.fetched_since = since;

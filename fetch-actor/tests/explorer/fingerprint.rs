@@ -12,14 +12,15 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
-/// A `u64` or `i32` from 1 to below this bound is treated as a counter.
+/// A `u64` or `i32` that is at least 1 and less than this bound is treated as a counter: the fingerprint hashes its
+/// order relative to other counters, not its value.
 pub(crate) const COUNTERS: u64 = 1 << 16;
 
 const COUNTER_64: u64 = 1 << 63;
 const COUNTER_32: u64 = 1 << 62;
 const PLAIN: u64 = COUNTER_32 - 1;
 
-/// A part of a state that its copies share until one of them changes it.
+/// A copy-on-write part of the model's state: cloned states share it until one of them changes it.
 #[derive(Debug)]
 pub(crate) struct Shared<T>(Rc<Part<T>>);
 
@@ -66,7 +67,8 @@ impl<T: Clone + Hash> Shared<T> {
         &mut part.value
     }
 
-    /// Returns true on the first call after a change. The copies of a state that share this part also share that one call.
+    /// Returns true only on the first call after the value has changed, even if that call was made through another
+    /// state that shares the value. Callers use this to check each value once.
     pub(crate) fn is_new(&self) -> bool {
         !self.0.is_known.replace(true)
     }
@@ -80,10 +82,12 @@ impl<T: Clone + Hash> Shared<T> {
     }
 }
 
-/// The hashed contents of a part of a state. Copies of the part share it, so what most states have in common is hashed once.
+/// The hash of one part of the model's state, with the part's counters listed separately. It is cached with the part,
+/// so a part that many states share is hashed once.
 #[derive(Debug)]
 struct Tape {
-    /// The hash of everything but the counters' values, including the counters' positions.
+    /// The hash of the part with the values of its counters left out. The places where counters occur do affect this
+    /// hash.
     plain: u64,
     counters: Vec<u64>,
 }
@@ -164,11 +168,12 @@ impl Hasher for Tape {
     }
 }
 
-/// The set of counters in a state, and the rank of each.
+/// The set of counter values in a state. It maps each value to its rank, the number of smaller values in the set.
 struct Ranks {
     bits: Vec<u64>,
     before: Vec<u32>,
-    /// The words from this index on are zero. Skipping them matters, because counters stay small and every state is ranked.
+    /// The number of words of `bits` that are in use; the rest are zero. Skipping the rest saves time, because the set
+    /// is rebuilt for every state of the search.
     end: usize,
 }
 
@@ -212,7 +217,8 @@ thread_local! {
     static RANKS: RefCell<[Ranks; 2]> = RefCell::new([Ranks::new(), Ranks::new()]);
 }
 
-/// Collects the parts of a state.
+/// Combines the parts of a model state into one hash, by which the search recognizes states that it has already
+/// visited.
 pub(crate) struct Fingerprint<'a> {
     tapes: Vec<&'a Tape>,
     own: Tape,
@@ -265,7 +271,7 @@ impl<'a> Fingerprint<'a> {
     }
 }
 
-/// Mixes one word into the hash with a 64 by 64 bit multiplication whose halves are folded.
+/// Mixes one word into the hash, using a 128-bit product whose upper and lower halves are combined by XOR.
 fn mix(sum: u64, word: u64) -> u64 {
     let product =
         u128::from(sum ^ 0xa076_1d64_78bd_642f) * u128::from(word ^ 0xe703_7ed1_a0b4_28db);
@@ -283,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn fingerprint_depends_only_on_the_order_of_counters() {
+    fn state_hash_depends_on_the_relative_order_of_counters_and_not_on_their_values() {
         assert_eq!(print(&(3u64, 9u64, 3u64)), print(&(10u64, 11u64, 10u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(9u64, 3u64, 9u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(3u64, 9u64, 9u64)));
@@ -291,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn fingerprint_depends_on_the_values_of_non_counters() {
+    fn state_hash_depends_on_the_exact_value_of_everything_except_counters() {
         assert_ne!(print(&70_000u64), print(&70_001u64));
         assert_ne!(print(&0u64), print(&1u64));
         assert_ne!(print(&1i64), print(&2i64));

@@ -14,8 +14,8 @@ use crate::world::World;
 
 const RESPONSES: u64 = 3_000;
 
-/// Runs the enabled events in a pseudo-random order. One partition is busy, but never so busy that it exhausts its credit. The
-/// other gets a batch occasionally.
+/// Runs the model with a pseudo-random choice among the possible events. One partition receives records constantly, but
+/// never enough to reach its prefetch limit. The other partition receives a batch occasionally.
 fn run(policy: Policy, leaders: [usize; 2]) -> World {
     let scenario = Scenario {
         policy,

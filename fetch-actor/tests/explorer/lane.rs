@@ -8,8 +8,8 @@ use session_actor::machine::{Request, SessionConfig, SessionMachine};
 
 use crate::broker::{PARTITIONS, Pending, Reply};
 
-/// The bytes of a response other than records: a fixed part, and one part per partition. Their sum is less than the buffer
-/// reserves.
+/// The fixed number of non-record bytes in a simulated Fetch response; `PARTITION_OVERHEAD` is added for each
+/// partition. The total is less than the buffer reserves for such bytes.
 const RESPONSE_OVERHEAD: u64 = 100;
 const PARTITION_OVERHEAD: u64 = 60;
 
@@ -21,18 +21,18 @@ pub(crate) enum Wire {
     Open,
     /// A request is in transit.
     Request(Request),
-    /// The broker waits for data.
+    /// The broker holds the request as a long poll until data arrives or its wait ends.
     Polling(Pending),
     /// A response is in transit.
     Response(Reply),
-    /// The session has received the response's length, but not its body.
+    /// The lane has received the response's length prefix, but not its body.
     Body(Reply, Body),
 }
 
-/// What the session does with a response body.
+/// What the lane does with the body of a response whose length it knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Body {
-    /// The session waits for memory before it decides.
+    /// The lane has not decided whether to read or discard the body, because it waits for memory from the buffer.
     Waits,
     Read,
     Skip,
@@ -43,9 +43,10 @@ pub(crate) enum Body {
 pub(crate) struct Work {
     /// The grant's ticket, or `None` for a touch.
     pub(crate) ticket: Option<TicketId>,
-    /// The granted entry of each partition.
+    /// For each partition, the offset and limits that the buffer granted, or `None` if the grant omits the partition.
     pub(crate) asks: [Option<Ask>; PARTITIONS],
-    /// The partitions that I5 allows the request to omit or forget.
+    /// For each partition, whether it had a valid reason under invariant I5, such as a pause, to be left out of the
+    /// fetch session.
     pub(crate) excused: [bool; PARTITIONS],
     pub(crate) is_long_poll: bool,
     /// Whether the broker may hold the request for longer than `fetch.max.wait.ms`.
@@ -86,7 +87,8 @@ impl LaneActor {
         )
     }
 
-    /// Returns what the request fetches of a partition, or `None` if the partition is absent or parked.
+    /// Returns the granted offset and limits with which the request in flight fetches a partition, or `None` if the
+    /// partition is absent or parked.
     pub(crate) fn ask(&self, partition: usize) -> Option<&Ask> {
         let work = self.work.as_ref()?;
         work.asks[partition].as_ref().filter(|ask| !ask.parked)

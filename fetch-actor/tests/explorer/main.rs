@@ -29,12 +29,13 @@ use crate::report::Report;
 use crate::scenario::{ALL, Scenario, WIDE};
 use crate::search::Search;
 
-/// The minimum number of distinct states that the bounded searches must visit in total.
+/// The minimum number of distinct states that the searches of all scenarios must visit together. Fewer would mean that
+/// the test has lost coverage.
 const STATES: usize = 1_000_000;
-/// The number of kinds of event.
+/// The number of variants of `Event`. The test asserts that each of them occurred in some search.
 const EVENTS: usize = 25;
 
-/// Searches each scenario, two at a time.
+/// Explores the states of each scenario, on two threads, and returns the reports.
 fn search(scenarios: impl IntoIterator<Item = Scenario>) -> Vec<Report> {
     let queue: Mutex<VecDeque<Scenario>> = Mutex::new(scenarios.into_iter().collect());
     let reports = Mutex::new(Vec::new());
@@ -61,7 +62,7 @@ fn assert_sound(reports: &[Report]) {
 }
 
 #[test]
-fn every_interleaving_within_the_bounds_keeps_the_invariants() {
+fn fetch_invariants_hold_in_every_event_order_of_the_bounded_scenarios() {
     let reports = search(ALL);
     assert_sound(&reports);
     let mut events: BTreeMap<&str, u64> = BTreeMap::new();
@@ -88,7 +89,7 @@ fn every_interleaving_within_the_bounds_keeps_the_invariants() {
 /// A scenario that allows every event is too large for an exhaustive search, so random walks sample it. `EXPLORER_STATES` sets
 /// the number of states.
 #[test]
-fn random_walks_with_all_events_keep_the_invariants() {
+fn fetch_invariants_hold_in_random_sequences_of_all_event_kinds() {
     let limit = std::env::var("EXPLORER_STATES").map_or(200_000, |text| {
         text.replace('_', "")
             .parse()

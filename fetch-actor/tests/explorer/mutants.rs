@@ -1,5 +1,5 @@
-//! Tests of the explorer itself. Each injects a fault into a machine or into the model, and the explorer must quickly report it
-//! as a violation of the expected invariant.
+//! Tests of the model checker itself. Each test injects a fault into a state machine or into the model, and the checker
+//! must quickly report a violation of the expected invariant.
 
 use buffer_actor::Policy;
 use buffer_actor::machine::Mutant;
@@ -9,10 +9,11 @@ use crate::scenario::{Scenario, named};
 use crate::search::Search;
 use crate::world::{Fault, World};
 
-/// The number of states within which every fault must be found.
+/// The model checker must detect each injected fault within this many visited states.
 const MAX_STATES: usize = 100_000;
 
-/// Builds a search that allows only the events that the fault needs.
+/// Builds a search of the named scenario that permits only the listed events, which are those needed to expose the
+/// injected fault.
 fn search<const N: usize>(scenario: &str, allowances: [(A, u8); N]) -> Search {
     let scenario = Scenario {
         allowances: Allowances::of(allowances),
@@ -107,14 +108,14 @@ fn detects_a_session_that_does_not_record_its_keep_alive_touch() {
 }
 
 #[test]
-fn detects_forgotten_partitions_that_are_not_sent() {
+fn detects_a_fetch_request_whose_forgotten_partitions_list_does_not_reach_the_broker() {
     let mut search = search("seek and pause", [(A::Pause, 1)]);
     search.fault = Some(Fault::ForgottenNotSent);
     assert_detected(&search, &["I5"]);
 }
 
 #[test]
-fn detects_an_idle_report_before_the_response_reaches_the_buffer() {
+fn detects_a_lane_that_reports_idle_before_sending_its_response_to_the_buffer() {
     let mut search = search("seek and pause", []);
     search.fault = Some(Fault::IdleBeforeDone);
     assert_detected(&search, &["I7"]);
@@ -128,7 +129,8 @@ fn detects_a_leaked_ticket() {
     assert_detected(&search, &["I4"]);
 }
 
-/// This is the fault of KAFKA-17182.
+/// Leaving partitions with buffered records out of the fetch session is the Java client's bug KAFKA-17182. The model
+/// checker must report it as a violation of I5.
 #[test]
 fn detects_buffered_partitions_omitted_from_the_session() {
     let mut search = search("pause", []);

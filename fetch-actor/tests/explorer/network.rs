@@ -20,7 +20,7 @@ const OPENED: Opened = Opened {
 };
 
 impl World {
-    /// Runs one event of a session.
+    /// Passes one input to the session state machine of the lane with this index, and performs its effects.
     pub(crate) fn session(
         &mut self,
         index: usize,
@@ -59,7 +59,8 @@ impl World {
         let (node, lane) = lane_of(index);
         let id = node_id(node);
         match effect {
-            // Connecting is a separate step only if the scenario can lose connections. Otherwise its duration does not matter.
+            // If the scenario has no connection failures, a connection opens immediately. A separate step for
+            // connecting would only add states to the search.
             Effect::Connect if !self.frame.scenario.allowances.has(Allowance::Lose) => {
                 self.set_wire(index, Wire::Open);
                 self.session(index, |machine, now, effects| {
@@ -106,8 +107,8 @@ impl World {
         }
     }
 
-    /// Handles a lane's report that it has no job. A touch ends here, and a ticket must already have returned to the buffer (I4,
-    /// I7).
+    /// Handles a lane's report that it is idle or unavailable. This ends a touch. If the lane had a granted request,
+    /// its ticket must already have been sent back to the buffer (I4, I7).
     fn end_work(&mut self, index: usize) {
         let Some(actor) = self.lane_mut(index) else {
             return;
@@ -129,7 +130,8 @@ impl World {
         }
     }
 
-    /// Passes on the buffer's decision about a response that waits for memory.
+    /// Passes the decision of the buffer, to read or to discard a response, to the lane whose response waits for
+    /// memory.
     pub(crate) fn memory(&mut self, ticket: TicketId, kept: bool) {
         let index = (0..4).find(|&index| {
             self.lane_at(index).is_some_and(|actor| {
@@ -290,7 +292,7 @@ impl World {
         }
     }
 
-    /// Checks the part of I5 that the request itself shows: it forgets no partition without a valid reason.
+    /// Checks that every partition in a request's forgotten list has a valid reason to leave the fetch session (I5).
     fn check_plan(&mut self, index: usize, plan: &Plan) {
         let Some(work) = self.lane_at(index).and_then(|actor| actor.work.clone()) else {
             self.violated("a request without a grant is in transit".into());
@@ -322,7 +324,7 @@ impl World {
         }
     }
 
-    /// Completes the long polls that became due through a change at the brokers.
+    /// Responds to the waiting long polls that a new batch or a leader change has made ready.
     pub(crate) fn wake(&mut self) {
         for index in 0..4 {
             let (node, _) = lane_of(index);
@@ -363,7 +365,7 @@ impl World {
         });
     }
 
-    /// Closes a lane for the planner.
+    /// Closes a lane and its fetch session, as the planner has requested.
     pub(crate) fn close_lane(&mut self, index: usize) {
         let (node, _) = lane_of(index);
         let mut plan = None;
@@ -387,7 +389,7 @@ fn fetched(
     Some(Fetched {
         bytes: part.bytes,
         next_offset: next,
-        // Any leader epoch will do, because the model's logs are never truncated.
+        // The value of the leader epoch is irrelevant, because the model's logs are never truncated.
         leader_epoch: Some(0),
         largest_batch: part.largest_batch,
         flaw: Flaw::None,

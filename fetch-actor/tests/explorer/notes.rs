@@ -1,10 +1,11 @@
-//! Counts the situations that a search reaches, to show that it covers the cases of interest.
+//! Counts how often a search reaches situations of interest, such as a parked partition, so that the test can assert
+//! that each was covered.
 
 use std::cell::Cell;
 
 use buffer_actor::machine::BufferCounters;
 
-/// The situations that the searches must reach.
+/// The situations of interest, each of which must occur in at least one of the model checker's searches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Seen {
     Overdrawn,
@@ -15,18 +16,20 @@ pub(crate) enum Seen {
     Parked,
     /// Lane 2 immediately fetches a partition that became fetchable.
     QuickEvent,
-    /// Lane 2 long-polls while lane 1 is not fetching or is in an extended wait.
+    /// Lane 2 long-polls while lane 1 is not fetching, or while lane 1's long poll is extended beyond
+    /// `fetch.max.wait.ms`.
     QuickRest,
-    /// Lane 2 short-polls for partitions that are not in lane 1's long poll.
+    /// Lane 2 sends a Fetch request with a short wait for partitions that are not in lane 1's long poll.
     QuickPoll,
-    /// Lane 1 uses a short wait, so that it can soon take over the partitions of lane 2.
+    /// Lane 1 sends a Fetch request with a short `max_wait_ms`, so that its next request can soon include the
+    /// partitions that lane 2 is fetching.
     Settles,
     /// Lane 1 waits longer than `fetch.max.wait.ms`, because the broker has refused a session.
     ExtendedWait,
     Touched,
     Abandoned,
     LargerThanReserved,
-    /// The reader returns a lease, or the rest of one.
+    /// The reader hands undelivered records of a lease back to the buffer.
     LeaseReturned,
     /// A partition leaves its session.
     Forgotten,
@@ -34,11 +37,11 @@ pub(crate) enum Seen {
     SessionRefused,
     Failed,
     PartitionError,
-    /// A request prefetches beyond records that the application has not received yet.
+    /// A Fetch request prefetches: its offset is ahead of the next record that the application will receive.
     Ahead,
     /// A response has records of a parked partition, which are discarded.
     Stray,
-    /// A seek keeps the buffered records.
+    /// A forward seek lands within the records already fetched, so the buffer keeps them.
     Skipped,
 }
 

@@ -1,9 +1,10 @@
 //! A model of the application and its reader. It polls, takes leases and delivers records one by one, and checks each record
 //! against the one that must come next (I6).
 //!
-//! The model follows the reader of `consumer-app`. It reads the change word, a counter that the buffer raises on every seek,
-//! pause or reassignment, at the start of a poll and after every response. It waits for its outstanding takes before it acts on a
-//! change, and those takes outlive a cancelled poll.
+//! The model imitates the reader of `consumer-app`. The buffer increments a shared counter, the *change word*, on every
+//! seek, pause or reassignment. The reader checks that counter at the start of a poll and after every response to a
+//! take. Before it acts on a change, it waits for the responses to its outstanding takes, which stay outstanding even
+//! if a poll is cancelled.
 
 use std::collections::VecDeque;
 
@@ -12,24 +13,26 @@ use buffer_actor::{Completed, FetchEpoch, Item, PartitionId};
 use crate::broker::PARTITIONS;
 use crate::data::Data;
 
-/// The shared table's entry for an assigned partition.
+/// The state of one assigned partition that the buffer shares with the reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Entry {
     pub(crate) id: PartitionId,
-    /// Records of an older epoch are stale.
+    /// The partition's current data epoch. Records with an older epoch are stale and must not be delivered.
     pub(crate) data_epoch: FetchEpoch,
-    /// The data epoch of the last seek or reset that moved the fetch position.
+    /// The data epoch of the last seek or reset that moved the fetch position. Records that were requested since then
+    /// may still be delivered after a forward seek within the buffered records.
     pub(crate) fetched_since: FetchEpoch,
     /// The next offset that the application must receive, or `None` while the position is looked up.
     pub(crate) next_offset: Option<i64>,
     pub(crate) paused: bool,
 }
 
-/// The state that the buffer shares with the reader: the partition entries and the change word.
+/// The state that the buffer shares with the reader: an entry per assigned partition, and a counter (`word`) that
+/// increases with every seek, pause or reassignment.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     pub(crate) entries: [Option<Entry>; PARTITIONS],
-    /// The id of each partition's previous assignment.
+    /// For each partition, the `PartitionId` that it had when it was last unassigned.
     pub(crate) retired: [Option<PartitionId>; PARTITIONS],
     pub(crate) word: u64,
 }
@@ -55,7 +58,7 @@ impl Table {
 /// A poll that has not returned.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Poll {
-    /// The table's entries when the poll began.
+    /// A copy of each partition's shared state at the moment when the poll began.
     began: [Option<Entry>; PARTITIONS],
     retired: [Option<PartitionId>; PARTITIONS],
     /// The partitions that were resumed since the poll began.
@@ -66,15 +69,17 @@ pub(crate) struct Poll {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Stage {
     Begin,
-    /// The change word has moved to this value. The poll first waits for its outstanding takes.
+    /// The buffer's counter of seeks, pauses and reassignments has changed to this value. Before the poll acts on the
+    /// change, it waits for the responses to its outstanding takes.
     SettleTakes(u64),
-    /// The poll has dropped stale records, and returned paused ones in a take that does not wait.
+    /// After a seek, pause or reassignment, the poll has dropped its stale records, and has handed the records of
+    /// paused partitions back to the buffer in a take that returns at once.
     ChangeApplied,
-    /// The poll has nothing to deliver and waits for the next response.
+    /// The poll has nothing to deliver, and waits for the buffer to respond to a take.
     Wait,
 }
 
-/// A take that was sent and whose response the reader has not processed.
+/// A take that the reader has sent to the buffer, and whose result it has not processed yet.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Awaited {
     take: u64,
@@ -86,15 +91,18 @@ struct Awaited {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reader {
     pub(crate) poll: Option<Poll>,
-    /// The outstanding takes, oldest first. A cancelled poll leaves them here.
+    /// The takes whose result the reader has not processed, oldest first. They stay here when a poll is cancelled, for
+    /// the next poll to process.
     awaited: VecDeque<Awaited>,
     lease: VecDeque<Completed<Data>>,
-    /// The last value of the change word that the reader acted on.
+    /// The value that the buffer's counter of seeks, pauses and reassignments had when the reader last acted on such a
+    /// change.
     seen: u64,
     takes: u64,
-    /// The number of responses received so far.
+    /// The number of takes whose result the reader has processed so far.
     received: u64,
-    /// Records that the application keeps beyond their lease.
+    /// The records that the application still holds after they were delivered. They keep their response's memory in
+    /// use.
     pub(crate) kept: Vec<Data>,
 }
 
@@ -141,7 +149,7 @@ impl Reader {
             .is_some()
     }
 
-    /// Whether a waiting poll has a response to continue with.
+    /// Whether a poll is waiting and the buffer has responded to the reader's oldest outstanding take.
     pub(crate) fn can_continue(&self) -> bool {
         let has_response = |awaited: &Awaited| awaited.response.is_some();
         self.poll.is_some() && self.awaited.front().is_some_and(has_response)
@@ -214,7 +222,8 @@ impl Reader {
         }
     }
 
-    /// Moves the oldest outstanding take's response into the lease. Returns false if it has not arrived.
+    /// Adds the records that the buffer returned for the oldest outstanding take to the reader's lease. Returns false
+    /// if the buffer has not responded to that take yet.
     fn receive(&mut self) -> bool {
         let Some(items) = self
             .awaited
@@ -233,7 +242,8 @@ impl Reader {
         true
     }
 
-    /// Drops the stale records of the lease, and removes and returns the paused ones.
+    /// Drops the stale records from the reader's lease. Also removes the records of paused partitions, and returns
+    /// those so that they can be handed back to the buffer.
     fn prune_lease(&mut self, table: &Table) -> Vec<Completed<Data>> {
         let mut returned = Vec::new();
         for completed in std::mem::take(&mut self.lease) {
@@ -306,7 +316,7 @@ impl Reader {
         Ok(Some(count))
     }
 
-    /// Returns the leased fetch of a partition, which a seek may reuse.
+    /// Returns the records of a partition that the reader currently has on lease. A forward seek may reuse them.
     pub(crate) fn lease_of(&self, partition: usize) -> Option<&Completed<Data>> {
         self.lease
             .iter()
@@ -339,7 +349,8 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
     let data = &completed.data;
     let p = data.partition;
     let offset = completed.from;
-    // Only a seek within the buffer carries records into a later epoch.
+    // Records may be delivered under a later epoch than the one they were requested in only after a forward seek within
+    // the buffered records.
     let is_carried =
         |entry: &Entry| data.epoch >= entry.fetched_since && completed.epoch == entry.data_epoch;
     if completed.epoch != data.epoch
@@ -361,7 +372,8 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
         |entry: &Entry| entry.id == completed.partition && completed.epoch >= entry.data_epoch;
     let was_stale = match &poll.began[p] {
         Some(entry) if entry.id == completed.partition => completed.epoch < entry.data_epoch,
-        // The partition was assigned during the poll, so only records of its previous assignment were stale.
+        // The partition did not have this `PartitionId` when the poll began. The record was already stale then only if
+        // its id is that of the partition's previous assignment.
         _ => poll.retired[p] == Some(completed.partition),
     };
     if was_stale {
@@ -370,7 +382,8 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
         ));
     }
     let Some(entry) = table.entries[p].as_mut().filter(|entry| valid(entry)) else {
-        // The record became stale during this poll, so it does not move the position.
+        // A seek or revocation during this poll made the record stale. Delivering it is allowed, but does not advance
+        // the next expected offset.
         return Ok(());
     };
     let was_paused = poll.began[p].is_some_and(|began| began.id == entry.id && began.paused);

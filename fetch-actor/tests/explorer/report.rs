@@ -51,7 +51,8 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Formats the violation with its trace.
+    /// Returns a description of the invariant violation and the events that led to it, or `None` if the search found no
+    /// violation.
     pub(crate) fn verdict(&self) -> Option<String> {
         let violation = self.violation.as_ref()?;
         Some(format!(

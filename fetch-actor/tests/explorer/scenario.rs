@@ -1,4 +1,5 @@
-//! The scenarios, each of which bounds one search.
+//! The model checker's scenarios. Each defines the initial state of one search and limits the events that may occur in
+//! it.
 
 use buffer_actor::{Policy, Start};
 
@@ -12,7 +13,7 @@ pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// The initial number of batches in each log.
     pub(crate) batches: [i64; PARTITIONS],
-    /// The sizes in bytes of each partition's even and odd batches.
+    /// For each partition, the size in bytes of its even-numbered batches and of its odd-numbered batches.
     pub(crate) sizes: [[u32; 2]; PARTITIONS],
     pub(crate) leaders: [usize; PARTITIONS],
     /// The partitions that are assigned initially.
@@ -26,18 +27,20 @@ pub(crate) struct Scenario {
     pub(crate) partition_max: u32,
     /// `max.poll.records`.
     pub(crate) poll_records: u32,
-    /// Whether the application keeps records beyond their lease, for any length of time.
+    /// Whether the application holds on to delivered records for an arbitrary time, which keeps their memory in use.
     pub(crate) keeps: bool,
     /// Whether a response body may arrive later than its length.
     pub(crate) splits_bodies: bool,
-    /// Whether the search starts after the initial events have run and lane 1 is in its long poll.
+    /// Whether the search skips the consumer's startup: the initial messages are delivered first, and the search begins
+    /// when no internal event is pending.
     pub(crate) warm: bool,
     pub(crate) allowances: Allowances,
     /// The number of states at which the search stops, or `None` for an exhaustive search.
     pub(crate) limit: Option<usize>,
 }
 
-/// The size of a batch, which is just below the limit of a partition in a request.
+/// The size of a record batch in bytes. It is just below the scenarios' `max.partition.fetch.bytes`, so a response has
+/// at most one batch per partition.
 const BATCH: u32 = 1_000_000;
 const PARTITION_MAX: u32 = 1 << 20;
 

@@ -13,7 +13,7 @@ use crate::report::{Report, Violation};
 use crate::scenario::Scenario;
 use crate::world::{Fault, World};
 
-/// An identity hasher, because fingerprints are already well mixed.
+/// A hasher that returns its input unchanged, because the keys of the visited set are already hashes of states.
 #[derive(Default)]
 struct AsIs(u64);
 
@@ -31,16 +31,18 @@ impl Hasher for AsIs {
     }
 }
 
-/// The setup of a search: the scenario, and optionally a fault in the model or, through `prepare`, in a machine.
+/// The setup of one search: its scenario, and optionally an injected fault. `fault` breaks the simulated environment,
+/// and `prepare` can break a real state machine.
 pub(crate) struct Search {
     pub(crate) scenario: Scenario,
     pub(crate) fault: Option<Fault>,
     pub(crate) prepare: fn(&mut World),
-    /// One in this many new states gets the progress check, in addition to every state at rest.
+    /// The costly check that all records can still be delivered runs for one in this many new states, and for every
+    /// state with no pending internal event.
     pub(crate) drain_every: u64,
 }
 
-/// The progress of one search.
+/// The working data of a running search: the states that it has visited and its statistics.
 struct Tour<'a> {
     search: &'a Search,
     notes: Rc<Notes>,
@@ -115,14 +117,16 @@ impl Random {
         (self.0 >> 33) as usize % bound
     }
 
-    /// Chooses the next event, or `None` to end the walk. It prefers events that need no outside input, or the allowances would
-    /// be used up before any fetch began.
+    /// Chooses the next event of a random walk, or `None` to end the walk. Internal events such as message deliveries
+    /// are preferred; otherwise the scenario's limited seeks, pauses and faults would be used up before any fetch
+    /// began.
     fn turn(&mut self, world: &World) -> Option<Event> {
         let mut events = Vec::new();
         world.steps(&mut events);
         if events.is_empty() || self.below(6) == 0 {
             events = world.enabled();
-            // Long polls can expire endlessly, so the walk sometimes ends when only such events and timers remain.
+            // An empty long poll can expire and be sent again endlessly. When only such expiries and timers remain, the
+            // walk therefore ends with a probability of one in six.
             let ends = events
                 .iter()
                 .all(|event| matches!(event, Event::Expire(_) | Event::Time | Event::Fire(_)));
@@ -155,8 +159,9 @@ impl Search {
         world
     }
 
-    /// Returns the enabled events in the order in which they are tried. A search with a limit shuffles them, so that it does not
-    /// spend the limit on the last few steps of one path.
+    /// Returns the possible events in the order in which the search tries them. If the number of states is limited, the
+    /// order is shuffled, so that the depth-first search does not spend the whole limit on variations of the last few
+    /// steps of one path.
     fn turns(&self, world: &World, visited: usize) -> Vec<Event> {
         let mut events = world.enabled();
         if self.scenario.limit.is_some() {
@@ -235,7 +240,8 @@ impl Search {
         tour.end()
     }
 
-    /// Shrinks the path to the events that the violation needs, and records their trace.
+    /// Shortens the sequence of events that led to a violation, by removing those that are not needed to reproduce it,
+    /// and records a readable trace of the rest.
     fn explain(&self, path: &[Event], text: String) -> Violation {
         let kind = kind_of(&text);
         let mut path = path.to_vec();
@@ -260,7 +266,8 @@ impl Search {
         }
     }
 
-    /// Replays the events of a path that are enabled. Returns those events, the violation if there is one, and the trace.
+    /// Replays `path` from the initial state, skipping the events that are not possible when their turn comes. Returns
+    /// the events that ran, the violation if there is one, and the trace.
     fn replay(
         &self,
         path: &[Event],
@@ -296,7 +303,8 @@ impl Search {
     }
 }
 
-/// Turns a panic of a machine into a violation.
+/// Calls `run`, and converts a panic in it, such as a failed assertion of a state machine, into an error that the
+/// search reports as a violation.
 fn guarded<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         data::record(false);
@@ -308,7 +316,7 @@ fn guarded<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     })
 }
 
-/// Returns the invariant that a violation's text begins with.
+/// Returns the first word of a violation message, which names the violated invariant, for example `I5`.
 fn kind_of(text: &str) -> &str {
     let text = text.strip_prefix("panic: ").unwrap_or(text);
     text.split([':', ' ']).next().unwrap_or(text)

@@ -62,7 +62,8 @@ pub(crate) enum ToPlanner {
     Unavailable(NodeId, Lane),
 }
 
-/// The current holder of a ticket (I4).
+/// Where a ticket currently is: in a mailbox, at the planner or at a lane. The model tracks this to detect leaked
+/// tickets (I4).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Place {
     ToPlanner,
@@ -81,14 +82,15 @@ pub(crate) struct LiveTicket {
     pub(crate) excused: [bool; PARTITIONS],
 }
 
-/// A fault that is injected into the model, because the machines have no mutant for it.
+/// A fault that a test injects into the simulated environment, to verify that the model checker detects it. These
+/// faults cannot be injected into the state machines themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// Sessions notify the planner before the buffer (I7).
+    /// A lane reports to the planner that it is idle before it sends the response to the buffer, which violates I7.
     IdleBeforeDone,
     /// The list of forgotten partitions does not reach the broker.
     ForgottenNotSent,
-    /// An abandoned ticket does not come back to the buffer.
+    /// The planner discards an unused grant without returning its ticket to the buffer, which violates I4.
     TicketLost,
 }
 
@@ -99,7 +101,8 @@ pub(crate) struct Frame {
     pub(crate) fault: Option<Fault>,
     topic: Arc<Topic>,
     names: [TopicPartition; PARTITIONS],
-    /// The initial session of each lane. Each one's counters start in a separate range.
+    /// The initial fetch session state of each of the four lanes. Their request counters start in separate ranges, so
+    /// that one lane's progress does not change their relative order in the state fingerprint.
     sessions: Vec<FetchSession>,
     session_config: SessionConfig,
     addresses: [Address; NODES],
@@ -122,15 +125,15 @@ pub(crate) struct World {
     pub(crate) reader: Reader,
     pub(crate) table: Table,
     pub(crate) tickets: Vec<LiveTicket>,
-    /// The responses whose memory is still in use.
+    /// The Fetch responses whose memory is still in use, because some of their records have not been dropped.
     pub(crate) held: Vec<Held>,
-    /// The released bytes that the buffer has not accounted for yet.
+    /// The bytes of dropped responses that the buffer has not yet returned to its memory budget.
     pub(crate) released: u64,
-    /// Whether the next release of memory must wake the buffer.
+    /// Whether the buffer is waiting for memory, so that the next release of memory must send it a message.
     pub(crate) wanted: bool,
-    /// The bytes of each partition's records that have not been dropped.
+    /// For each partition, the bytes of fetched records that are still in memory.
     pub(crate) alive: [u64; PARTITIONS],
-    /// The pending lookups of positions and of epochs' end offsets.
+    /// The buffer's pending ListOffsets and OffsetForLeaderEpoch lookups.
     pub(crate) lookups: Vec<(PartitionId, FetchEpoch, Sought)>,
     /// The pending lookups of committed offsets.
     pub(crate) committed: Vec<(PartitionId, FetchEpoch)>,
@@ -139,20 +142,22 @@ pub(crate) struct World {
     pub(crate) refresh_wanted: bool,
     /// Whether each partition's last response was an error.
     pub(crate) last_failed: [bool; PARTITIONS],
-    /// Whether each partition became fetchable and has not been requested since.
+    /// For each partition, whether it became fetchable, for example by an assignment, a seek or a resume, and has not
+    /// been in a Fetch request since.
     pub(crate) newly_fetchable: [bool; PARTITIONS],
-    /// Whether each partition's request on lane 2 failed and it has not been requested since.
+    /// For each partition, whether its last Fetch request was on lane 2 and failed.
     pub(crate) left_to_lane_1: [bool; PARTITIONS],
     pub(crate) left: Allowances,
-    /// Whether an event outside the buffer awaits the application, and no poll has checked since.
+    /// Whether an event that does not come from the buffer, such as a rebalance, is waiting for a poll to notice it.
     pub(crate) has_outside_event: bool,
-    /// The number of the last response.
+    /// The sequence number of the last Fetch response that reached the consumer.
     pub(crate) replies: u64,
     pub(crate) violation: Option<String>,
 }
 
-/// The initial values of the counters. Each kind has its own range, so that the growth of one does not change its order relative
-/// to another.
+/// The initial value of the fetch epoch counter. The constants below do the same for the other counters. Each counter
+/// has its own range, because the state fingerprint hashes the order of all counters, which must not change merely
+/// because one of them grows.
 const FIRST_EPOCH: u32 = 8_000;
 const FIRST_REPLY: u64 = 20_000;
 const FIRST_TAKE: u64 = 28_000;
@@ -206,8 +211,8 @@ impl Frame {
     }
 }
 
-/// Backoffs end as soon as they begin, so the clock need not advance for them. [`Event::Fire`](crate::events::Event) decides when
-/// their timers run.
+/// A backoff of zero, so that the simulated clock need not advance for retries. The search still decides when a retry
+/// happens, by choosing when [`Event::Fire`](crate::events::Event) runs its timer.
 const NO_BACKOFF: Backoff = Backoff {
     base: Duration::ZERO,
     max: Duration::ZERO,
@@ -277,7 +282,8 @@ impl World {
             policy: scenario.policy,
         };
         let mut buffer = BufferMachine::new(config, 1);
-        // These partitions do not exist. They only advance the buffer's epoch counter to its range.
+        // These partitions do not exist. Each reported leader change increments the buffer's fetch epoch counter, which
+        // brings the counter to its starting value `FIRST_EPOCH`.
         let placeholders = (0..FIRST_EPOCH).map(|slot| PartitionId::new(slot, 0));
         buffer.leaders_changed(placeholders, &mut Vec::new());
         let mut world = Self {
@@ -370,7 +376,8 @@ impl World {
         self.violation.get_or_insert(text);
     }
 
-    /// Injects a fault into the sessions opened from now on: they do not record their touches.
+    /// Injects a fault into the fetch sessions of lanes that open from now on: they do not record the offsets and
+    /// limits that a touch sent.
     pub(crate) fn forget_touches(&mut self) {
         if let Some(frame) = Rc::get_mut(&mut self.frame) {
             for session in &mut frame.sessions {
@@ -379,7 +386,8 @@ impl World {
         }
     }
 
-    /// Sends the planner a snapshot with the current leaders. The partition `unknown` has none, as during an election.
+    /// Sends the planner a cluster snapshot with the current leaders. If `unknown` names a partition, that partition
+    /// has no leader in the snapshot, as during an election.
     pub(crate) fn send_snapshot(&mut self, unknown: Option<usize>) {
         let leader =
             |partition: usize| (Some(partition) != unknown).then(|| self.logs.leaders[partition]);
@@ -433,7 +441,7 @@ impl World {
         self.lanes[index].as_ref().map(Shared::get)
     }
 
-    /// Uses up one event of an allowance.
+    /// Decrements the number of events of this kind that the scenario still permits.
     pub(crate) fn spend(&mut self, allowance: Allowance) {
         let left = &mut self.left.0[allowance as usize];
         *left = left.saturating_sub(1);

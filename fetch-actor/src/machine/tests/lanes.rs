@@ -18,7 +18,7 @@ fn a_lane_is_opened_by_its_first_grant_and_not_before() {
 }
 
 #[test]
-fn job_includes_the_topic_and_index_of_its_partitions() {
+fn request_passed_to_a_lane_includes_the_topic_and_index_of_its_partitions() {
     let mut world = World::assigned(&[ONE]);
     let grant = world.grant(ONE, Lane::Session);
     let effects = world.granted(grant);
@@ -31,7 +31,7 @@ fn job_includes_the_topic_and_index_of_its_partitions() {
 }
 
 #[test]
-fn grant_for_an_outdated_plan_is_abandoned_and_the_new_offer_remains() {
+fn grant_for_an_outdated_partition_list_is_returned_and_the_next_grant_is_used() {
     let mut world = World::assigned(&[ONE, ONE]);
     let old = world.grant(ONE, Lane::Session);
     world.unassign(1);
@@ -41,14 +41,14 @@ fn grant_for_an_outdated_plan_is_abandoned_and_the_new_offer_remains() {
 }
 
 #[test]
-fn i4_unusable_grant_is_abandoned() {
-    // The grant's node has lost its last partition.
+fn i4_grant_for_a_removed_withdrawn_or_busy_lane_is_returned_to_the_buffer() {
+    // The grant arrives after the broker's only partition has moved to another leader.
     let mut world = World::assigned(&[ONE]);
     let grant = world.grant(ONE, Lane::Session);
     world.lead(&[TWO]);
     world.snapshot();
     assert_eq!(all(&world.granted(grant)), ["abandon 1"]);
-    // The lane's offer was withdrawn.
+    // The grant for lane 2 arrives after the planner has withdrawn its offer of that lane, because lane 1 failed.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let crossed = world.grant(ONE, Lane::Quick);
@@ -82,7 +82,8 @@ fn failure_of_lane_1_suspends_both_lanes_of_the_node() {
 
 #[test]
 fn i8_failure_of_a_closed_lane_does_not_affect_its_replacement() {
-    // The old lane's failure arrives after the partition has moved away and back. The new, idle lane has not failed.
+    // The partition moves to another broker and back, which closes the lane and replaces it. A failure report from the
+    // closed lane then arrives, and must not block the new lane.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.lead(&[TWO]);
@@ -92,7 +93,7 @@ fn i8_failure_of_a_closed_lane_does_not_affect_its_replacement() {
     assert!(world.unavailable(ONE, Lane::Session).is_empty());
     let grant = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(grant)), ["open 1/1 9001", "fetch 1/1 2"]);
-    // Reports about a removed node are ignored.
+    // Late reports from the lanes of a broker that has no partitions left are ignored.
     world.lead(&[TWO]);
     world.snapshot();
     assert!(world.idle(ONE, Lane::Session).is_empty());
@@ -100,14 +101,14 @@ fn i8_failure_of_a_closed_lane_does_not_affect_its_replacement() {
 }
 
 #[test]
-fn i4_lost_lane_is_reopened_by_the_next_grant() {
+fn i4_lane_whose_actor_stopped_is_reopened_by_the_next_grant() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let effects = world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     assert_eq!(all(&effects), ["reserve 1/1 [0]"]);
     let grant = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(grant)), ["open 1/1 9001", "fetch 1/1 2"]);
-    // The same holds for a lane that was idle when it stopped.
+    // A lane whose actor stopped while it was idle is also reopened by the next grant.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.idle(ONE, Lane::Session);

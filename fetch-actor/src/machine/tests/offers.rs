@@ -1,9 +1,10 @@
-//! Tests of how the assignment and the leaders determine the offers to the buffer.
+//! Tests of how the assignment and the partition leaders determine which lanes the planner offers to the buffer, and
+//! for which partitions.
 
 use super::*;
 
 #[test]
-fn idle_lanes_are_offered_with_their_nodes_partitions_without_being_opened() {
+fn lanes_are_offered_to_the_buffer_with_their_brokers_partitions_before_they_connect() {
     let mut world = World::new(&[ONE, TWO, ONE]);
     assert!(world.snapshot().is_empty(), "nothing is assigned");
     let effects = world.assign([0, 1, 2]);
@@ -25,7 +26,7 @@ fn idle_lanes_are_offered_with_their_nodes_partitions_without_being_opened() {
 }
 
 #[test]
-fn partitions_assigned_before_metadata_are_offered_when_it_arrives() {
+fn partitions_assigned_without_metadata_are_offered_to_the_buffer_once_metadata_arrives() {
     let mut world = World::new(&[ONE]);
     assert_eq!(all(&world.assign([0])), ["refresh"]);
     assert_eq!(
@@ -35,7 +36,7 @@ fn partitions_assigned_before_metadata_are_offered_when_it_arrives() {
 }
 
 #[test]
-fn single_lane_policy_offers_only_lane_1() {
+fn only_the_session_lane_is_offered_to_the_buffer_if_the_quick_lane_is_disabled() {
     let mut world = World::new(&[ONE]);
     world.machine = PlannerMachine::new(false);
     world.snapshot();
@@ -45,7 +46,7 @@ fn single_lane_policy_offers_only_lane_1() {
 }
 
 #[test]
-fn change_of_a_nodes_partitions_renews_the_offers_of_its_idle_lanes() {
+fn idle_lanes_are_offered_to_the_buffer_again_when_their_brokers_partitions_change() {
     let mut world = World::assigned(&[ONE, ONE]);
     world.busy(ONE, Lane::Session);
     let effects = world.unassign(0);
@@ -55,7 +56,7 @@ fn change_of_a_nodes_partitions_renews_the_offers_of_its_idle_lanes() {
         "lane 1 is busy: it is offered again when it is idle"
     );
     assert_eq!(all(&world.idle(ONE, Lane::Session)), ["reserve 1/1 [1]"]);
-    // A partition that is assigned again has a new id.
+    // A partition that is unassigned and assigned again has a new `PartitionId`, which the new offer must contain.
     let again = (PartitionId::new(0, 2), tp(0));
     let added = vec![again.clone()];
     let effects = world.run(|machine, now, effects| {
@@ -68,7 +69,7 @@ fn change_of_a_nodes_partitions_renews_the_offers_of_its_idle_lanes() {
 }
 
 #[test]
-fn i3_leader_change_is_reported_before_the_new_leader_is_offered() {
+fn i3_buffer_learns_of_a_leader_change_before_it_is_offered_the_lanes_of_the_new_leader() {
     let mut world = World::assigned(&[ONE, ONE]);
     world.lead(&[TWO, ONE]);
     assert_eq!(
@@ -84,7 +85,7 @@ fn i3_leader_change_is_reported_before_the_new_leader_is_offered() {
 }
 
 #[test]
-fn new_epoch_of_the_same_leader_is_offered_without_a_leader_change() {
+fn new_leader_epoch_on_the_same_broker_reaches_the_buffer_without_a_leader_change_report() {
     let mut world = World::assigned(&[ONE]);
     world.lead_since(&[(Some(ONE), 6)]);
     let effects = world.snapshot();
@@ -134,7 +135,8 @@ fn last_leader_is_used_during_an_election() {
 
 #[test]
 fn topic_missing_from_metadata_is_not_fetched() {
-    // A request cannot identify the topic, and a request without partitions returns at once, which would cause a tight loop.
+    // Without the topic's metadata, a Fetch request cannot name its partitions. A request without partitions would
+    // return at once and cause a tight loop, so the lanes must not be offered.
     let mut world = World::assigned(&[ONE]);
     world.cluster.topics.clear();
     assert_eq!(
@@ -149,7 +151,7 @@ fn topic_missing_from_metadata_is_not_fetched() {
 }
 
 #[test]
-fn a_leader_without_an_address_is_offered_once_it_has_one() {
+fn lanes_of_a_leader_are_offered_to_the_buffer_only_once_its_address_is_known() {
     let mut world = World::new(&[ONE]);
     world.cluster.brokers.remove(&ONE);
     world.snapshot();
@@ -159,7 +161,8 @@ fn a_leader_without_an_address_is_offered_once_it_has_one() {
         all(&world.snapshot()),
         ["reserve 1/1 [0]", "reserve 1/2 [0]"]
     );
-    // A snapshot that lacks the broker does not withdraw the offers.
+    // Once a broker's address is known, a later snapshot that lacks the broker does not make the planner withdraw the
+    // offers of its lanes.
     world.cluster.brokers.remove(&ONE);
     assert!(world.snapshot().is_empty());
 }
@@ -183,7 +186,7 @@ fn lanes_are_reopened_when_a_node_changes_its_address() {
 }
 
 #[test]
-fn offers_report_whether_the_node_has_refused_a_session() {
+fn lane_offers_report_to_the_buffer_whether_the_broker_refused_a_fetch_session() {
     let mut world = World::assigned(&[ONE]);
     for (session, expected) in [
         (SessionState::Refused, true),
@@ -199,7 +202,7 @@ fn offers_report_whether_the_node_has_refused_a_session() {
             "{effects:?}"
         );
     }
-    // A lost lane reports nothing about a session, and its offer remains.
+    // After a lane's actor has stopped, a late idle report from that actor is ignored and causes no new offer.
     world.busy(ONE, Lane::Session);
     world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     let effects = world.idle_in(ONE, Lane::Session, SessionState::None);

@@ -13,7 +13,7 @@ impl World {
 }
 
 #[test]
-fn b025_preferred_replica_replaces_the_leader_in_offers() {
+fn b025_partition_is_fetched_from_its_preferred_replica_instead_of_the_leader() {
     let mut world = World::assigned(&[ONE, ONE]);
     let effects = world.read_from(0, Some(TWO));
     assert_eq!(
@@ -37,7 +37,8 @@ fn b025_preferred_replica_replaces_the_leader_in_offers() {
     );
 }
 
-/// The buffer does not fetch a redirected partition until it is offered again, so an offer must follow even if nothing changed.
+/// The buffer does not fetch a redirected partition until the planner lists it in a new offer. The planner must
+/// therefore send an offer even if the partition stays with its leader.
 #[test]
 fn b025_unknown_replica_falls_back_to_the_leader_and_refreshes_metadata() {
     let mut world = World::assigned(&[ONE, ONE]);
@@ -45,21 +46,22 @@ fn b025_unknown_replica_falls_back_to_the_leader_and_refreshes_metadata() {
     let offered = ["reserve 1/1 [0, 1]", "reserve 1/2 [0, 1]"];
     assert_eq!(all(&effects)[..2], offered);
     assert_eq!(all(&effects)[2], "refresh");
-    // The replica appears in the next snapshot.
+    // The preferred replica's address appears in the next snapshot, so the partition moves to that replica.
     world.cluster.brokers.insert(THREE, address(9003));
     let effects = world.snapshot();
     assert!(
         all(&effects).contains(&"reserve 3/1 [0]".to_owned()),
         "{effects:?}"
     );
-    // A repeated redirect causes another offer.
+    // A repeated redirect to the same replica causes another offer, because the buffer waits for one.
     let effects = world.read_from(0, Some(THREE));
     assert_eq!(all(&effects), ["reserve 3/1 [0]", "reserve 3/2 [0]"]);
 }
 
-/// One response may name a follower for each of its partitions.
+/// One Fetch response may name a preferred read replica for each of its partitions. That must cause one offer per lane,
+/// not one per partition.
 #[test]
-fn b025_partitions_that_are_redirected_together_are_offered_once() {
+fn b025_redirecting_many_partitions_to_a_replica_causes_one_reservation_per_lane() {
     let mut world = World::assigned(&[ONE; 100]);
     let redirected: Vec<_> = (0..100)
         .map(|partition| (id(partition), Some(TWO)))
@@ -102,7 +104,7 @@ fn preferred_replica_is_dropped_when_it_leaves_metadata_or_the_leader_changes() 
 }
 
 #[test]
-fn redirect_of_an_unassigned_partition_is_ignored() {
+fn preferred_replica_of_an_unassigned_partition_is_ignored() {
     let mut world = World::assigned(&[ONE]);
     world.unassign(0);
     assert_eq!(world.read_from(0, Some(TWO)), []);

@@ -34,22 +34,23 @@ fn busy_or_sessionless_lane_gets_no_keep_alive_touch() {
     assert_eq!(world.machine.poll_timeout(), None, "in use");
     world.idle_in(ONE, Lane::Session, SessionState::Refused);
     assert_eq!(world.machine.poll_timeout(), None, "the broker gave none");
-    // Lane 2 has no session.
+    // Lane 2 has no fetch session, so using it schedules no touch.
     world.busy(ONE, Lane::Quick);
     world.idle(ONE, Lane::Quick);
     assert_eq!(world.machine.poll_timeout(), None);
     world.busy(ONE, Lane::Session);
     world.idle(ONE, Lane::Session);
     assert!(world.machine.poll_timeout().is_some());
-    // A lost session is not touched.
+    // A failure of lane 1 loses the fetch session, so no touch is scheduled.
     world.busy(ONE, Lane::Session);
     world.unavailable(ONE, Lane::Session);
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
-/// The old lane's report arrives after the partition has moved away and back.
+/// The partition moves to another broker and back, which closes the lane and replaces it. The closed lane then reports
+/// a live session, for which no touch may be scheduled.
 #[test]
-fn session_of_a_closed_lane_is_not_attributed_to_its_replacement() {
+fn late_report_of_a_live_session_from_a_closed_lane_schedules_no_keep_alive_touch() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     for leader in [TWO, ONE] {
@@ -61,7 +62,7 @@ fn session_of_a_closed_lane_is_not_attributed_to_its_replacement() {
 }
 
 #[test]
-fn a_timer_that_fires_early_does_nothing() {
+fn timer_that_fires_early_sends_no_keep_alive_touch() {
     let mut world = with_idle_session();
     world.now += Duration::from_secs(59);
     let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
@@ -69,12 +70,12 @@ fn a_timer_that_fires_early_does_nothing() {
 }
 
 #[test]
-fn grant_during_a_keep_alive_touch_starts_afterwards() {
+fn fetch_granted_during_a_keep_alive_touch_starts_when_the_touch_ends() {
     let mut world = with_idle_session();
     world.wait();
     let grant = world.grant(ONE, Lane::Session);
     assert!(world.granted(grant).is_empty());
-    // A second grant during the touch is abandoned.
+    // Only one grant can wait for the touch to end, so a second grant is returned to the buffer unused.
     let second = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(second)), ["abandon 3"]);
     assert_eq!(all(&world.idle(ONE, Lane::Session)), ["fetch 1/1 2"]);
@@ -82,7 +83,7 @@ fn grant_during_a_keep_alive_touch_starts_afterwards() {
 }
 
 #[test]
-fn i4_grant_held_during_a_keep_alive_touch_is_abandoned_if_it_becomes_unusable() {
+fn i4_grant_waiting_for_a_touch_is_returned_to_the_buffer_if_it_becomes_unusable() {
     let kept = || {
         let mut world = with_idle_session();
         world.wait();
@@ -90,23 +91,23 @@ fn i4_grant_held_during_a_keep_alive_touch_is_abandoned_if_it_becomes_unusable()
         world.granted(grant);
         world
     };
-    // The touch fails.
+    // The touch fails while the grant waits for it.
     let mut world = kept();
     assert_eq!(
         all(&world.unavailable(ONE, Lane::Session)),
         ["abandon 2", "withdraw 1/2"]
     );
-    // The lane's actor stops.
+    // The lane's actor stops while the grant waits for the touch.
     let mut world = kept();
     let effects = world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     assert_eq!(all(&effects), ["abandon 2", "reserve 1/1 [0]"]);
-    // The node loses its last partition.
+    // The broker's last partition is unassigned while the grant waits for the touch.
     let mut world = kept();
     assert_eq!(
         all(&world.unassign(0)),
         ["abandon 2", "close 1/1", "withdraw 1/2"]
     );
-    // The grant's plan becomes outdated.
+    // The partition's leader epoch changes while the grant waits for the touch, which makes the grant outdated.
     let mut world = kept();
     world.lead_since(&[(Some(ONE), 6)]);
     assert_eq!(all(&world.snapshot()), ["reserve 1/2 [0]"]);
