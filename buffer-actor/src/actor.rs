@@ -144,8 +144,8 @@ impl BufferActor {
     }
 
     /// Passes one event to the state machine, then performs the machine's effects and sets the timer. Before the event,
-    /// the machine receives the bytes charged and released since the last event, and any take that the reader has left
-    /// in the `TakeSlot` instead of sending it.
+    /// the machine learns how much memory was allocated and freed since the last event. It also receives the take, if
+    /// any, that the reader stored in the shared `TakeSlot` to avoid waking this actor.
     fn step<R>(
         &mut self,
         ctx: &mut Context<Self>,
@@ -219,8 +219,8 @@ impl BufferActor {
         for effect in effects.drain(..) {
             match effect {
                 Effect::Granted(grant) => {
-                    // Changes of a read replica that precede this grant are sent before it, so that the planner
-                    // receives the messages in the order in which the machine produced them.
+                    // The planner must receive messages in the order in which the machine produced them. So the read
+                    // replica changes collected so far are sent before this grant.
                     self.redirect(std::mem::take(&mut redirected));
                     let Some(abandoned) = self.abandoned.clone() else {
                         continue;
@@ -415,8 +415,8 @@ impl Actor for BufferActor {
 
 impl Drop for BufferActor {
     fn drop(&mut self) {
-        // The reader may have left a take in the `TakeSlot`. Dropping that take closes its result channel, so that the
-        // reader does not wait for an actor that has ended.
+        // The reader may have stored a take in the shared `TakeSlot` for this actor to collect. Dropping that take
+        // closes its result channel, so that the reader does not wait for an actor that has ended.
         self.shared.takes().collect();
         self.vital.dropped(&self.machine);
     }

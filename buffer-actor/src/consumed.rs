@@ -35,14 +35,14 @@ pub struct Portion {
     pub fetched_bytes: u64,
 }
 
-/// A snapshot of [`Consumed`].
+/// A snapshot of one topic's counters of delivered records ([`Consumed`]).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct ConsumedCounts {
-    /// Cumulative counts.
+    /// The records and bytes of the topic that have been delivered in total.
     pub total: Portion,
-    /// Records per poll.
+    /// Recent samples of how many of the topic's records a poll delivered.
     pub recent_records: Sampled,
-    /// Decompressed bytes per poll.
+    /// Recent samples of how many of the topic's bytes a poll delivered, after decompression.
     pub recent_bytes: Sampled,
 }
 
@@ -99,8 +99,8 @@ impl ConsumedByTopic {
         Arc::clone(&topic.consumed)
     }
 
-    /// Records `now` as the time of unassignment for each topic that has just left `assigned`, and removes the counters
-    /// of topics that have been unassigned for a minute.
+    /// Applies a new assignment, whose topics are `assigned`. Each topic that is no longer among them gets `now` as its
+    /// time of unassignment. The counters of topics that have been unassigned for a minute are removed.
     pub(crate) fn reassigned(&mut self, now: Instant, assigned: &BTreeSet<&str>) {
         for (name, topic) in &mut self.topics {
             if !assigned.contains(&**name) {

@@ -61,7 +61,7 @@ pub enum PartitionError {
         /// The fetch offset.
         offset: i64,
     },
-    /// The batch exceeds the fetch size, and the broker keeps truncating it.
+    /// A record batch is larger than the Fetch request's byte limit, and the broker keeps returning only a part of it.
     #[error(
         "{partition}: the batch at offset {offset} has {needed} bytes, the broker sends at most {allowed}; raise max.partition.fetch.bytes and fetch.max.bytes"
     )]
@@ -70,12 +70,13 @@ pub enum PartitionError {
         partition: TopicPartition,
         /// The offset from which the consumer is fetching.
         offset: i64,
-        /// The batch size in bytes.
+        /// The size in bytes of the record batch that does not fit.
         needed: u64,
-        /// The requested size in bytes.
+        /// The byte limit of the Fetch request, which the batch exceeds.
         allowed: u64,
     },
-    /// Responses contain data, but no complete batch at or after the position.
+    /// Several consecutive Fetch responses contained bytes for the partition, but no complete batch at or after the
+    /// position.
     #[error(
         "{partition}: Fetch at offset {offset} keeps returning no complete batch at or after that offset; seek to another offset, or repair the log"
     )]
@@ -99,7 +100,8 @@ pub enum PartitionError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// The broker rejected the position lookup.
+    /// The broker returned an error for the request that looks up the partition's position, such as ListOffsets or
+    /// OffsetFetch.
     #[error(
         "{partition}: the position lookup failed: {}; seek to an offset", ErrorCode(*error_code)
     )]
@@ -153,9 +155,9 @@ pub enum PartitionError {
         cause: String,
     },
     /// The topic's id changed, because the topic was recreated or the bootstrap address now leads to another cluster
-    /// (KIP-516). This error is returned once, before any record of the new topic, and only if `auto.offset.reset` can
-    /// skip records of that topic: with `latest` the consumer keeps its position if that is in range, and with
-    /// `by_duration` it resets the position. Seek to continue elsewhere.
+    /// (KIP-516). The error warns that records of the new topic may be skipped. It is returned once, before any record
+    /// of that topic, and only under two values of `auto.offset.reset`: with `latest` the consumer keeps its position
+    /// if that is in range, and with `by_duration` it resets the position. Seek to continue elsewhere.
     #[error(
         "{partition}: the topic id changed (the topic was recreated, or this is another cluster), so records may be skipped; seek to choose the offset, or poll again to continue"
     )]

@@ -111,7 +111,7 @@ use crate::model::{
 /// never inspects.
 pub type Effects<D> = Vec<Effect<D>>;
 
-/// The partition is not assigned to this consumer.
+/// The error for a call that names a partition which is not assigned to this consumer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0} is not assigned to this consumer; assign it first")]
 pub struct NotAssigned(pub TopicPartition);
@@ -127,7 +127,8 @@ struct Ticket {
     max_wait: MaxWait,
     /// The request's byte limit, kept for error messages and retries.
     max_bytes: u32,
-    /// The size and partition count of the request's response, which are filled in when it arrives.
+    /// The size of this request's response, and the number of partitions for which it has records. Both are 0 until the
+    /// response arrives.
     origin: Origin,
 }
 
@@ -148,12 +149,14 @@ pub struct BufferCounters {
     pub overdrawn_replies: u64,
     /// Completed fetches of paused partitions that were evicted to free memory for other partitions.
     pub dropped_paused: u64,
-    /// The number of times that a partition's part of a Fetch response was dropped because its fetch epoch was stale.
+    /// The number of times that a partition's part of a Fetch response was ignored as stale, for example because of a
+    /// seek or a leader change while the request was in flight.
     pub stale_replies: u64,
 }
 
-/// The shortest interval between repeats of the error for a partition without a position. The configured backoff may be
-/// 0, and this error repeats without any request, so it would otherwise keep the actor permanently busy.
+/// The minimum backoff before the error "no position, and `auto.offset.reset` is `none`" is reported again. Only a
+/// timer repeats that error, with no request in between, so a configured backoff of 0 would put the actor in a busy
+/// loop.
 const MIN_BACKOFF: Duration = Duration::from_millis(1);
 
 /// The buffer's state machine. See the [module's documentation](self) for its contract.
@@ -162,8 +165,8 @@ pub struct BufferMachine<D> {
     config: BufferConfig,
     partitions: Partitions<D>,
     nodes: BTreeMap<NodeId, Node>,
-    /// A reusable list of the nodes whose waiting reservations must be re-examined in the current event, sorted so that
-    /// the oldest reservation is popped first. It is empty between events.
+    /// The nodes with an idle lane for which the machine is about to try to grant a request, the longest-waiting node
+    /// last. It is empty between events, and is a field only to reuse the allocation.
     due: Vec<(u64, NodeId)>,
     tickets: BTreeMap<TicketId, Ticket>,
     budget: Budget,
@@ -180,7 +183,8 @@ pub struct BufferMachine<D> {
     backoffs: BTreeSet<(Instant, PartitionId)>,
     /// When each preferred read replica expires.
     replicas: BTreeSet<(Instant, PartitionId)>,
-    /// Partitions whose log was truncated. They resume once their buffered records have been delivered.
+    /// Partitions whose leader's log was truncated below their position. Each is fetched again only after the
+    /// application has received its buffered records.
     diverged: BTreeSet<PartitionId>,
     /// The last error reported for each partition, keyed by the partition's table index. It serves diagnosis only, and
     /// the error may have been resolved since.
@@ -190,7 +194,8 @@ pub struct BufferMachine<D> {
     leased_bytes: u64,
     last_epoch: u64,
     last_ticket: u64,
-    /// Counts the partition responses that contained records, to order the partitions by when they were last served.
+    /// A counter that rises each time a partition receives records in a Fetch response. The partition stores the
+    /// current value, so that later requests can list the least recently served partitions first.
     replies: u64,
     counters: BufferCounters,
     #[cfg(feature = "mutants")]
@@ -357,7 +362,8 @@ impl<D> BufferMachine<D> {
         self.begin(now, id, effects);
     }
 
-    /// Publishes a partition's new position, and starts its lookup if the offset is not known yet.
+    /// Publishes a partition's new position to the shared state. If the offset is not known yet, it starts the lookup,
+    /// or reports an error if `auto.offset.reset` is `none`.
     fn begin(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let Some(partition) = self.partitions.get(id) else {
             return;
@@ -405,8 +411,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Pauses or resumes partitions. A pause can cause a Fetch request to be granted: a partition that has used up its
-    /// credit blocks its node's lane 1, and pausing the partition removes that block (I8).
+    /// Pauses or resumes partitions. A pause can cause a Fetch request to be granted: lane 1 sends no request while a
+    /// partition in its fetch session is at its prefetch limit, and a paused partition leaves the session (I8).
     ///
     /// # Errors
     /// One of the partitions is not assigned. Nothing is changed in that case.
@@ -446,8 +452,8 @@ impl<D> BufferMachine<D> {
         }
         if changed {
             self.notice_change(effects);
-            // A resumed partition with an unreadable batch must fail the poll again. The reader stores that error, so
-            // the reader is woken.
+            // If a resumed partition is stopped at a corrupt batch, `poll` must return the decoding error again. The
+            // reader, not the buffer, stores that error, so the reader's waiting take is ended.
             if repeats_error {
                 self.wake_reader(effects);
             }
@@ -456,7 +462,7 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// Stops fetching a partition until the application seeks, because the reader found an unreadable batch in it.
+    /// Stops fetching a partition until the application seeks, because the reader failed to decode one of its batches.
     pub fn block(&mut self, id: PartitionId, data_epoch: FetchEpoch, effects: &mut Effects<D>) {
         let epoch = self.next_epoch();
         let Some(partition) = self.partitions.get_mut(id) else {
@@ -468,10 +474,11 @@ impl<D> BufferMachine<D> {
         partition.blocked = true;
         partition.queue.clear();
         self.queued_bytes -= std::mem::take(&mut partition.queued_bytes);
-        // The reader drops its records of the partition and keeps only the error. The lease therefore ends here;
-        // otherwise other requests could wait for its memory until the application seeks.
+        // After the decoding error, the reader discards its remaining records of the partition. They stop counting as
+        // leased now; otherwise other requests could wait for their memory until the application seeks.
         self.leased_bytes -= std::mem::take(&mut partition.leased_bytes);
-        // The request in flight is for offsets after the unreadable batch, so it becomes stale too.
+        // A request in flight fetches offsets after the undecodable batch. The new fetch epoch makes the buffer ignore
+        // its response for this partition.
         partition.epoch = epoch;
         partition.release();
         self.check_partition(id);
@@ -605,7 +612,8 @@ impl<D> BufferMachine<D> {
         partition.readiness(self.full_fetch(), self.holder(partition))
     }
 
-    /// The most bytes that one request fetches from a partition, unless a single batch is larger.
+    /// The value of `max.partition.fetch.bytes`: the most bytes that one request fetches from a partition, unless a
+    /// single batch is larger.
     fn full_fetch(&self) -> u64 {
         u64::from(self.config.max_partition_fetch_bytes)
     }
@@ -614,9 +622,11 @@ impl<D> BufferMachine<D> {
 /// Selects how long a partition's backoff lasts after an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum BackoffKind {
-    /// Starts at `retry.backoff.ms` and doubles, for errors that may end at any moment.
+    /// The backoff starts at `retry.backoff.ms` and doubles with each failure. It is used for errors that usually end
+    /// soon, such as NOT_LEADER_OR_FOLLOWER.
     Exponential,
-    /// Always `retry.backoff.max.ms`, for errors that do not resolve themselves.
+    /// The backoff is always `retry.backoff.max.ms`. It is used for errors that are unlikely to end soon, such as
+    /// TOPIC_AUTHORIZATION_FAILED.
     Maximum,
 }
 

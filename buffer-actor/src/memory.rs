@@ -1,5 +1,5 @@
-//! A pool of reusable buffers. A buffer's bytes count against the budget from when it is filled until its last slice is
-//! dropped, on any thread.
+//! A pool of reusable buffers for Fetch responses and decompressed batches. A buffer's bytes count against the budget
+//! from when it is filled until its last slice is dropped, on any thread.
 
 mod idle;
 mod kept;
@@ -46,22 +46,22 @@ struct Shared {
     idle: Mutex<IdleBuffers>,
     /// The capacity of all buffers, in use or idle.
     allocated: AtomicU64,
-    /// The total capacity of the buffers in use that is not charged to the budget, because their contents do not fill
-    /// them.
+    /// The total unused capacity of the buffers in use: the part that their contents do not fill and that the budget
+    /// does not count.
     wasted: AtomicU64,
-    /// The bytes that the buffers in use are charged to the budget.
+    /// The total bytes that the buffers in use count against the budget.
     alive: AtomicU64,
     /// The bytes in use that the consumer itself still needs, because their records are not delivered yet. The
     /// application holds the rest.
     claimed: AtomicU64,
     /// Bytes reserved for requests in flight.
     reserved: AtomicU64,
-    /// The bytes of buffers that were dropped since the buffer actor last collected this counter with `drain`.
+    /// The bytes of the buffers that were freed since the buffer actor last read and reset this counter.
     released: AtomicU64,
-    /// The bytes that were allocated without a reservation, for example for decompression, since the buffer actor last
-    /// collected this counter with `drain`.
+    /// The bytes that were allocated outside any request's reservation, for example for decompression, since the buffer
+    /// actor last read and reset this counter.
     charged: AtomicU64,
-    /// The buffer actor is waiting for memory, and must be woken by a release.
+    /// The buffer actor is waiting for memory, so it must be sent a message when a buffer is freed.
     wanted: AtomicBool,
     /// The number of Fetch responses received.
     responses: AtomicU64,
@@ -87,7 +87,8 @@ impl Memory {
         }))
     }
 
-    /// Sets the recipient to wake when bytes are released during a wait for memory. Only the first call has an effect.
+    /// Sets the actor that is sent a message when memory is freed while it waits for memory. Only the first call has an
+    /// effect.
     pub fn set_wake(&self, wake: Recipient<MemoryReleased>) {
         let _ = self.0.wake.set(wake);
     }
@@ -97,9 +98,9 @@ impl Memory {
         self.0.buffer(capacity)
     }
 
-    /// Charges the budget for bytes that no [`FetchDone`](crate::messages::FetchDone) reports, such as the response to
-    /// a touch. Every pooled buffer is subtracted from the budget's usage when it is dropped, so its bytes must have
-    /// been added first.
+    /// Adds `bytes` to the budget's usage for a buffer that no [`FetchDone`](crate::messages::FetchDone) reports, such
+    /// as the response to a request that only keeps a fetch session alive. Freeing a pooled buffer always subtracts its
+    /// size, so the usage would otherwise become too low.
     pub fn charge(&self, bytes: u64) {
         self.0.charged.fetch_add(bytes, Ordering::AcqRel);
     }
@@ -142,15 +143,17 @@ impl Memory {
         })
     }
 
-    /// Returns the bytes charged and the bytes released since the last call, and resets both counters.
+    /// Returns how many bytes were added to the budget's usage and how many were freed since the last call, and resets
+    /// both counters.
     pub(crate) fn drain(&self) -> (u64, u64) {
         let charged = self.0.charged.swap(0, Ordering::AcqRel);
         let released = self.0.released.swap(0, Ordering::AcqRel);
         (charged, released)
     }
 
-    /// Sets whether the next release of memory wakes the buffer actor. Returns true if `wanted` is set and bytes have
-    /// already been released since the last `drain`, in which case the actor must collect them instead of waiting.
+    /// Sets whether the buffer actor is sent a message when memory is next freed. Returns true if `wanted` is set and
+    /// memory has already been freed that the actor has not counted. The actor must then call `drain` instead of
+    /// waiting.
     pub(crate) fn want(&self, wanted: bool) -> bool {
         self.0.wanted.store(wanted, Ordering::SeqCst);
         wanted && self.0.released.load(Ordering::SeqCst) > 0
@@ -183,8 +186,9 @@ impl Shared {
             }
             return buffer;
         }
-        // No idle buffer has a suitable size, so some are removed from the pool below. The largest of them is resized
-        // to become the new buffer, which avoids the page faults of a fresh allocation.
+        // No idle buffer has a suitable size, so a new one is needed, and the loops below remove idle buffers to make
+        // space for it. If the new buffer is large, the largest removed buffer is resized and reused for it, which
+        // avoids the page faults of a fresh allocation.
         let mut buffer = Vec::new();
         let mut retire = |mut other: Vec<u8>| {
             self.resized(other.capacity(), 0);
@@ -203,8 +207,9 @@ impl Shared {
             }
             retire(oldest);
         }
-        // Smaller idle buffers are freed in exchange for the new one. They are unlikely to be needed again, because a
-        // producer's batches tend to grow as its estimate of the compression ratio improves.
+        // Idle buffers that are too small for this request are freed, up to about the size of the new buffer. They are
+        // unlikely to be needed again, because a producer's batches tend to grow as its estimate of the compression
+        // ratio improves.
         let mut room = 0;
         while room < rounded
             && let Some(smaller) = idle.pop_smaller(rounded)
@@ -303,8 +308,9 @@ impl Drop for Owner {
             .released
             .fetch_add(self.counted, Ordering::SeqCst)
             + self.counted;
-        // Dropping a decompressed batch wakes the actor only if more bytes were released than charged since the actor
-        // last collected both counters. Otherwise the actor would find no additional free memory.
+        // A decompressed batch may be allocated and freed again before the buffer actor has counted it, which gives the
+        // actor no additional memory. So freeing a batch wakes the actor only if more bytes were freed than allocated
+        // since the actor last counted them.
         let frees_memory =
             self.lent.is_none() || released > self.shared.charged.load(Ordering::SeqCst);
         if frees_memory
@@ -328,7 +334,8 @@ mod tests {
         buffer
     }
 
-    /// A new buffer is empty, whereas a recycled one still has its old contents.
+    /// Whether the pool returned a reused buffer. A new buffer is empty, whereas a reused one still has its old
+    /// contents.
     fn is_recycled(buffer: &[u8]) -> bool {
         !buffer.is_empty()
     }
@@ -351,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn idle_buffers_never_grow_beyond_the_limit() {
+    fn pool_frees_returned_buffers_when_its_total_capacity_exceeds_its_limit() {
         let memory = Memory::new(1 << 20);
         let buffers: Vec<_> = (0..4).map(|_| memory.buffer(400 << 10)).collect();
         assert!(memory.0.allocated() > 1 << 20);
@@ -384,7 +391,7 @@ mod tests {
 
     /// A consumer whose large responses are followed only by small ones does not keep the large buffers.
     #[test]
-    fn long_idle_buffers_are_freed() {
+    fn large_idle_buffers_are_freed_after_the_pool_has_served_many_small_allocations() {
         let memory = Memory::new(64 << 20);
         let backlog: Vec<_> = (0..3).map(|_| memory.buffer(4 << 20)).collect();
         for buffer in backlog {
@@ -459,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn small_response_does_not_take_a_large_buffer() {
+    fn pool_does_not_reuse_a_large_idle_buffer_for_a_small_response() {
         let memory = Memory::new(64 << 20);
         let large = memory.buffer(8 << 20);
         memory.0.give_back(large);
@@ -469,7 +476,8 @@ mod tests {
 
     /// The unused capacity of recycled buffers stays within a sixteenth of the budget.
     #[test]
-    fn f013_underfilled_recycled_buffers_are_shrunk() {
+    fn f013_pool_shrinks_oversized_reused_buffers_once_unused_capacity_exceeds_a_sixteenth_of_the_budget()
+     {
         let memory = Memory::new(16 << 20);
         let large: Vec<_> = (0..10).map(|_| memory.buffer(1_000_000)).collect();
         for buffer in large {
@@ -489,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_released_just_before_the_actor_starts_waiting_is_not_missed() {
+    fn buffer_actor_that_starts_waiting_for_memory_learns_of_memory_freed_just_before() {
         let memory = Memory::new(1 << 20);
         drop(memory.seal_reply(vec![0; 10]));
         assert!(memory.want(true));

@@ -63,8 +63,8 @@ pub struct LeadersChanged(pub Vec<PartitionId>);
 #[rtype(result = "()")]
 pub struct TopicsRecreated(pub Vec<PartitionId>);
 
-/// Metadata -> Buffer: the id of these partitions' topic has changed. Unlike [`TopicsRecreated`], this message can also
-/// report a change that may have happened before the partitions were assigned.
+/// Metadata -> Buffer: the id of these partitions' topic has changed. [`TopicsRecreated`] always means that this
+/// happened while they were assigned, whereas this message also covers a change that may have preceded the assignment.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -88,8 +88,9 @@ impl TopicIdChanged {
 pub enum IdChange {
     /// The topic id changed after the partitions were assigned, so their positions belong to the old topic.
     WhileAssigned,
-    /// The topic id changed before or just after the partitions were assigned. Their positions are taken to belong to
-    /// the old topic only if a Fetch for them has already succeeded.
+    /// The topic id changed at about the time of the assignment, so it is unclear which topic the positions belong to.
+    /// If a Fetch for the partitions has already succeeded, the positions count as the old topic's. Otherwise only the
+    /// committed offsets are looked up again.
     AroundAssignment,
 }
 
@@ -174,14 +175,15 @@ pub struct Take {
     pub reply: oneshot::Sender<Vec<LeasedItem>>,
 }
 
-/// Reader -> Buffer: a batch of this partition is unreadable, so nothing after it is fetched until the application
+/// Reader -> Buffer: a batch of this partition cannot be decoded, so nothing after it is fetched until the application
 /// seeks.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct Block {
     /// The partition.
     pub partition: PartitionId,
-    /// The epoch that the batch was fetched under. The message is ignored if a seek has made that epoch stale.
+    /// The epoch of the leased records that contain the undecodable batch. The message is ignored if a seek has since
+    /// raised the partition's data epoch above it.
     pub epoch: FetchEpoch,
 }
 
@@ -245,9 +247,9 @@ pub struct LookUp(pub Vec<Lookup>);
 #[rtype(result = "()")]
 pub struct LookUpCommitted(pub Vec<LookupCommitted>);
 
-/// Coordinator -> Buffer: the group's committed offsets, each with the epoch of its lookup; `None` if nothing was
-/// committed. The results of one response arrive together, so that one Fetch request can include all of their
-/// partitions.
+/// Coordinator -> Buffer: the group's committed offsets; `None` if nothing was committed. Each carries the partition's
+/// data epoch from when its lookup began, so that the buffer can ignore it after a seek. The results of one response
+/// arrive together, so that one Fetch request can include all of their partitions.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct CommittedFound(pub Vec<(PartitionId, FetchEpoch, Option<CommittedOffset>)>);
@@ -257,8 +259,9 @@ pub struct CommittedFound(pub Vec<(PartitionId, FetchEpoch, Option<CommittedOffs
 #[rtype(result = "()")]
 pub struct MetadataStale(pub TopicPartition);
 
-/// Metadata -> Buffer: the offsets that were looked up, each with the epoch of its lookup. The results of one response
-/// arrive together, so that one Fetch request can include all of their partitions.
+/// Metadata -> Buffer: the offsets that ListOffsets returned. Each carries the partition's fetch epoch from when its
+/// lookup began, so that the buffer can ignore it after a seek. The results of one response arrive together, so that
+/// one Fetch request can include all of their partitions.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct PositionsFound(pub Vec<(PartitionId, FetchEpoch, i64)>);
@@ -276,8 +279,8 @@ pub struct EpochsEnd(pub Vec<(PartitionId, FetchEpoch, EpochAnswer)>);
 #[rtype(result = "()")]
 pub struct ReadFrom(pub Vec<(PartitionId, Option<NodeId>)>);
 
-/// Metadata, Coordinator -> Buffer: a partition cannot be read for now, and the application must see the error. The
-/// message is repeated while the failure lasts.
+/// Metadata, Coordinator -> Buffer: an error that `poll` must return for a partition, such as a missing topic or a
+/// failed offset lookup. The message is repeated until the failure ends.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct ReportError {

@@ -95,7 +95,8 @@ pub struct Candidate {
 pub struct Ask {
     /// The partition.
     pub partition: PartitionId,
-    /// The fetch epoch. The response is dropped if the partition's epoch has changed by then.
+    /// The partition's fetch epoch at the time of the grant. The partition's part of the response is ignored if the
+    /// epoch has changed when it arrives.
     pub epoch: FetchEpoch,
     /// The offset to send.
     pub offset: i64,
@@ -117,7 +118,7 @@ pub struct Ask {
 pub enum MaxWait {
     /// The broker responds at once.
     Zero,
-    /// The broker waits only briefly, because another request is waiting for this one to end.
+    /// The broker waits only briefly, because the client may soon need this lane for a different request.
     Short,
     /// `fetch.max.wait.ms`: a long poll.
     Full,
@@ -137,8 +138,8 @@ pub struct Grant {
     pub node: NodeId,
     /// The node's connection to use.
     pub lane: Lane,
-    /// The version number of the planner's partition list for which the request was granted. The planner drops the
-    /// grant if it has built a newer list since.
+    /// The version number of the planner's partition list for which the request was granted. If the planner has built a
+    /// newer list since, it cancels the grant instead of sending the request.
     pub plan: u64,
     /// For how long the broker may wait for data.
     pub max_wait: MaxWait,
@@ -199,7 +200,7 @@ pub struct Fetched<D> {
     pub leader_epoch: Option<i32>,
     /// The size of the largest whole batch in bytes.
     pub largest_batch: u32,
-    /// Whether a defect in the batches prevents further fetching.
+    /// The defect, if any, that the scan found in the batches: corrupt bytes, or no whole batch.
     pub flaw: Flaw,
     /// The records, which the buffer does not inspect.
     pub data: D,
@@ -214,7 +215,8 @@ pub enum Flaw {
     /// The scan found bytes that are not a valid batch. The reader reports the error when it reaches them, and nothing
     /// after them is fetched.
     Corrupt,
-    /// The response has bytes but no whole batch. That is legitimate only for brokers below Fetch v3.
+    /// The response has bytes for the partition but no whole batch. Only brokers older than Fetch v3 should do that,
+    /// because newer ones return the first batch whole (KIP-74).
     NoWholeBatch {
         /// The size of the first batch in bytes, according to its length field.
         needed: u64,
@@ -253,7 +255,8 @@ pub struct Origin {
 pub struct Completed<D> {
     /// The partition.
     pub partition: PartitionId,
-    /// The epoch that the records were fetched under. They are stale once the partition's data epoch is greater.
+    /// The partition's fetch epoch or data epoch, whichever was greater, when the records were buffered. They are stale
+    /// once the partition's data epoch exceeds this value.
     pub epoch: FetchEpoch,
     /// The first offset to deliver, initially the requested one.
     pub from: i64,
@@ -283,9 +286,9 @@ pub enum Item<D> {
 pub struct TakeRequest<D> {
     /// Identifies the take, so that its result can be matched to it.
     pub id: TakeId,
-    /// How many take results the reader has received. A lease that the buffer has sent but the reader has not yet
-    /// received is missing from `holding`, so the buffer uses this count to keep that lease open. Otherwise later
-    /// records could be delivered first.
+    /// How many responses to its takes the reader has received. If the buffer has sent more, the reader has yet to see
+    /// a lease and could not list it in `holding`. The buffer keeps such a lease open, because later records of its
+    /// partitions could otherwise be delivered first.
     pub received: u64,
     /// The partitions of which the reader still has unread records. The buffer leases no further records of these
     /// partitions.
@@ -347,7 +350,7 @@ pub struct Lookup {
     /// The partition's fetch epoch when the lookup began. The result is ignored if that epoch has changed, for example
     /// by a seek.
     pub epoch: FetchEpoch,
-    /// The offset to look up.
+    /// What to look up: an offset such as the start or end of the log, or the end offset of a leader epoch.
     pub sought: Sought,
 }
 
@@ -387,7 +390,8 @@ pub enum Effect<D> {
     ReadReply(TicketId),
     /// To the session whose response waited too long for memory: read the response and discard it.
     DiscardReply(TicketId),
-    /// To the reader: check the shared state for changes before delivering another record.
+    /// To the reader: a seek, a pause, an assignment change or new records may affect it, so it must check the shared
+    /// state before it delivers another record.
     Changed,
     /// For the shared state: the partition has a new position, and records of older epochs are stale.
     Position {

@@ -54,7 +54,8 @@ impl Policy {
     }
 }
 
-/// The result of [`Policy::treat`].
+/// How a fetch policy treats one partition ([`Policy::treat`]): it requests the partition normally, requests one byte,
+/// leaves it out, or sends nothing to its node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Treatment {
     Ask,
@@ -90,9 +91,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_policy_has_its_expected_treatment_of_buffered_partitions() {
+    fn read_ahead_requests_buffered_partitions_while_other_policies_omit_limit_or_wait_for_them() {
         use Treatment::*;
-        // Columns: policy, then the treatment when no partition, only another partition, or this partition is buffered.
+        // Columns: the policy, then how it treats a partition in three cases: no partition has buffered records, only
+        // another one has, and this one has.
         let table = [
             ("read-ahead", [Ask, Ask, Ask]),
             ("omit", [Ask, Ask, LeaveOut]),

@@ -54,7 +54,7 @@ pub struct LeasedError {
     /// The partition.
     pub state: Arc<PartitionState>,
     /// The partition's data epoch when the error was leased. A seek or reset raises that epoch, and the reader then
-    /// drops the error.
+    /// discards the error instead of returning it.
     pub epoch: FetchEpoch,
     /// The error for `poll` to return.
     pub error: PartitionError,

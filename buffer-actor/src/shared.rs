@@ -221,8 +221,8 @@ impl PartitionState {
         self.log_start_offset.store(start, Ordering::Relaxed);
         self.end_state().watermarks_received();
         if let Some(position) = self.offsets().given {
-            // Passing -1 as the log end records only the lead (the distance from the log start). The reader records the
-            // lag, because that depends on the isolation level.
+            // The log end is passed as -1 (unknown), so only the lead is sampled: the distance from the log start to
+            // the position. The reader samples the lag, because the log end depends on the isolation level.
             self.observe_lag(now, position, -1);
         }
     }
@@ -270,8 +270,8 @@ impl SharedState {
         &self.0.commands
     }
 
-    /// The place where the reader can store a take instead of sending it, to avoid waking the buffer actor when no
-    /// records are ready.
+    /// Returns the shared cell in which the reader can store a take instead of sending it as a message. That avoids
+    /// waking the buffer actor when no records are ready.
     pub fn takes(&self) -> &TakeSlot {
         &self.0.takes
     }
@@ -400,7 +400,7 @@ impl SharedState {
         self.0.changes.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Creates the state of a partition that is about to be assigned.
+    /// Creates the shared state of a partition that is about to be assigned.
     pub(crate) fn partition(&self, name: TopicPartition) -> PartitionState {
         let consumed = self.by_topic().assign(name.topic());
         PartitionState::new(name, consumed)
@@ -414,8 +414,8 @@ impl SharedState {
     }
 
     pub(crate) fn remove(&self, state: &Arc<PartitionState>) {
-        // The entry is removed only if it is this very state, because the partition may have been assigned again with a
-        // new state.
+        // The map entry is removed only if it is the same `Arc` as `state`, because the partition may have been
+        // assigned again and have a new state.
         self.0
             .partitions
             .remove_if(&state.name, |_, current| Arc::ptr_eq(current, state));
@@ -436,8 +436,8 @@ mod tests {
         assert!(!state.give(FetchEpoch(1), 20, Some(3)));
         assert_eq!(state.offsets().given, Some(5));
         assert!(!state.is_valid(FetchEpoch(1)));
-        // Records of an epoch above the data epoch can be delivered too. They occur after a leader change, which raises
-        // only the fetch epoch.
+        // Records whose epoch is above the data epoch are valid too. They are fetched after a leader change, which
+        // raises the fetch epoch but not the data epoch.
         assert!(state.give(FetchEpoch(3), 7, None));
     }
 
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_a_partitions_old_state_keeps_the_state_of_its_newer_assignment() {
+    fn removing_the_state_of_an_earlier_assignment_keeps_the_state_of_the_reassigned_partition() {
         let shared = SharedState::default();
         let name = TopicPartition::new("t", 0);
         let old = Arc::new(shared.partition(name.clone()));

@@ -10,8 +10,9 @@ use std::time::{Duration, Instant};
 
 use crate::messages::Take;
 
-/// After a lease, the reader may store its next take in the `TakeSlot` for this long. A timer makes the buffer check
-/// the slot at the end of this period, so that a stored take cannot miss its deadline.
+/// After it has received records, the reader may for this long store its next take in the shared `TakeSlot` instead of
+/// waking the buffer actor. A timer makes the buffer check the slot at the end of this period, so that a stored take
+/// cannot miss its deadline.
 const OPEN_PERIOD: Duration = Duration::from_millis(20);
 
 /// A shared cell in which the reader stores a take that the buffer actor collects at its next event, which saves waking
@@ -42,8 +43,8 @@ impl TakeSlot {
         None
     }
 
-    /// Removes the waiting take and closes the slot until the next [`open`](Self::open). The buffer calls this before
-    /// each event.
+    /// Removes and returns the take that the reader has stored, if any. The slot then accepts no take until
+    /// [`open`](Self::open) is called. The buffer calls this before each event.
     pub(crate) fn collect(&self) -> Option<Take> {
         let mut slot = self.lock();
         slot.checked_by = None;
@@ -61,24 +62,26 @@ impl TakeSlot {
     }
 }
 
-/// The end of the short period after a lease during which the reader may store its next take in the `TakeSlot`.
+/// The end of the short period after a lease in which the buffer expects the reader's next take. Until then, the reader
+/// may store that take in the shared `TakeSlot` instead of waking the buffer actor.
 #[derive(Debug, Default)]
 pub(crate) struct ExpectedReader(Option<Instant>);
 
 impl ExpectedReader {
-    /// Records that the reader was leased records. This starts the period during which it may store its next take in
-    /// the `TakeSlot`, unless that period is already running.
+    /// Records that the reader was leased records. This starts a short period, unless one is running, in which the
+    /// reader may store its next take in the shared `TakeSlot` instead of waking the buffer actor.
     pub(crate) fn answered(&mut self, now: Instant) {
         self.0.get_or_insert(now + OPEN_PERIOD);
     }
 
-    /// When the buffer must check whether the reader has stored a take in the `TakeSlot`; `None` if no take is expected
-    /// there.
+    /// When the buffer must check whether the reader has stored a take in the shared `TakeSlot` instead of sending it.
+    /// `None` if the reader may not store one now.
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         self.0
     }
 
-    /// Ends the period during which the reader may store a take in the `TakeSlot`, if that period has expired at `now`.
+    /// Ends the period in which the reader may store a take in the shared `TakeSlot` instead of sending it, if that
+    /// period has expired at `now`.
     pub(crate) fn timeout(&mut self, now: Instant) {
         self.0.take_if(|by| *by <= now);
     }
@@ -110,7 +113,8 @@ mod tests {
     }
 
     #[test]
-    fn take_is_stored_without_waking_the_buffer_only_if_it_is_collected_by_its_deadline() {
+    fn reader_may_store_a_take_instead_of_sending_it_only_if_the_buffer_collects_it_by_its_deadline()
+     {
         let (slot, by) = (TakeSlot::default(), now());
         let (before, after) = (by - Duration::from_millis(1), by + Duration::from_millis(1));
         // Columns: when the buffer checks the slot, the take's deadline, whether the take is left in the slot.
@@ -129,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn take_slot_stores_one_take_and_accepts_none_while_the_buffer_handles_an_event() {
+    fn shared_slot_for_the_readers_take_rejects_a_second_take_until_the_buffer_reopens_it() {
         let (slot, by) = (TakeSlot::default(), now());
         slot.open(Some(by));
         assert!(slot.leave(take(Some(by))).is_none());
@@ -140,7 +144,8 @@ mod tests {
     }
 
     #[test]
-    fn take_slot_opens_for_a_fixed_time_after_a_lease_and_later_leases_do_not_extend_it() {
+    fn period_for_storing_a_take_without_waking_the_buffer_starts_at_a_lease_and_is_not_extended_by_more()
+     {
         let (mut expected, begin) = (ExpectedReader::default(), now());
         assert_eq!(expected.poll_timeout(), None);
         expected.answered(begin);

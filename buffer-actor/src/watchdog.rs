@@ -26,7 +26,7 @@ pub(crate) struct Watchdog {
 
 #[derive(Debug, Clone, Copy)]
 struct Suspect {
-    /// When the partition was first seen without a request.
+    /// When the watchdog first found the partition fetchable but in no Fetch request.
     since: Instant,
     is_reported: bool,
 }
@@ -104,7 +104,8 @@ impl Watchdog {
         findings
     }
 
-    /// How many partitions have been without a request for too long, as of the last check.
+    /// How many partitions have been fetchable without a Fetch request for longer than the watchdog's time limit, as of
+    /// the last check.
     pub(crate) fn count(&self) -> usize {
         self.suspects
             .values()
@@ -136,8 +137,8 @@ mod tests {
         }
     }
 
-    /// Runs the watchdog for `seconds`, and returns each finding as (second, partition, duration). `seen` supplies the
-    /// partitions without a request at each second.
+    /// Runs the watchdog for `seconds` simulated seconds. `seen` supplies the partitions that are in no Fetch request
+    /// at a given second. Returns each warning as its second, its partition and the time without a request.
     fn watch(seconds: u64, seen: impl Fn(u64) -> Vec<Unasked>) -> Vec<(u64, u32, Duration)> {
         let begin = start();
         let mut watchdog = Watchdog::new(LIMIT);

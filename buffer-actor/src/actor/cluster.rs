@@ -14,8 +14,9 @@ use crate::messages::{
 };
 
 impl BufferActor {
-    /// Records which topic id each partition's offsets belong to, according to the metadata in `cluster`. If an id has
-    /// changed, the buffer must have handled [`TopicIdChanged`] for it before this call.
+    /// Copies each partition's topic id from the metadata in `cluster` to its shared state. If an id has changed, the
+    /// buffer must handle [`TopicIdChanged`] first, so that the new id is never paired with a position in the old
+    /// topic.
     pub fn identify_topics(&mut self, cluster: Arc<ClusterSnapshot>) {
         for (_, state) in self.states.iter().flatten() {
             state.identify(&cluster);

@@ -68,8 +68,8 @@ impl Handler<Seek> for BufferActor {
         }
         let sought = Self::handle(self, ctx, |machine, now, effects| match message.to {
             SeekTo::Offset(offset) => {
-                // A forward seek reuses buffered records, except after a change of the topic id, when they may belong
-                // to the old topic.
+                // A forward seek keeps the buffered records from the target offset on, instead of fetching them again.
+                // It does not do so after the topic id has changed, because those records may belong to the old topic.
                 if let Some(state) = state.filter(|state| !state.has_foreign_epochs())
                     && state.offsets().given < Some(offset)
                     && machine.skip_to(&name, offset, state.take_lease(), effects)

@@ -25,8 +25,8 @@ impl Handler<Inspect<BufferReport>> for BufferActor {
     type Result = MessageResult<Inspect<BufferReport>>;
 
     fn handle(&mut self, _: Inspect<BufferReport>, ctx: &mut Context<Self>) -> Self::Result {
-        // Running the machine with an empty event updates the budget for records dropped since the last message, so
-        // that the reported memory use is current.
+        // An empty event makes the machine count the memory freed since the last message, so that the reported memory
+        // use is current.
         self.step(ctx, |_, _, _| ());
         let report = |(id, _)| Some((Arc::clone(self.state(id)?), self.machine.fetch_report(id)?));
         MessageResult(BufferReport {

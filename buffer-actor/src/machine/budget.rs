@@ -4,8 +4,8 @@
 /// request waits. Smaller requests waste traffic, because the broker truncates the last batch and must send it again.
 const SMALLEST_USEFUL: u64 = 1 << 20;
 
-/// An upper bound on a response's bytes other than records: a fixed part, plus each partition's fields, its share of
-/// the topic name or id, and the longest tagged fields that a broker sends.
+/// Returns an upper bound on the bytes that a Fetch response for this many partitions needs in addition to its records.
+/// It covers the response header and, per partition, the fixed fields, the topic name or id, and tagged fields.
 pub(super) const fn framing(partitions: usize) -> u64 {
     (partitions as u64).saturating_mul(160).saturating_add(256)
 }
@@ -15,19 +15,20 @@ pub(super) struct Budget {
     limit: u64,
     /// Bytes reserved for requests in flight.
     reserved: u64,
-    /// Bytes in memory: buffered, leased, held by the application, or decompressed. The value is briefly negative if a
-    /// response is dropped before its arrival has been counted.
+    /// The bytes in memory: buffered, leased, held by the application, or decompressed. The value is briefly negative
+    /// if a response's memory is freed before the machine has learned of the response's arrival.
     held: i64,
 }
 
 /// The range of acceptable byte limits for a Fetch request. The limits cover records only, not the response's headers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SizeRange {
-    /// The preferred size.
+    /// The preferred byte limit, which the request gets if enough memory is free.
     pub(super) most: u64,
-    /// The smallest size that the request accepts instead of waiting for memory.
+    /// The smallest byte limit with which the request is normally sent. With less free memory, the request waits.
     pub(super) least: u64,
-    /// The size below which the request is never reduced, even when it is granted although the budget is full.
+    /// The absolute minimum of the byte limit. It applies when the request is sent despite a full budget, because no
+    /// buffered records remain whose delivery could free memory.
     pub(super) floor: u64,
 }
 
@@ -67,8 +68,8 @@ impl Budget {
         self.held = self.held.saturating_add_unsigned(bytes);
     }
 
-    /// Returns the bytes of a dropped buffer to the budget. A response may be dropped, and released here, before
-    /// `convert` has counted its arrival.
+    /// Subtracts freed memory from the budget's usage. A response may be freed before `convert` has added its size, so
+    /// the count of bytes in memory may briefly be negative.
     pub(super) const fn release(&mut self, bytes: u64) {
         self.held = self.held.saturating_sub_unsigned(bytes);
     }
@@ -79,7 +80,8 @@ impl Budget {
         self.free().saturating_sub(framing(partitions))
     }
 
-    /// Sizes a request for `partitions` partitions while `nodes` nodes share the budget.
+    /// Computes the preferred and the minimum byte limit of a Fetch request for `partitions` partitions, while `nodes`
+    /// nodes share the budget.
     pub(super) fn size_range(
         &self,
         nodes: usize,
@@ -90,9 +92,10 @@ impl Budget {
         largest: u64,
     ) -> SizeRange {
         let share = (self.limit / (2 * nodes.max(1) as u64)).max(1);
-        // The broker truncates a response's last batch at the byte limit, and sends that batch again in the next
-        // response. If the largest batch exceeds the node's share of the budget anyway, the request is made smaller, so
-        // that fewer bytes are sent twice.
+        // The broker cuts off a response's last batch at the byte limit, and must send that batch again in the next
+        // response, so a large limit can waste many bytes. If this node's largest batch exceeds its share of the
+        // budget, the limit is therefore lowered to at most a quarter of that batch. The broker still returns the first
+        // batch whole (KIP-74).
         let share = if largest > share {
             share.min(largest.div_ceil(4))
         } else {
@@ -102,9 +105,9 @@ impl Budget {
             .min((partitions as u64).saturating_mul(u64::from(partition_max)))
             .min(share)
             .max(1);
-        // The minimum size is capped at the node's share of the budget, because reserving a whole batch that exceeds
-        // the share would starve the other nodes. An oversized response instead waits for the extra memory once its
-        // length is known.
+        // The request's minimum size is the largest batch or `fetch.min.bytes`, but never more than the node's share of
+        // the budget, because reserving more would starve the other nodes. If the response turns out larger, it waits
+        // for the extra memory before it is read.
         let floor = largest.max(u64::from(fetch_min)).min(share).max(1);
         let most = most.max(floor);
         let least = if self.free_for(partitions) < self.limit / 2 {
@@ -123,7 +126,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn request_size_is_reduced_only_if_a_batch_exceeds_the_nodes_share_of_the_budget() {
+    fn request_byte_limit_drops_below_the_nodes_budget_share_only_if_a_batch_exceeds_that_share() {
         let budget = Budget::new(8 * MIB);
         let most = |fetch_min, largest| {
             budget
@@ -136,7 +139,8 @@ mod tests {
     }
 
     #[test]
-    fn request_size_is_the_minimum_of_fetch_limit_partition_limits_and_budget_share() {
+    fn request_size_is_the_least_of_fetch_max_bytes_summed_partition_limits_and_the_nodes_budget_share()
+     {
         // Columns: budget, nodes, partitions, `fetch.max.bytes`, `max.partition.fetch.bytes`, expected size.
         let table = [
             (64 * MIB, 1, 4, 50 << 20, 1 << 20, 4 * MIB),
@@ -170,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn budget_balances_if_a_response_is_freed_before_its_arrival_is_counted() {
+    fn budget_usage_returns_to_zero_if_a_response_is_freed_before_its_arrival_is_counted() {
         let mut budget = Budget::new(100);
         budget.reserve(60);
         budget.release(40);

@@ -94,8 +94,8 @@ impl<D> BufferMachine<D> {
         effects: &mut Effects<D>,
     ) {
         if let Some(id) = self.partitions.find(name) {
-            // A lookup error is dropped if the partition no longer waits for a lookup, for example because a seek has
-            // set its position.
+            // A failed offset lookup or validation is not reported if the partition no longer needs its result, for
+            // example because a seek has set the position.
             if matches!(error, PartitionError::LookupFailed { .. }) && !self.awaits_lookup(id) {
                 return;
             }
@@ -122,8 +122,9 @@ impl<D> BufferMachine<D> {
         for id in moved {
             let mut epoch = self.next_epoch();
             let known = self.partitions.get(id);
-            // A leader change ends a partition's backoff, unless the partition has no position. In that case the
-            // backoff is the timer that repeats the missing-position error, and must keep running.
+            // A leader change normally ends a partition's backoff. The exception is a partition without a position
+            // under `auto.offset.reset=none`: its backoff timer makes `poll` repeat that error, so it must keep
+            // running.
             let without_position =
                 known.filter(|partition| partition.position == Position::Missing);
             let next_report = without_position.and_then(|partition| partition.backoff_until);
@@ -138,8 +139,8 @@ impl<D> BufferMachine<D> {
             }
             partition.invalidate_requests(epoch);
             partition.backoff_until = next_report;
-            // A lookup in flight went to the old leader and its result will have the old epoch, so the lookup is
-            // repeated.
+            // A ListOffsets lookup in flight carries the previous fetch epoch, so its result will be ignored. The
+            // lookup is therefore sent again, with the new epoch.
             if let Position::Wanted(to) = partition.position {
                 effects.push(Effect::Lookup(Lookup {
                     partition: id,
@@ -150,8 +151,8 @@ impl<D> BufferMachine<D> {
             }
             self.check_partition(id);
             self.read_from_leader(id, effects);
-            // The old leader's pending reservation still lists the partition. Clearing the partition's node prevents
-            // any fetch until the planner offers a lane of the new leader.
+            // The planner's last partition list for the old leader still contains the partition. Clearing the
+            // partition's node keeps it from being fetched there, until the planner lists it for the new leader.
             self.set_home(id, None);
         }
         self.settle(effects);

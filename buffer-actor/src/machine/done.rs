@@ -53,8 +53,8 @@ impl<D> BufferMachine<D> {
                     self.partition_reply(now, ticket, &live, reply, effects);
                 }
             }
-            // The request delivered nothing for its partitions, so they are marked again for an immediate fetch on lane
-            // 2.
+            // The request was never sent, or its response was discarded. Its partitions are flagged so that lane 2 may
+            // fetch them again at once, without waiting for lane 1's long poll to end.
             Outcome::Abandoned | Outcome::Discarded => {
                 self.update_partitions_of(&live, |partition| partition.eager = true);
             }
@@ -71,8 +71,8 @@ impl<D> BufferMachine<D> {
             }
         }
         match live.lane {
-            // When a request of lane 1 ends, only partitions that moved to another node leave its custody. The others
-            // stay in lane 1's custody for its next request.
+            // Lane 1 keeps custody of its partitions from one request to the next. It releases only those that are now
+            // fetched from another node.
             Lane::Session => self.release_moved(live.node),
             Lane::Quick => {
                 for ask in live.asked() {
@@ -80,8 +80,8 @@ impl<D> BufferMachine<D> {
                         && partition.custody == Custody::Request(ticket)
                     {
                         partition.release();
-                        // The partition may have moved to another node during the request, so the reservations of its
-                        // current node are re-examined.
+                        // The partition can be fetched again. It may have moved to another node during the request, so
+                        // that node is checked for an idle lane that can now get a request.
                         self.check_partition(ask.partition);
                     }
                 }
@@ -91,7 +91,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Applies `change` to the request's partitions whose epoch has not changed since the grant.
+    /// Applies `change` to each partition of the request, except those for which the request has become stale, for
+    /// example by a seek or a leader change.
     fn update_partitions_of(&mut self, live: &Ticket, change: impl Fn(&mut Partition<D>)) {
         for ask in live.asked() {
             if let Some(partition) = self.partitions.get_mut(ask.partition)
@@ -166,8 +167,9 @@ impl<D> BufferMachine<D> {
             partition.log_start_offset = reply.log_start_offset;
         }
         if reply.preferred_replica.is_some() {
-            // A leader that redirects to a follower returns no records. The leader's watermarks are only stored here,
-            // and are published when the follower responds.
+            // The leader has redirected the consumer to a follower and returned no records. Its watermarks are stored,
+            // but published only when the follower responds, so that no end-of-partition signal is raised before the
+            // follower has been read.
             partition.leader_end = Some(LeaderEnd {
                 high_watermark: reply.high_watermark,
                 last_stable_offset: reply.last_stable_offset,
@@ -210,8 +212,9 @@ impl<D> BufferMachine<D> {
         };
         if let Some(needed) = needed {
             partition.fetch_limit = FetchLimit::NONE;
-            // The response had no whole batch, so the partition is retried on lane 2, outside the fetch session. There
-            // it can be first in the response, and a broker always returns the first batch whole (KIP-74).
+            // The response had no whole batch, so the partition backs off and is then retried on lane 2, without the
+            // healthy partitions. A broker returns an oversized batch whole only if it is the first in the response
+            // (KIP-74). After three such responses, the application gets an error.
             if partition.failures + 1 >= TRIES_WITHOUT_PROGRESS {
                 let partition = partition.name.clone();
                 let allowed = live.max_bytes.min(self.config.max_partition_fetch_bytes);
@@ -239,13 +242,15 @@ impl<D> BufferMachine<D> {
         partition.blocked = fetched.flaw == Flaw::Corrupt;
         partition.position = Position::At(fetched.next_offset.max(offset));
         let from_epoch = std::mem::replace(&mut partition.offset_epoch, fetched.leader_epoch);
-        // A partition that returned records on lane 2 may have more, so it need not wait for lane 1.
+        // A partition that returned records on lane 2 may have more. It is flagged so that lane 2 fetches it again at
+        // once, without waiting for lane 1's long poll to end.
         partition.eager = live.lane == Lane::Quick;
         let bytes = fetched.bytes;
         let completed = Completed {
             partition: id,
-            // The records get the greater of the two epochs. A seek to an already buffered offset raises the data epoch
-            // above the fetch epoch, and these records must not look stale after it.
+            // Records are stale if their epoch is below the partition's data epoch. A seek within buffered records
+            // raises the data epoch above the fetch epoch without invalidating this request, so the records get the
+            // greater of the two.
             epoch: partition.epoch.max(partition.data_epoch),
             from: offset,
             from_epoch,
@@ -274,8 +279,9 @@ impl<D> BufferMachine<D> {
         error_code: i16,
         effects: &mut Effects<D>,
     ) {
-        // The responding node counts as a follower even if its time as the preferred read replica expired while the
-        // request was in flight.
+        // The response counts as a follower's if it comes from the preferred read replica, or from any node other than
+        // the partition's current one. The latter happens if the preferred replica expired while the request was in
+        // flight.
         let home = self.partitions.get(id).and_then(|found| found.home);
         let follows = self.follows(id, live.node) || home != Some(live.node);
         let Some(name) = self.name(id).cloned() else {
@@ -297,8 +303,9 @@ impl<D> BufferMachine<D> {
             // (KIP-392).
             ErrorCode::OFFSET_OUT_OF_RANGE if follows => {
                 self.read_from_leader(id, effects);
-                // The partition is marked for an immediate fetch. Lane 2 retries a failing partition only when it has
-                // this mark, and no backoff timer will set the mark here.
+                // The leader must be tried at once, without a backoff. A partition that has had errors is fetched only
+                // while `eager` is set. The end of a backoff normally sets that flag, so it is set directly in this
+                // case.
                 if let Some(partition) = self.partitions.get_mut(id) {
                     partition.eager = true;
                 }
@@ -373,8 +380,8 @@ impl<D> BufferMachine<D> {
         self.notice_data(now, id, effects);
     }
 
-    /// Looks up a new position by the reset policy. If the partition has been failing, for example since an earlier
-    /// reset, its next fetch also backs off.
+    /// Resets the position by `auto.offset.reset` after OFFSET_OUT_OF_RANGE. If the partition's previous fetch also
+    /// failed, the next fetch backs off, so that repeated resets do not form a busy loop.
     fn reset(&mut self, now: Instant, id: PartitionId, effects: &mut Effects<D>) {
         let failures = self.partitions.get(id).map_or(0, |found| found.failures);
         self.jump_partition(now, id, self.reset_position(), None, effects);

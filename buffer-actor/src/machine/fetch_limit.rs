@@ -8,13 +8,15 @@ use super::BufferMachine;
 use crate::ids::PartitionId;
 use crate::model::Ask;
 
-/// A partition's share of the budget is divided by this number to get its reduced fetch size. The share must hold two
-/// queued fetches, one leased fetch and one request in flight.
+/// After paused partitions' records were evicted for lack of memory, their fetch size is reduced to `buffer.memory`
+/// divided by the number of partitions and by this number. Each partition then has room for four fetches: two buffered,
+/// one leased and one in flight.
 const FETCHES_PER_SHARE: u64 = 4;
-/// A partition's reduced fetch size is never less than `max.partition.fetch.bytes` divided by this number.
+/// When a paused partition's fetch size is reduced to save memory, it stays at about `max.partition.fetch.bytes`
+/// divided by this number, or more.
 const MAX_REDUCTION: u64 = 16;
-/// A partition's reduced fetch size starts to recover after the reader has taken this many of its fetches without a
-/// pause. Each further lease then doubles the size.
+/// A fetch size that was reduced to save memory starts to grow again after the reader has taken this many fetches of
+/// the partition without a `pause()` in between. Each further lease then doubles the size.
 const STEADY_LEASES: u8 = 8;
 
 /// An upper bound on a partition's fetch size, in addition to `max.partition.fetch.bytes`.
@@ -80,14 +82,15 @@ impl<D> BufferMachine<D> {
         largest
     }
 
-    /// Reduces the fetch size of every paused partition. It is called after records of paused partitions were evicted,
-    /// so that their next fetches fit in the budget.
+    /// Reduces the fetch size of every paused partition. It is called after buffered records of paused partitions were
+    /// evicted for lack of memory, so that in future all partitions' records fit in the budget together.
     pub(super) fn limit_paused(&mut self) {
         let assigned = self.partitions.iter().count().max(1) as u64;
         let share = (self.config.buffer_memory / (FETCHES_PER_SHARE * assigned))
             .max(self.full_fetch() / MAX_REDUCTION);
-        // The fetch limit is rounded down to whole batches, because the broker would truncate a partial one. It is at
-        // least `fetch.min.bytes`, because the broker would otherwise delay its response.
+        // The reduced fetch size is rounded down to a multiple of the largest batch seen, because the broker would cut
+        // off a batch that does not fit. It is at least `fetch.min.bytes`, because the broker would otherwise delay its
+        // response.
         let batch = self
             .nodes
             .values()

@@ -11,7 +11,8 @@ use crate::model::Item;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
-    /// I1: a partition is in the custody of a ticket that does not list it or has ended.
+    /// I1 is violated: a partition is recorded as being in the custody of a request, but that request has ended or does
+    /// not contain the partition.
     #[error("I1 custody: {partition:?} is held by {ticket:?}, which is not live for its epoch")]
     Custody {
         /// The partition.
@@ -19,13 +20,14 @@ pub enum Violation {
         /// The ticket.
         ticket: TicketId,
     },
-    /// I2 is violated: a request is in flight on a lane, but the lane's state does not name that request's ticket.
+    /// I2 is violated: a request is in flight on a lane, but the lane records another request, or none, as being in
+    /// flight.
     #[error("I2 one per node and lane: {ticket:?}")]
     Lane {
         /// The ticket.
         ticket: TicketId,
     },
-    /// I6: a partition's buffered fetches are not contiguous up to its fetch position.
+    /// I6 is violated: a partition's buffered fetches have a gap or an overlap, or do not end at its fetch position.
     #[error("I6 order: {partition:?} has a gap or a repetition at {offset}")]
     Order {
         /// The partition.
@@ -33,7 +35,7 @@ pub enum Violation {
         /// The offset of the gap or overlap.
         offset: i64,
     },
-    /// The byte totals do not match the partitions' queues and leases.
+    /// The machine's totals of buffered and leased bytes differ from the sums over its partitions.
     #[error("bytes queued or leased are not the sum of the partitions'")]
     Sums,
 }
@@ -51,12 +53,13 @@ pub enum Reason {
     /// The partition's position is being validated against the leader's log, or was found to diverge from that log
     /// (KIP-320).
     Validation,
-    /// A batch cannot be read; the application must seek.
+    /// A batch of the partition is corrupt or cannot be decoded. Nothing after it is fetched until the application
+    /// seeks.
     Blocked,
     /// The partition is backing off after an error.
     Backoff,
-    /// The partition has used up its credit (its prefetch limit). Or another partition of the same node has, which
-    /// blocks lane 1, and lane 2 is not available.
+    /// The partition has reached its prefetch limit (its credit). Or another partition in the same fetch session has,
+    /// so that lane 1 sends no request, and lane 2 is not available instead.
     Credit,
     /// The partition's next request waits for free memory in the budget.
     Budget,
@@ -92,13 +95,14 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Why `node` does not fetch a partition that is itself ready to be fetched.
+    /// Returns why a fetchable partition is in no request, judging by its node's two lanes: they may be busy, not
+    /// offered by the planner, or waiting for memory or credit.
     pub(super) fn reason_of_node(&self, partition: &Partition<D>, node: Option<&Node>) -> Reason {
         let Some(node) = node else {
             return Reason::NoNode;
         };
         let [session, quick] = Lane::ALL.map(|lane| (node.wait(lane), node.ticket(lane)));
-        // A partition that is recovering from an error waits only for lane 2.
+        // After a Fetch error, only lane 2 retries a partition, so the state of lane 1 is irrelevant to it.
         let others = if partition.is_recovering && self.config.policy.uses_quick_lane() {
             None
         } else {
@@ -170,8 +174,9 @@ impl<D> BufferMachine<D> {
         Ok(())
     }
 
-    /// Checks that each partition in a request's custody is listed in that request (I1). The usual case is decided by
-    /// comparing two counts, because searching for each partition in its request would take quadratic time.
+    /// Checks that each partition in a request's custody is listed in that request (I1). It first compares the number
+    /// of partitions in custody with the number that their requests list. Only if these differ does it search for the
+    /// culprit, which takes quadratic time.
     fn check_custody(&self) -> Result<(), Violation> {
         let is_held = |ticket, id, epoch| {
             let partition = self.partitions.get(id);

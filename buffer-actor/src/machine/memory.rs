@@ -15,7 +15,7 @@ use crate::model::{Effect, Item, Origin};
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct MemoryQueue {
     waiting: VecDeque<WaitingReply>,
-    /// The response that was admitted beyond the budget and is still being read.
+    /// The request whose response is currently allowed to exceed the budget. Only one at a time is.
     overdrawn: Option<TicketId>,
 }
 
@@ -58,7 +58,8 @@ impl MemoryQueue {
 }
 
 impl<D> BufferMachine<D> {
-    /// Requests memory for the response of `ticket`, which exceeds its reservation by `more` bytes and waits unread.
+    /// Requests `more` bytes of memory for the response of `ticket`, which is that much longer than its reservation.
+    /// The session does not read the response's body until the buffer has decided.
     pub fn need_more(
         &mut self,
         now: Instant,
@@ -69,8 +70,9 @@ impl<D> BufferMachine<D> {
         if !self.tickets.contains_key(&ticket) || self.memory_queue.contains(ticket) {
             return;
         }
-        // A repeated request may already hold the only permission to exceed the budget. If its response is larger
-        // still, that permission is cleared here, because the response would otherwise wait for its own end.
+        // Only one request at a time may exceed the budget, and this one may already have that permission as the retry
+        // of a discarded response. The permission is cleared before the response queues for more memory. Otherwise the
+        // response would wait for the permission's holder to finish, which is itself.
         self.memory_queue
             .overdrawn
             .take_if(|overdrawn| *overdrawn == ticket);
@@ -99,12 +101,12 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Decides whether a response may use `bytes` more memory; `None` means that it must wait. When no records are
-    /// buffered or leased, one response at a time may exceed the budget. Memory reserved for other requests does not
-    /// prevent that, because two nodes that waited for each other's reservations would deadlock.
+    /// Decides whether a response may use `bytes` more memory; `None` means that it must wait. If the bytes do not fit
+    /// and no records are buffered or leased, one response at a time may exceed the budget. It does not wait for other
+    /// requests' reservations to end, because two nodes could then wait for each other.
     ///
-    /// `dropped` accumulates the bytes evicted from paused partitions, which count as free although their release is
-    /// still to come.
+    /// The call may evict records of paused partitions. It adds their size to `dropped` and treats those bytes as free,
+    /// although the budget learns of their release only later.
     pub(super) fn admission(&mut self, bytes: u64, dropped: &mut u64) -> Option<Admission> {
         loop {
             let free = self.budget.free() + *dropped;
@@ -122,8 +124,9 @@ impl<D> BufferMachine<D> {
                 return None;
             }
             let queued = self.queued_bytes;
-            // All partitions are checked for starvation, not only those of this response, because no new request is
-            // granted while the response waits for memory.
+            // Paused partitions' records are evicted only if some unpaused partition has nothing buffered. Every
+            // assigned partition is considered, not only those of this response, because no partition gets a new
+            // request while the response waits for memory.
             let all = self.partitions.iter().map(|(id, _)| id).collect();
             let made = self.make_room(all, bytes - free);
             // If the eviction emptied the buffer, the loop runs again, because a response may exceed the budget once
@@ -143,12 +146,12 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Evicts buffered records of paused partitions, newest first, if an unpaused partition in `asked` has nothing
-    /// buffered. The evicted records are fetched again later. Returns how many bytes this is certain to free.
+    /// Evicts buffered records of paused partitions, newest first, to free `lacking` bytes. It does so only if an
+    /// unpaused partition in `asked` has nothing buffered. The evicted records are fetched again later.
     ///
-    /// The partitions of one response share one allocation, which is freed only when all of their records are dropped.
-    /// If some of those records were leased, the reader or the application may still hold them. Such memory counts as
-    /// free only when it is released, and the waiting reservations are re-examined then.
+    /// Returns the number of bytes that are certainly freed. The partitions of one response share one allocation, so a
+    /// response is counted only if all of its records were evicted and none had been leased. Otherwise the reader or
+    /// the application may still hold that memory.
     pub(super) fn make_room(&mut self, asked: Vec<PartitionId>, lacking: u64) -> u64 {
         let starving = asked.into_iter().any(|id| {
             let partition = self.partitions.get(id);
@@ -171,15 +174,16 @@ impl<D> BufferMachine<D> {
         made
     }
 
-    /// The newest response of which a paused partition has buffered records.
+    /// Returns the most recent Fetch response from which a paused partition still has buffered records.
     fn newest_paused(&self) -> Option<Origin> {
         let paused = self.partitions.iter().filter(|(_, found)| found.paused);
         let newest = paused.filter_map(|(_, partition)| partition.newest_origin());
         newest.max_by_key(|origin| origin.ticket)
     }
 
-    /// Evicts the records that came from the response `origin` from each paused partition whose newest records they
-    /// are. Returns how many of the evicted fetches had never been leased to the reader.
+    /// Evicts the records that came in the Fetch response `origin` from the paused partitions. A partition is left
+    /// alone if it has records from a later response too. Returns the number of partitions whose evicted records had
+    /// never been leased to the reader.
     fn drop_paused_of(&mut self, origin: Origin) -> u32 {
         let sharing = self
             .partitions
@@ -201,7 +205,7 @@ impl<D> BufferMachine<D> {
         let Some(index) = partition.queue.iter().rposition(is_data) else {
             return false;
         };
-        // The fetch position rewinds to the start of the evicted records, so any error queued after them is dropped
+        // The fetch position rewinds to the start of the evicted records, so any error queued after them is discarded
         // too.
         let dropped = partition.queue.split_off(index);
         let Some(Item::Data(completed)) = dropped.front() else {
@@ -252,7 +256,7 @@ impl<D> BufferMachine<D> {
         self.budget.charge(bytes);
     }
 
-    /// Returns the bytes of dropped responses or decompressed batches to the budget.
+    /// Subtracts `bytes` from the budget's usage, because responses or decompressed batches of that size were freed.
     pub fn release(&mut self, bytes: u64, effects: &mut Effects<D>) {
         self.budget.release(bytes);
         if !mutated!(self, ReleaseLooksNotAgain) {

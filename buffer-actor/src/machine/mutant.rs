@@ -11,45 +11,52 @@ pub enum Mutant {
     LeavesOutAtCredit,
     /// Injected fault: an oversized response is never allowed to exceed the budget.
     NoOverdraw,
-    /// A response may overdraw the budget only if no other request has a reservation.
+    /// Injected fault: a response may exceed the budget only if no other request is in flight, so two oversized
+    /// responses wait for each other.
     OverdrawWaitsForReservations,
-    /// Injected fault: after a pause, the waiting reservations are not checked for a possible grant (I8).
+    /// Injected fault: after a pause, the machine does not check whether an idle lane can now be granted a request
+    /// (I8).
     PauseLooksNotAgain,
-    /// Injected fault: after a lease has freed a partition's credit, the waiting reservations are not checked for a
-    /// possible grant.
+    /// Injected fault: after the reader has taken records of a partition that was at its prefetch limit, the machine
+    /// does not check whether an idle lane can now be granted a request.
     LeaseLooksNotAgain,
-    /// Injected fault: after a release of memory, the waiting reservations are not checked for a possible grant.
+    /// Injected fault: after memory was freed, the machine does not check whether an idle lane can now be granted a
+    /// request.
     ReleaseLooksNotAgain,
-    /// Injected fault: after a seek, the waiting reservations are not checked for a possible grant.
+    /// Injected fault: after a seek, the machine does not check whether an idle lane can now be granted a request.
     SeekLooksNotAgain,
-    /// A resume does not make lane 2 fetch the partition at once.
+    /// Injected fault: lane 2 does not fetch a resumed partition at once.
     ResumeIsNoEvent,
     /// Injected fault: after an empty response, lane 2 stops polling for a partition, which then waits until lane 1's
     /// long poll ends.
     LeavesToLongPoll,
-    /// Injected fault: lane 2 does not poll for the remaining partitions while lane 1 is in a poll longer than
-    /// `fetch.max.wait.ms`.
+    /// Injected fault: while lane 1 is in a long poll that exceeds `fetch.max.wait.ms`, lane 2 does not keep polling
+    /// for the partitions that are missing from that long poll.
     NobodyStandsIn,
-    /// A response is matched by its requested offset instead of its epoch (I3).
+    /// Injected fault: a response is accepted if its requested offset equals the fetch position, even if its fetch
+    /// epoch is stale (I3).
     JudgesByOffset,
-    /// A seek begins no new epoch (I3).
+    /// Injected fault: a seek does not raise the partition's epochs, so responses to earlier requests are still
+    /// accepted (I3).
     SeekKeepsEpoch,
-    /// A committed offset is applied although the application has called seek since the lookup (I3).
+    /// Injected fault: a committed offset is applied although the application has called seek since the lookup began
+    /// (I3).
     CommittedAfterSeek,
-    /// A leader change does not invalidate the request in flight (I3).
+    /// Injected fault: a leader change does not invalidate the request in flight (I3).
     MoveKeepsEpoch,
-    /// The reader is notified of only the first change after each take (I6).
+    /// Injected fault: the reader is notified of only the first seek, pause or assignment change after each take (I6).
     TellsOfOneChange,
-    /// Unread records that the reader returns are dropped (I6).
+    /// Injected fault: the buffer discards the undelivered records that the reader hands back after a pause (I6).
     DropsWhatIsGivenBack,
-    /// Records of paused partitions are not evicted for a response that waits for memory.
+    /// Injected fault: records of paused partitions are not evicted for a response that waits for memory.
     PausedDataStays,
-    /// A discarded response leaves its ticket live (I4).
+    /// Injected fault: a request whose response was discarded never ends, so it keeps custody of its partitions (I4).
     DiscardKeepsTicket,
-    /// Injected fault: the reader may leave a take in the `TakeSlot`, without waking the buffer, although records are
-    /// ready (I8).
+    /// Injected fault: the buffer lets the reader store a take in shared memory without waking the actor, although
+    /// records are ready. The take then waits needlessly (I8).
     TakesWaitThoughReady,
-    /// Injected fault: the reader may leave a take in the `TakeSlot`, without waking the buffer, although a request
-    /// waits for the memory of the leases that this take would end (I8).
+    /// Injected fault: the buffer lets the reader store a take in shared memory without waking the actor, although a
+    /// request waits for memory. The buffer then does not learn that the reader has finished its records, and the
+    /// request keeps waiting (I8).
     TakesWaitThoughMemoryIsShort,
 }

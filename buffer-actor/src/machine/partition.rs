@@ -28,10 +28,12 @@ pub(super) enum Position {
 pub(super) enum Validity {
     /// No divergence is known, or the position cannot be validated.
     Valid,
-    /// A validation is in flight, and its response will carry this fetch epoch.
+    /// An OffsetForLeaderEpoch request is in flight to validate the position. Only a result that carries this fetch
+    /// epoch is accepted.
     Asked(FetchEpoch),
-    /// The leader's log diverges below the position, or lacks the leader epoch of the fetched records. The buffered
-    /// records were in the log when they were fetched, so they are delivered before the divergence is handled.
+    /// The leader's log diverges below the position, or the leader does not know the leader epoch of the fetched
+    /// records. Records that are already buffered are still delivered. Only then is the position moved or an error
+    /// reported.
     Diverged(Option<EpochEnd>),
 }
 
@@ -92,11 +94,12 @@ pub(super) struct Partition<D> {
     pub(super) fetch_limit: FetchLimit,
     /// The request that has custody in the current epoch.
     pub(super) custody: Custody,
-    /// The partition should be fetched at once: it has just become fetchable or returned records on lane 2, and has not
-    /// been requested since. Lane 2 then fetches it with a maximum wait of zero if lane 1 is busy.
+    /// The partition should be fetched without delay, because it has just become fetchable or has just returned records
+    /// on lane 2. If lane 1 is busy, lane 2 fetches it with a maximum wait of zero. The next request for the partition
+    /// clears the flag.
     pub(super) eager: bool,
-    /// The partition's last request on lane 2 failed. The partition then waits for lane 1, until an event such as a
-    /// seek or a resume sets `eager`, so that a broken second connection is not retried endlessly.
+    /// The partition's last request on lane 2 failed, so the partition waits for lane 1. That keeps a broken second
+    /// connection from being retried endlessly. Lane 2 is tried again after an event such as a seek or a resume.
     pub(super) quick_failed: bool,
     /// The partition was in a request since the watchdog's last check.
     pub(super) asked: bool,
@@ -115,14 +118,15 @@ pub(super) struct Partition<D> {
     pub(super) queue: VecDeque<Item<D>>,
     /// The bytes in `queue`, which are compared with the partition's credit.
     pub(super) queued_bytes: u64,
-    /// The first completed fetch in `queue` was leased before, so the reader or the application may still hold its memory.
+    /// The first completed fetch in `queue` was leased to the reader and then put back, after a pause or a seek.
+    /// Evicting it may free no memory, because the reader or the application may still hold some of its records.
     pub(super) requeued: bool,
     /// The bytes that are leased to the reader and not finished yet.
     pub(super) leased_bytes: u64,
     /// The reader holds unread records of the partition.
     pub(super) held_by_reader: bool,
-    /// True only while a take is being handled, if that take says that the reader still has unread records of the
-    /// partition.
+    /// A scratch flag, set only while the machine handles a take. It means that the take lists this partition as having
+    /// unread records in the reader, so its lease must stay open.
     pub(super) still_held: bool,
     /// The partition is already in the machine's queue of partitions that have records or an error for the reader.
     pub(super) listed: bool,
@@ -134,8 +138,8 @@ pub(super) struct Partition<D> {
     pub(super) leader_epoch: i32,
     /// The follower that the partition is fetched from, if any.
     pub(super) replica: Option<Replica>,
-    /// The leader's watermarks are kept because a lagging follower reports lower ones, which are not the end of the
-    /// partition.
+    /// The watermarks that the leader reported when it redirected the consumer to a follower. They are kept because a
+    /// lagging follower reports lower ones, which would understate the end of the partition.
     pub(super) leader_end: Option<LeaderEnd>,
     pub(super) high_watermark: i64,
     pub(super) last_stable_offset: i64,
@@ -143,14 +147,14 @@ pub(super) struct Partition<D> {
     /// The sequence number of the last Fetch response that had records for the partition. It lets a request list the
     /// least recently served partitions first.
     pub(super) served: u64,
-    /// The partition is already queued for an update of its entry in lane 1's next request. The flag prevents queuing
-    /// it twice.
+    /// The partition is already in the list of modified partitions, so it need not be added again. Lane 1's next Fetch
+    /// request is derived from the previous one by updating only the partitions in that list.
     pub(super) changed: Derived<bool>,
 }
 
 impl<D> Partition<D> {
-    /// Removes an undelivered temporary error, such as a missing leader, from the partition's queue. If the failure
-    /// persists, it is reported again later.
+    /// Removes a temporary error, such as a missing leader, from the partition's queue before the application has seen
+    /// it. If the failure continues, the error is queued again later.
     pub(super) fn withdraw_transient_error(&mut self) {
         if std::mem::take(&mut self.has_transient_error) {
             self.queue.retain(|item| !matches!(item, Item::Error(_)));
@@ -233,7 +237,7 @@ impl<D> Partition<D> {
         self.is_buffered() || self.held_by_reader
     }
 
-    /// The response that the newest queued fetch came from.
+    /// Returns the Fetch response that the partition's newest buffered records came from.
     pub(super) fn newest_origin(&self) -> Option<Origin> {
         self.queue.iter().rev().find_map(|item| match item {
             Item::Data(completed) => Some(completed.origin),
@@ -257,8 +261,8 @@ impl<D> Partition<D> {
 
     /// Frees the partition from the custody of whichever request has it.
     pub(super) fn release(&mut self) {
-        // The flag records that the partition was in a request. Without it, the watchdog's next check could report the
-        // partition as never requested.
+        // If a request had custody, the partition is recorded as recently requested. Otherwise the watchdog's next
+        // check could wrongly find that it has had no Fetch request.
         self.asked |= self.custody != Custody::Free;
         self.custody = Custody::Free;
     }

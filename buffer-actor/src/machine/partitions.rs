@@ -21,8 +21,8 @@ pub(super) struct Partitions<D> {
     slots: Vec<Slot<D>>,
     free: Vec<u32>,
     by_name: BTreeMap<TopicPartition, PartitionId>,
-    /// The partitions that were modified and that `pop_changed` has not returned yet. Their entries in lane 1's next
-    /// request must be recomputed.
+    /// The partitions that were modified and that `pop_changed` has not returned yet. Lane 1's next Fetch request is
+    /// derived from the previous one by updating only the modified partitions.
     changed: Derived<Vec<PartitionId>>,
 }
 
@@ -68,7 +68,8 @@ impl<D> Partitions<D> {
             .flatten()
     }
 
-    /// Returns a partition for modification, and queues it so that its entry in lane 1's next request is recomputed.
+    /// Returns a partition for modification, and adds it to the list of modified partitions. Lane 1's next Fetch
+    /// request is derived from the previous one by updating only the partitions in that list.
     pub(super) fn get_mut(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
         let partition = find_in_slots(&mut self.slots, id)?;
         if !std::mem::replace(&mut *partition.changed, true) {
@@ -77,13 +78,13 @@ impl<D> Partitions<D> {
         Some(partition)
     }
 
-    /// Returns a partition for modification, without queuing a recomputation of its entry in lane 1's next request. Use
-    /// it only for fields that do not affect that entry.
+    /// Returns a partition for modification without recording it as modified, so lane 1's next Fetch request will not
+    /// reflect the change. Use it only for fields that do not affect whether or how the partition is requested.
     pub(super) fn get_mut_untracked(&mut self, id: PartitionId) -> Option<&mut Partition<D>> {
         find_in_slots(&mut self.slots, id)
     }
 
-    /// Removes and returns a modified partition whose entry in lane 1's next request must be recomputed.
+    /// Removes and returns one partition from the list of those that were modified through `get_mut`.
     pub(super) fn pop_changed(&mut self) -> Option<PartitionId> {
         self.changed.pop()
     }
@@ -92,7 +93,7 @@ impl<D> Partitions<D> {
         self.by_name.get(name).copied()
     }
 
-    /// Starts a new watchdog interval, in which no partition has been requested yet.
+    /// Clears every partition's flag that says it was in a Fetch request since the watchdog's last check.
     pub(super) fn clear_asked(&mut self) {
         for partition in self.slots.iter_mut().flat_map(|slot| &mut slot.partition) {
             partition.asked = false;

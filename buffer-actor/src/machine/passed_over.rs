@@ -16,8 +16,8 @@ use super::{BufferMachine, Effects, Position, Readiness, Ticket};
 use crate::ids::{FetchEpoch, Lane, PartitionId};
 use crate::model::{Ask, MaxWait, PartitionReply};
 
-/// A partition that the broker skipped: it has records at `offset`, but the node's last Fetch response contained none
-/// of them.
+/// A partition that has records on the broker at `offset`, but got none in the node's last Fetch response, because
+/// other partitions came first in it. It is then fetched in a request of its own.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct PassedOver {
     node: NodeId,
@@ -27,9 +27,10 @@ pub(super) struct PassedOver {
 }
 
 impl<D> BufferMachine<D> {
-    /// Searches a Fetch response for a partition that got no records although the broker has some. It must run before
-    /// the response's watermarks are stored, because it compares them with the previous ones. At most one partition per
-    /// node is remembered, so that a response causes at most one extra request.
+    /// Searches a Fetch response for a partition that got no records although the broker has some, and remembers it for
+    /// a request of its own. At most one partition per node is remembered, so that a response causes at most one extra
+    /// request. The search compares the response's watermarks with the previous ones, so it must run before they are
+    /// stored.
     pub(super) fn find_passed_over(&mut self, request: &Ticket, replies: &[PartitionReply<D>]) {
         let mut served = 0;
         for reply in replies {
@@ -49,9 +50,12 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Returns the partition of `reply` if it needs a request of its own: the broker has records for it, but returned
-    /// none, and none are buffered. A partition that was already lagging qualifies only if the response had enough
-    /// unused bytes (`room`) for a full fetch, which shows that its next batch exceeds its limit.
+    /// Returns the partition of `reply` if it needs a Fetch request of its own, because the broker has records for it
+    /// but returned none, and none are buffered.
+    ///
+    /// A partition that already had a backlog may simply have been left out of a full response. It qualifies only if
+    /// the response had enough unused bytes (`room`) for it, which shows that its next batch exceeds the partition's
+    /// byte limit.
     fn as_passed_over(
         &self,
         node: NodeId,
@@ -77,8 +81,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Builds the single-partition request for the partition that this node's broker skipped, if there is one and it
-    /// may be fetched now.
+    /// Builds a request for just the partition that got no records in this node's last Fetch response although the
+    /// broker has some. Returns `None` if there is no such partition or it cannot be fetched now.
     pub(super) fn passed_over_request(&self, node: NodeId) -> Option<Arc<Vec<Ask>>> {
         let found = self.passed_over.iter().find(|found| found.node == node)?;
         let partition = self.partitions.get(found.partition)?;
@@ -95,8 +99,9 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Stops giving priority to a partition that the broker had skipped, once its own request on lane 2 got a response
-    /// or failed. Repeated priority requests could starve the other partitions.
+    /// A partition that got no records although the broker has some is given a request of its own on lane 2, ahead of
+    /// other requests. This ends that priority once `request` got a response or failed, because repeating it could
+    /// starve the other partitions.
     pub(super) fn end_passed_over(&mut self, request: &Ticket) {
         self.passed_over.retain(|found| {
             request.node != found.node
@@ -104,8 +109,8 @@ impl<D> BufferMachine<D> {
         });
     }
 
-    /// Grants a request on lane 2 for each partition that a broker skipped although it has records. Returns true if
-    /// such a request must wait for memory.
+    /// Grants a separate request on lane 2 to each partition that got no records in a Fetch response although the
+    /// broker has some. Returns true if such a request must wait for memory.
     pub(super) fn serve_passed_over(&mut self, effects: &mut Effects<D>) -> bool {
         !self.passed_over.is_empty() && self.serve_each_passed_over(effects)
     }
@@ -131,9 +136,9 @@ impl<D> BufferMachine<D> {
             self.wait(id, lane, Wait::Budget);
             return true;
         };
-        // The size of the skipped batch is unknown, so the request reserves all free memory, up to half of the budget.
-        // Otherwise other requests could take that memory, and a large response would have to wait until their records
-        // are consumed.
+        // The broker withheld this partition's next batch, which may be very large. So the request reserves all free
+        // memory, up to half of the budget. Otherwise other requests could take that memory, and a large response would
+        // have to wait until their records are consumed.
         let spare = self.budget.free_for(1).min(self.config.buffer_memory / 2);
         let size = Size {
             max_bytes: u32::try_from(size).unwrap_or(u32::MAX),

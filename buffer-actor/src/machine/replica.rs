@@ -32,8 +32,8 @@ impl<D> BufferMachine<D> {
             return;
         };
         if partition.replica.is_some_and(|replica| replica.node == to) {
-            // The leader named the same follower again, so the planner is still fetching from the leader because it
-            // lacks the follower's address. A metadata refresh supplies that address.
+            // The partition is already redirected to this follower, yet the request went to the leader. So the planner
+            // does not know the follower's address, and a metadata refresh must supply it.
             effects.push(Effect::RefreshMetadata(partition.name.clone()));
             self.back_off(now, id, BackoffKind::Exponential);
             return;
@@ -71,8 +71,8 @@ impl<D> BufferMachine<D> {
         self.replicas.remove(&(replica.until, id))
     }
 
-    /// Detaches the partition from its current node, so that it is not fetched until the planner offers a node for it.
-    /// The former node's reservations are re-examined, because the partition may have been blocking them.
+    /// Stops fetching the partition from its current node, until the planner lists it for a node again. The old node's
+    /// idle lanes are checked for a possible request, because they may have been waiting for this partition.
     fn leave_home(&mut self, id: PartitionId) {
         self.check_partition(id);
         self.set_home(id, None);

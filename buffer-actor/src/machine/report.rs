@@ -7,8 +7,8 @@ use super::{BufferMachine, Reason};
 use crate::error::PartitionError;
 use crate::ids::PartitionId;
 
-/// A partition is reported as persistently failing after this many consecutive errors. An ordinary leader change causes
-/// fewer.
+/// The diagnostic report sets `keeps_failing` for a partition after this many consecutive Fetch errors. An ordinary
+/// leader change causes fewer.
 const LASTING_FAILURES: u32 = 4;
 
 /// The fetch state of one partition.
@@ -26,7 +26,8 @@ pub struct FetchReport {
     /// Why the partition has no request in flight. It is also [`Reason::Budget`] if a request is in flight but its
     /// response waits for memory.
     pub reason: Reason,
-    /// The error that has not been resolved, whether or not a poll has returned it.
+    /// The partition's last error for the application, if the partition is still failing. It is set whether or not a
+    /// poll has returned the error.
     pub error: Option<PartitionError>,
     /// Several consecutive Fetch responses had an error for the partition, whether or not the application received that
     /// error.
@@ -56,8 +57,9 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Returns the partition's last reported error, if the partition is still failing. Stored errors are filtered here
-    /// instead of being deleted on success, which would add a map lookup to every successful fetch.
+    /// Returns the partition's last reported error, if the partition is still failing. A successful fetch does not
+    /// delete the stored error, because that would cost a map lookup per fetch, so this function checks whether it is
+    /// outdated.
     fn unresolved_error(
         &self,
         id: PartitionId,

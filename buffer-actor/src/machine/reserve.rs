@@ -33,7 +33,7 @@ pub(super) struct Node {
 struct LaneState {
     standing: Option<Standing>,
     ticket: Option<TicketId>,
-    /// The lane's waiting reservation must be checked again, because an event may have made it grantable.
+    /// An event may have made a request possible on this idle lane, so the machine must try again to grant one.
     check: bool,
 }
 
@@ -49,16 +49,18 @@ struct Standing {
     wait: Wait,
 }
 
-/// Why a lane's reservation cannot be granted yet.
+/// Why the buffer cannot yet grant a request for an idle lane that the planner has offered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Wait {
     /// No partition is fetchable.
     Partitions,
-    /// A partition in the fetch session has used up its credit (its prefetch limit). It must not be fetched, and
-    /// omitting it would make the broker fetch it at its old offset.
+    /// A partition in lane 1's fetch session has reached its prefetch limit (its credit), so lane 1 sends nothing.
+    /// Omitting the partition from an incremental request would not help, because the broker would fetch it again at
+    /// its previous offset.
     Credit,
-    /// Lane 2 has custody of a partition in lane 1's fetch session. Lane 1 cannot park that partition, because parking
-    /// needs its high watermark, which is unknown.
+    /// Lane 2 is fetching a partition that belongs to lane 1's fetch session. Lane 1 would normally park it, which
+    /// means listing it at its high watermark with a byte limit of 0. That watermark is not known yet, so lane 1 waits
+    /// for lane 2's response.
     Custody,
     /// The budget has too little free memory.
     Budget,
@@ -74,7 +76,7 @@ pub(super) enum Verdict {
     },
 }
 
-/// The size of a request.
+/// The byte limit of a Fetch request, and the memory to reserve for its response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Size {
     /// The byte limit (`max_bytes`) to send in the Fetch request.
@@ -107,7 +109,7 @@ impl Node {
         state.standing.as_ref().map(|standing| standing.wait)
     }
 
-    /// The lane is idle, and the planner has offered it.
+    /// Whether the planner has offered the lane and no request is in flight on it.
     pub(super) fn is_offered(&self, lane: Lane) -> bool {
         self.wait(lane).is_some() && self.ticket(lane).is_none()
     }
@@ -202,7 +204,7 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Whether any lane's reservation waits for memory.
+    /// Whether any idle lane is waiting for free memory before it can be granted a request.
     pub(super) fn has_budget_waiters(&self) -> bool {
         self.nodes.values().any(|node| {
             Lane::ALL
@@ -211,7 +213,8 @@ impl<D> BufferMachine<D> {
         })
     }
 
-    /// Marks the reservations of the partition's node for re-examination, after a change that may make them grantable.
+    /// Makes the machine try again, at the end of the current event, to grant requests for the idle lanes of the
+    /// partition's node. It is called after a change that may make a request possible.
     pub(super) fn check_partition(&mut self, id: PartitionId) {
         if let Some(home) = self.partitions.get(id).and_then(|partition| partition.home) {
             self.check_node(home);
@@ -287,8 +290,8 @@ impl<D> BufferMachine<D> {
         if let Some(standing) = &mut state.standing {
             standing.wait = wait;
         }
-        // Lane 2's reservation is checked again, because lane 2 must poll for the other partitions when lane 1 is
-        // blocked by a partition's credit.
+        // If lane 1 waits because a partition has reached its prefetch limit, lane 2 must poll for the node's other
+        // partitions. So the machine tries again to grant lane 2 a request.
         if lane == Lane::Session {
             node.lane(Lane::Quick).check = true;
         }
@@ -317,24 +320,24 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Chooses the maximum wait of lane 1's next request. The wait is short if lane 2 is polling for a partition that
-    /// this request parks, so that lane 1 can soon take that partition back into its own long poll.
+    /// Chooses the maximum wait of lane 1's next request. The wait is short if the request parks a partition for which
+    /// lane 2 is polling. The request then ends soon, and the following one can fetch that partition on lane 1 again.
     fn session_wait(&self, node: &Node, has_parked: bool) -> MaxWait {
         let quick = self.wait_of(node, Lane::Quick);
         let polls = matches!(quick, Some(MaxWait::Short | MaxWait::Full));
         match has_parked {
             true if polls => MaxWait::Short,
-            // Lane 1 can take its parked partitions back only with its next request, so the present request waits no
-            // longer than `fetch.max.wait.ms`.
+            // A parked partition can be fetched on lane 1 again only after this request has ended, so the wait is not
+            // extended beyond `fetch.max.wait.ms`.
             true => MaxWait::Full,
             false if self.may_extend_wait(node) => MaxWait::Patient,
             false => MaxWait::Full,
         }
     }
 
-    /// Whether lane 1 may wait longer than `fetch.max.wait.ms`. This saves traffic when the broker has rejected a
-    /// session, because each request then lists every partition. It delays no record: a single byte ends the wait, and
-    /// lane 2 serves partitions that become fetchable meanwhile.
+    /// Whether lane 1's long poll may last longer than `fetch.max.wait.ms`. That saves traffic if the broker has
+    /// rejected a fetch session, because each request then lists every partition. It is allowed only if it delays no
+    /// record: `fetch.min.bytes` is at most 1, and lane 2 can serve partitions that become fetchable meanwhile.
     fn may_extend_wait(&self, node: &Node) -> bool {
         let standing = &node.lanes[Lane::Session as usize].standing;
         standing.as_ref().is_some_and(|standing| standing.refused)
@@ -349,17 +352,20 @@ impl<D> BufferMachine<D> {
     }
 
     /// Whether lane 2 must send ordinary long polls for the partitions that lane 1 is not fetching. That is the case
-    /// while lane 1 is blocked by a partition whose credit is used up, or is in a poll longer than `fetch.max.wait.ms`.
+    /// while lane 1 sends nothing because a partition has reached its prefetch limit, and while lane 1 is in a poll
+    /// longer than `fetch.max.wait.ms`.
     fn substitutes_for_session(&self, node: &Node) -> bool {
         node.wait(Lane::Session) == Some(Wait::Credit)
             || (self.wait_of(node, Lane::Session) == Some(MaxWait::Patient)
                 && !mutated!(self, NobodyStandsIn))
     }
 
-    /// Decides what lane 2 could request now. Lane 2 fetches, without a wait, partitions that became fetchable while
-    /// lane 1 is busy and partitions that are retried after an error. If such a partition has no records, lane 2 keeps
-    /// polling for it until lane 1's current long poll ends. Those polls are short, so that they do not delay the next
-    /// urgent partition, except while lane 2 does the long polling in place of lane 1.
+    /// Decides what lane 2 could request now.
+    ///
+    /// Lane 2 fetches two kinds of partitions with a maximum wait of zero: those that became fetchable while lane 1 is
+    /// busy, and those that are retried after an error. If a partition has no records, lane 2 keeps polling for it
+    /// until lane 1's long poll ends. These polls are short, so that lane 2 is soon free for the next seek or resume.
+    /// They last `fetch.max.wait.ms` only if lane 1 cannot take the partitions over soon.
     fn consider_quick(&self, id: NodeId) -> Verdict {
         let Some(node) = self.nodes.get(&id) else {
             return Verdict::Wait(Wait::Partitions);
@@ -368,8 +374,9 @@ impl<D> BufferMachine<D> {
             let max_wait = MaxWait::Zero;
             return Verdict::Ask { asks, max_wait };
         }
-        // Normally only partitions that have changed or are retried after an error can need lane 2, so only those are
-        // scanned. All partitions are scanned while lane 2 does the long polling in place of lane 1.
+        // Normally lane 2 fetches only partitions that changed since lane 1's last request or are retried after an
+        // error, so only those are scanned. If lane 1 is held up by a prefetch limit or is in an extended long poll,
+        // lane 2 may have to fetch any partition, so all are scanned.
         let stale = node
             .view
             .stale()
@@ -402,10 +409,10 @@ impl<D> BufferMachine<D> {
                 continue;
             }
             if let Readiness::Ready(offset) = self.readiness(partition) {
-                // Lane 2's request uses no wait in three cases. A partition is being retried after an error, so the
-                // broker may respond at once anyway. Or a partition became fetchable while lane 1 is busy. Or it became
-                // fetchable and its high watermark is unknown, so lane 1 cannot park it and would be blocked until this
-                // request ends.
+                // The request gets a maximum wait of zero in three cases. First, a partition is retried after an error.
+                // Second, a partition has just become fetchable while lane 1 is busy. Third, it has just become
+                // fetchable and its high watermark is unknown: lane 1 needs that offset to park the partition, and can
+                // send nothing until this response brings it.
                 let is_event = lane_1_busy || partition.high_watermark < 0;
                 at_once |= partition.is_recovering || (partition.eager && is_event);
                 asks.push(self.ask(candidate, partition, offset));
@@ -438,8 +445,8 @@ impl<D> BufferMachine<D> {
             }
     }
 
-    /// Detects a missed wake-up (I8): lane 1 is recorded as blocked by a partition's credit, although a fresh
-    /// computation shows that it could send a request.
+    /// Detects a bug (I8): lane 1 is still recorded as waiting for a partition that reached its prefetch limit,
+    /// although the partitions' current state would allow a request.
     pub(super) fn missed_wake_up(&self, id: NodeId) -> bool {
         let rests = |node: &Node| node.wait(Lane::Session) == Some(Wait::Credit);
         self.nodes.get(&id).is_some_and(rests) && self.build_view(id).wait().is_none()
@@ -507,8 +514,8 @@ impl<D> BufferMachine<D> {
             Lane::Session => Custody::Session(id),
             Lane::Quick => Custody::Request(ticket),
         };
-        // Custody is set only for the partitions that changed since lane 1's previous request. The others are already
-        // in lane 1's custody, which passes to the new request.
+        // Lane 1 keeps custody of its partitions from one request to the next. So for lane 1, custody is set only on
+        // the partitions that changed since its previous request.
         let named = changes.as_ref().map_or(&*asks, |changes| &changes.asks);
         for ask in named.iter().filter(|ask| !ask.parked) {
             let found = match lane {

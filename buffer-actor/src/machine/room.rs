@@ -1,9 +1,9 @@
-//! Repeats a Fetch request whose response was discarded for lack of memory. A *room* is the record of such a request
-//! and of the memory that it needs.
+//! Repeats a Fetch request whose response was discarded for lack of memory. A `Room` stores such a request and the
+//! amount of memory that it needs.
 //!
 //! The length of the discarded response is known, so the request is repeated only when that many bytes can be reserved,
-//! and other requests wait until then. They wait only while the room's node has an idle lane for the retry, so a broker
-//! that is down or throttling delays no other broker.
+//! and other requests wait until then. They wait only while the request's node has an idle lane for the retry, so a
+//! broker that is down or throttling delays no other broker.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -46,17 +46,20 @@ impl Room {
         self.asks.iter().filter(|ask| !ask.parked)
     }
 
-    /// Applies the outcome of the repeated request. Returns true if the oversized batch has not arrived yet, so that
-    /// another retry with the same amount of memory is needed.
+    /// Applies the outcome of a request that was repeated because its oversized response had been discarded. Returns
+    /// true if the large batch has still not arrived, so that the request must be repeated again with the same amount
+    /// of memory.
     fn retried<D>(&mut self, outcome: &Outcome<D>, received: u64) -> bool {
         self.retry = None;
         match outcome {
             Outcome::Abandoned => true,
-            // If the failed retry received bytes, the broker is reachable and only rejected the request, for example
-            // for a quota or an evicted fetch session. The retry is then attempted again.
+            // If the request failed but a response arrived, the broker is reachable and only rejected it, for example
+            // for a quota or an evicted fetch session. The request is then repeated again with the extra memory
+            // reserved.
             Outcome::Failed => received > 0,
-            // The response is shorter than the discarded one, so the broker served other partitions first and omitted
-            // or truncated the large batch. The partitions that got no whole batch still need a retry.
+            // This response is shorter than the oversized one that was discarded, so it lacks the large batch: the
+            // broker served other partitions first. The partitions that got no whole batch must be requested again with
+            // the extra memory reserved.
             Outcome::Reply(replies) if received + framing(self.asks.len()) < self.length => {
                 let served: BTreeSet<_> = replies
                     .iter()
@@ -77,8 +80,9 @@ impl Room {
         }
     }
 
-    /// Whether a request for `asks` repeats the request whose response was discarded. Only the first partition is
-    /// compared, because all partitions of a request become fetchable again together.
+    /// Whether a new request for the partitions `asks` counts as the retry of this request, whose response was
+    /// discarded for lack of memory. It does if it contains this request's first partition. The others need no check,
+    /// because they all became fetchable again at the same time.
     fn is_retried_by(&self, asks: &[Ask]) -> bool {
         self.asked().next().is_some_and(|first| {
             asks.iter()
@@ -88,8 +92,8 @@ impl Room {
 }
 
 impl<D> BufferMachine<D> {
-    /// Repeats the requests whose responses were discarded, oldest first, as far as memory allows. Returns true if one
-    /// of them still waits for memory.
+    /// Repeats the Fetch requests whose responses were discarded for lack of memory, oldest first. Returns true if one
+    /// of them must still wait for memory.
     pub(super) fn serve_rooms(&mut self, effects: &mut Effects<D>) -> bool {
         !self.rooms.is_empty() && self.serve_each_room(effects)
     }
@@ -106,9 +110,9 @@ impl<D> BufferMachine<D> {
         waits
     }
 
-    /// Whether a request whose response was discarded must still be repeated with extra memory. The large batch could
-    /// belong to any of its partitions, so the retry is dropped as soon as one of them is paused, repositioned or
-    /// moved.
+    /// Whether a request whose response was discarded must still be repeated with extra memory. The answer is no once
+    /// any of its partitions is paused, repositioned or moved to another node, because the large batch may have
+    /// belonged to that partition.
     fn is_needed(&self, room: &Room) -> bool {
         room.asked().all(|ask| {
             self.partitions.get(ask.partition).is_some_and(|partition| {
@@ -125,8 +129,8 @@ impl<D> BufferMachine<D> {
     fn serve_room(&mut self, room: &mut Room, effects: &mut Effects<D>) -> bool {
         let mut lanes = Lane::ALL;
         if self.passed_over_request(room.node).is_some() {
-            // Lane 2 is tried first if the broker has skipped a partition of this node, because a request in the fetch
-            // session would skip that partition again.
+            // One of this node's partitions got no records in a response although the broker has some. Lane 2 can
+            // request it alone, whereas lane 1's fetch session would leave it out again, so lane 2 is tried first.
             lanes.reverse();
         }
         for lane in lanes {
@@ -137,8 +141,8 @@ impl<D> BufferMachine<D> {
             self.propagate_changes();
             match self.consider(room.node, lane) {
                 Verdict::Ask { asks, max_wait } if room.is_retried_by(&asks) => {
-                    // The retry also reserves header bytes for every partition, because its response may list them all,
-                    // whereas the discarded response may have been incremental.
+                    // The retry reserves the length of the discarded response, plus header bytes for every partition.
+                    // The discarded response may have been incremental, whereas the new one may list all partitions.
                     let reserved = room.length.saturating_add(framing(asks.len()));
                     let Some(admission) = self.admission(reserved, &mut 0) else {
                         self.wait(room.node, lane, Wait::Budget);
@@ -160,8 +164,8 @@ impl<D> BufferMachine<D> {
         false
     }
 
-    /// Handles the end of a request that may have been the retry of a discarded response. The retry is forgotten,
-    /// unless the oversized batch has still not arrived.
+    /// If the ended request `ticket` was the retry of a response that was discarded for lack of memory, decides whether
+    /// another retry is needed. If none is, later requests no longer reserve the extra memory.
     pub(super) fn end_retry(&mut self, ticket: TicketId, outcome: &Outcome<D>, received: u64) {
         self.rooms
             .retain_mut(|room| room.retry != Some(ticket) || room.retried(outcome, received));

@@ -16,15 +16,17 @@ use crate::ids::{Lane, PartitionId, TicketId};
 use crate::model::{Ask, Changes};
 use crate::policy::{Policy, Treatment};
 
-/// One partition's entry in a request of lane 1.
+/// How lane 1's next Fetch request treats one partition: it lists the partition, leaves it out of the fetch session, or
+/// cannot be sent because of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Part {
     /// The partition is left out of the session.
     Nothing,
-    /// The partition has used up its credit, so lane 1 must wait: it may not fetch the partition, and omitting it would
-    /// make the broker fetch it at its old offset.
+    /// The partition has reached its prefetch limit (its credit), so lane 1 sends nothing. Omitting the partition from
+    /// an incremental request would not help, because the broker would fetch it again at its previous offset.
     AtCredit,
-    /// Lane 2 has custody of the partition, and it cannot be parked because its high watermark is unknown.
+    /// Lane 2 is fetching the partition, so lane 1 should park it: list it at its high watermark with a byte limit of
+    /// 0. That watermark is not known yet, so lane 1 must wait for lane 2's response.
     Unparkable,
     Ask(Ask),
 }
@@ -33,21 +35,22 @@ enum Part {
 /// documentation](self).
 #[derive(Debug, Clone)]
 pub(super) struct SessionView {
-    /// The partitions of lane 1's next request, sorted by id. While a partition blocks the lane, for example by its
-    /// credit, its entry here is not updated.
+    /// The partitions and offsets of lane 1's next request, sorted by id. The list may be outdated while lane 1 cannot
+    /// send a request, for example because a partition has reached its prefetch limit.
     asks: Arc<Vec<Ask>>,
     /// The number of parked entries in `asks`.
     parked: usize,
     at_credit: BTreeSet<PartitionId>,
     unparkable: BTreeSet<PartitionId>,
-    /// The partitions whose request entries must be recomputed. A partition that is being retried after an error stays
-    /// in the list, because its state will change again. The list may contain duplicates, and partitions that have left
-    /// the node.
+    /// The partitions that have changed since lane 1's next request was last updated. Partitions that are being retried
+    /// after an error stay in the list, so that lane 2 finds them. The list may contain duplicates, and partitions that
+    /// have left the node.
     stale: Vec<PartitionId>,
-    /// All request entries must be recomputed, because the planner has sent a new partition list for the node.
+    /// Lane 1's next Fetch request must be rebuilt from scratch, because the planner has sent a new partition list for
+    /// the node.
     is_invalid: bool,
-    /// The partitions whose request entries were recomputed since lane 1's last grant. `None` means that any entry may
-    /// have changed.
+    /// The partitions whose offset, limit or presence in lane 1's next request may differ from its previous request.
+    /// `None` means that any partition may differ.
     visited: Option<Vec<PartitionId>>,
     last_grant: Option<TicketId>,
 }
@@ -75,12 +78,13 @@ struct EntryChanges {
 }
 
 impl SessionView {
-    /// Marks a partition's request entry for recomputation, because the partition has changed or left the node.
+    /// Records that a partition has changed or left the node, so that lane 1's next Fetch request is updated for it.
     pub(super) fn mark_stale(&mut self, id: PartitionId) {
         self.stale.push(id);
     }
 
-    /// Marks all request entries for recomputation, because the planner has sent a new partition list for the node.
+    /// Records that lane 1's next Fetch request must be rebuilt from scratch, because the planner has sent a new
+    /// partition list for the node.
     pub(super) const fn invalidate(&mut self) {
         self.is_invalid = true;
     }
@@ -99,7 +103,7 @@ impl SessionView {
         self.parked > 0
     }
 
-    /// Why the lane must wait; `None` if it has something to fetch and no partition prevents the request.
+    /// Returns why lane 1 cannot send a request now, or `None` if it can.
     pub(super) fn wait(&self) -> Option<Wait> {
         if !self.at_credit.is_empty() {
             Some(Wait::Credit)
@@ -116,8 +120,8 @@ impl SessionView {
         self.asks.binary_search_by_key(&id, |ask| ask.partition)
     }
 
-    /// Updates one partition's entry in lane 1's next request. Partitions to add or remove are collected in `pending`
-    /// for [`apply`](Self::apply).
+    /// Updates how lane 1's next request treats one partition. An addition or removal is only collected in `pending`,
+    /// so that [`apply`](Self::apply) can perform them all in one pass.
     fn set(&mut self, id: PartitionId, part: Part, pending: &mut EntryChanges) {
         if let Some(visited) = &mut self.visited {
             visited.push(id);
@@ -125,8 +129,8 @@ impl SessionView {
         self.at_credit.remove(&id);
         self.unparkable.remove(&id);
         match (part, self.place(id)) {
-            // The partition's outdated request entry need not be removed, because lane 1 gets no grant while this
-            // partition blocks it.
+            // The partition's old offset may stay in `asks`. It is never sent, because lane 1 gets no request while a
+            // partition is at its prefetch limit.
             (Part::AtCredit, _) => {
                 self.at_credit.insert(id);
             }
@@ -151,9 +155,9 @@ impl SessionView {
         }
     }
 
-    /// Discards the list of recomputed partitions once it is longer than the request, so that all partitions count as
-    /// changed. The list would otherwise grow without bound while the lane is blocked, because the same partitions are
-    /// recomputed repeatedly.
+    /// Limits the memory used to track which partitions changed since lane 1's last request. If that list grows longer
+    /// than the request itself, it is discarded and all partitions count as changed. It would otherwise grow without
+    /// bound while lane 1 is waiting, because it gains an entry for every change.
     fn bound_visited(&mut self) {
         let most = self.asks.len().max(64);
         self.visited.take_if(|visited| visited.len() > most);
@@ -193,8 +197,8 @@ impl SessionView {
 }
 
 impl<D> BufferMachine<D> {
-    /// Passes each modified partition to its node, which will recompute the partition's entry in the next request of
-    /// lane 1.
+    /// Moves each modified partition from the machine-wide list to its node's list, so that the node updates its next
+    /// Fetch request on lane 1 for that partition.
     pub(super) fn propagate_changes(&mut self) {
         while let Some(id) = self.partitions.pop_changed() {
             let Some(partition) = self.partitions.get_mut_untracked(id) else {
@@ -215,23 +219,24 @@ impl<D> BufferMachine<D> {
         };
         let former = std::mem::replace(&mut partition.home, home);
         if former != home {
-            // Clearing the flag and calling `get_mut` queues the partition as modified again, so that the new node adds
-            // it to its next request.
+            // `get_mut` adds the partition to the list of modified partitions only if `changed` is false. It must be
+            // added again, so that the new node includes it in its next request.
             *partition.changed = false;
             self.partitions.get_mut(id);
             self.leave(former, id);
         }
     }
 
-    /// Makes `node`, from which the partition was fetched until now, remove the partition from the next request of its
-    /// lane 1.
+    /// Records that a partition is no longer fetched from `node`, so that lane 1's next request to that node removes
+    /// it.
     pub(super) fn leave(&mut self, node: Option<NodeId>, id: PartitionId) {
         if let Some(node) = node.and_then(|node| self.nodes.get_mut(&node)) {
             node.view.mark_stale(id);
         }
     }
 
-    /// Recomputes the outdated entries in the next request of the node's lane 1. That lane must be idle.
+    /// Updates the next Fetch request of the node's lane 1 for the partitions that have changed. That lane must be
+    /// idle.
     pub(super) fn refresh_view(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -241,8 +246,9 @@ impl<D> BufferMachine<D> {
         for &partition in &stale {
             self.set_changed(id, partition, false);
         }
-        // The whole request is rebuilt after a new partition list, and under any policy other than `ReadAhead`, because
-        // one partition's entry can then depend on all the others.
+        // The request is rebuilt from scratch if the planner has sent a new partition list. It is also rebuilt under
+        // the benchmark policies (all but `ReadAhead`), where one partition's buffered records can affect how the
+        // others are requested.
         if view.is_invalid || self.config.policy != Policy::ReadAhead {
             for ask in &*view.asks {
                 self.take_custody_back(ask.partition, id);
@@ -273,8 +279,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Sets the flag that says whether the partition's request entry is already queued for recomputation. It does
-    /// nothing if the partition is no longer fetched from `node`.
+    /// Sets the partition's `changed` flag, which is true while the partition is in a list of modified partitions and
+    /// prevents adding it twice. It does nothing if the partition is no longer fetched from `node`.
     fn set_changed(&mut self, node: NodeId, id: PartitionId, changed: bool) {
         if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.home == Some(node)
@@ -324,8 +330,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Ends the custody that the idle lane 1 of `node` still has of a partition from its previous request, so that
-    /// either lane may fetch the partition.
+    /// Ends lane 1's custody of a partition, which otherwise lasts from one request to the next. Lane 1 of `node` is
+    /// idle, and either lane may then fetch the partition.
     fn take_custody_back(&mut self, id: PartitionId, node: NodeId) {
         if let Some(partition) = self.partitions.get_mut_untracked(id)
             && partition.custody == Custody::Session(node)

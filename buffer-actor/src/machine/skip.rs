@@ -87,8 +87,8 @@ impl<D> BufferMachine<D> {
             offset: Some(offset),
             leader_epoch: None,
         });
-        // A seek marks the published watermarks as outdated. They are published again here, because an incremental
-        // Fetch response omits a partition that has not changed.
+        // After any seek, end-of-partition detection waits for new watermarks. This seek causes no new request, and an
+        // incremental Fetch response omits unchanged partitions, so the known watermarks are published again.
         effects.push(partition.watermarks(id));
         self.reader.forget(id);
         self.list(id);

@@ -14,22 +14,24 @@ const DATA_NOTICE_INTERVAL: Duration = Duration::from_millis(1);
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Reader {
     parked: Option<Parked>,
-    /// The partitions of which the reader has unread records, each with the sequence number of the take result that
-    /// leased those records.
+    /// The partitions of which the reader has unread records. Each is stored with the sequence number of the buffer's
+    /// response that leased those records, so that the buffer can tell whether the reader has received that response
+    /// yet.
     holding: Vec<(PartitionId, u64)>,
-    /// The number of take results that were sent to the reader.
+    /// The number of takes that the buffer has responded to, with or without records.
     answers: u64,
     /// Records may have become deliverable, so a waiting take must be re-examined at the end of the event.
     due: bool,
-    /// The reader was notified of a change and has not sent a take since. Its next take will collect any new records,
-    /// so they need no further notification.
+    /// The buffer has signalled the reader to check for changes, and the reader has not sent a take since. New records
+    /// then need no further signal, because the reader's next take will collect them.
     is_notified: bool,
-    /// A wake-up arrived while no take was waiting. The next take must return at once, because the reader may have sent
-    /// it before the wake-up and would otherwise miss the event.
+    /// `wake_reader` was called, for example for a rebalance, while no take was waiting. The next take must return at
+    /// once, because the reader may have sent it just before that event and would otherwise not notice the event.
     woken: bool,
     /// When the reader was last notified of new records.
     last_data_notice: Option<Instant>,
-    /// When to send a notification that was postponed because it came too soon after the previous one.
+    /// When to notify the reader of new records, if that was postponed because such notifications are limited to one
+    /// per millisecond.
     data_notice_due: Option<Instant>,
 }
 
@@ -80,9 +82,9 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Whether a take from a reader that holds no records would only wait, so that the actor need not be woken for it.
-    /// That is the case if nothing is ready to deliver, and no request or truncation waits for the reader's leases to
-    /// end.
+    /// Whether a take that arrived now would have no effect other than to wait, so that the reader need not wake the
+    /// actor for it. A take also ends the reader's leases. So the result is false if records are ready, and also if a
+    /// request or a log truncation is waiting for those leases to end.
     pub fn take_would_wait(&self) -> bool {
         let has_nothing = self.ready.is_empty() || mutated!(self, TakesWaitThoughReady);
         let is_short = self.waits_for_memory() && !mutated!(self, TakesWaitThoughMemoryIsShort);
@@ -126,7 +128,8 @@ impl<D> BufferMachine<D> {
         self.settle(effects);
     }
 
-    /// Removes unassigned partitions from the ready queue and from the reader's leases.
+    /// Removes unassigned partitions from the queue of partitions that have records for the reader, and from the list
+    /// of leases.
     pub(super) fn forget_unassigned(&mut self) {
         let partitions = &self.partitions;
         self.ready.retain(|&id| partitions.get(id).is_some());
@@ -157,8 +160,8 @@ impl<D> BufferMachine<D> {
             false
         });
         self.reader.holding = held;
-        // The take may list partitions whose leases a seek has already ended. The loop above did not visit those
-        // partitions, so their `still_held` flags are cleared here.
+        // The loop above cleared the scratch flag `still_held` only for partitions with an open lease. The take may
+        // also list partitions whose lease a seek has ended, so their flags are cleared too.
         for &id in still_held {
             if let Some(partition) = self.partitions.get_mut(id) {
                 partition.still_held = false;
@@ -257,8 +260,8 @@ impl<D> BufferMachine<D> {
     }
 
     /// Notifies the reader that its leased records may be stale, so that it checks them before it delivers another.
-    /// Notifications are never merged, because the reader may already have acted on the previous one, even if its next
-    /// take has not arrived.
+    /// Every change gets its own notification, because the reader may already have finished the check for the previous
+    /// one.
     pub(super) fn notice_change(&mut self, effects: &mut Effects<D>) {
         if !(self.reader.is_notified && mutated!(self, TellsOfOneChange)) {
             self.notify_reader(effects);

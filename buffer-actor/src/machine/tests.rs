@@ -59,7 +59,7 @@ impl World {
         self.run(|machine, now, out| machine.seek(now, &tp(partition), offset, out).unwrap())
     }
 
-    /// Creates a world with the default configuration and the first request in flight.
+    /// Creates a test machine with the default configuration, and returns it with its first granted request.
     fn fetching(partitions: i32) -> (Self, Grant) {
         let mut world = Self::new(config(), partitions);
         let first = world.reserve(Lane::Session).unwrap();
@@ -135,7 +135,8 @@ impl World {
         self.reserve_of(lane, false)
     }
 
-    /// Like `reserve`; `refused` says whether the node has rejected a fetch session.
+    /// Offers a lane of the node and returns the immediate grant, if any. `refused` says whether the node has rejected
+    /// a fetch session.
     pub(super) fn reserve_of(&mut self, lane: Lane, refused: bool) -> Option<Grant> {
         let candidates = self.candidates();
         grant(self.run(|machine, _, effects| {
@@ -155,7 +156,8 @@ impl World {
         })
     }
 
-    /// Reports a leader change for all partitions. None is fetched until a node is offered again.
+    /// Reports a leader change for all partitions. None of them is fetched until the test offers a lane of their new
+    /// leader.
     pub(super) fn move_leaders(&mut self) -> Effects<u32> {
         let moved = self.ids.clone();
         self.run(|machine, _, effects| machine.leaders_changed(moved, effects))
@@ -247,7 +249,8 @@ pub(super) fn answer(effects: Effects<u32>) -> Option<Vec<Item<u32>>> {
     })
 }
 
-/// A response to `ask` with `records` records in `bytes` bytes.
+/// Builds a partition's Fetch response with `records` records of `bytes` bytes in total, starting at the offset
+/// requested in `ask`.
 pub(super) fn data(ask: &Ask, records: i64, bytes: u32) -> PartitionReply<u32> {
     PartitionReply {
         partition: ask.partition,

@@ -31,7 +31,8 @@ pub struct Unasked {
 struct Home<'a> {
     id: NodeId,
     node: &'a Node,
-    /// The node's lane 1 could send a request, but its reservation was not re-examined.
+    /// The node's lane 1 is still recorded as waiting for a partition at its prefetch limit, although it could send a
+    /// request. That is a bug in the buffer.
     missed_wake_up: bool,
 }
 
@@ -39,9 +40,9 @@ impl<D> BufferMachine<D> {
     /// Returns the partitions that are fetchable and have been in no request since the previous call.
     ///
     /// Partitions that may legitimately wait for a long time are omitted: those that are paused or backing off, or lack
-    /// a position, credit, memory or a leader. Three cases remain: the partition waits for its node's next request, the
-    /// planner does not offer the node's lanes, or lane 1 is recorded as blocked by credit although no partition has
-    /// used its credit up.
+    /// a position, credit, memory or a leader. A partition is returned in three cases: it waits for its node's next
+    /// request, the planner does not offer the node's lanes, or lane 1 still waits because of a prefetch limit that no
+    /// partition is at now.
     pub fn look_for_unasked(&mut self) -> Vec<Unasked> {
         let found = self.find_unasked();
         self.partitions.clear_asked();
@@ -90,7 +91,8 @@ impl<D> BufferMachine<D> {
         }
     }
 
-    /// Decides whether to report `partition`, which is fetchable and was in no request since the last check.
+    /// Returns the details for the watchdog about a fetchable partition that was in no request since the last check.
+    /// Returns `None` if it has a legitimate reason to wait, such as a full budget.
     fn unasked(
         &self,
         id: PartitionId,

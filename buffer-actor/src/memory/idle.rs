@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 
-/// An idle buffer may be freed once the pool has served this many buffer requests without using it. A consumer that has
-/// caught up thus frees the memory that its backlog needed.
+/// An idle buffer may be freed once the pool has handed out this many other buffers without reusing it. A consumer that
+/// has caught up thus frees the large buffers that its backlog needed.
 const STALE: u64 = 512;
 
-/// A large idle buffer is kept for at least `capacity / BYTES_PER_TAKE` buffer requests to the pool. A response buffer
-/// must survive the many small requests that decompressing another response of its size causes.
+/// A large idle buffer is not freed for its age until the pool has handed out `capacity / BYTES_PER_TAKE` other
+/// buffers. Decompressing one large response takes many small buffers, and an idle response buffer must outlast that to
+/// be reused for the next response.
 const BYTES_PER_TAKE: usize = 8 << 10;
 
 /// The size in bytes from which a buffer is expected to have its own memory mapping, which the allocator can resize
@@ -27,11 +28,12 @@ pub(super) fn deallocate(mut buffer: Vec<u8>) {
     }
 }
 
-/// The pool's idle buffers. A buffer's age is the number of buffer requests since it became idle, not a time, so that a
-/// waiting consumer keeps its buffers and no clock is read.
+/// The pool's idle buffers. A buffer's age is the number of buffers that the pool has handed out since it became idle.
+/// It is not a time, so that a consumer without traffic keeps its buffers and no clock is read.
 #[derive(Debug, Default)]
 pub(super) struct IdleBuffers {
-    /// The idle buffers, oldest first, each with the pool's count of buffer requests at the moment when it became idle.
+    /// The idle buffers, oldest first. Each is stored with the number of buffers that the pool had handed out when it
+    /// became idle, from which its age is computed.
     buffers: VecDeque<(u64, Vec<u8>)>,
     takes: u64,
 }
@@ -64,7 +66,8 @@ impl IdleBuffers {
         self.buffers.remove(index).map(|(_, buffer)| buffer)
     }
 
-    /// The oldest buffer that has been idle too long for its size.
+    /// Removes and returns the oldest idle buffer that has gone unused for too long. Larger buffers may stay unused for
+    /// longer.
     pub(super) fn pop_stale(&mut self) -> Option<Vec<u8>> {
         let index = self
             .buffers

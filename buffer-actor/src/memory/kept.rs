@@ -9,8 +9,9 @@ use bytes::Bytes;
 use super::{Memory, Shared};
 use crate::shared::PartitionState;
 
-/// A guard that marks bytes as still needed by the consumer, because they are buffered or not fully delivered. Bytes in
-/// use without such a guard count as held by the application. The mark ends when the last clone is dropped.
+/// A guard that counts bytes as still needed by the consumer, because their records are buffered or not fully
+/// delivered. After its last clone is dropped, any of those bytes that remain allocated count as held by the
+/// application.
 #[derive(Debug, Clone)]
 pub struct Claim(Arc<Claimed>);
 
@@ -34,7 +35,8 @@ impl Drop for Claimed {
 }
 
 impl Memory {
-    /// Marks `bytes` of the memory in use as needed by the consumer, until the claim is dropped.
+    /// Counts `bytes` of the memory in use as needed by the consumer, rather than as held by the application, until the
+    /// returned guard is dropped.
     pub fn claim(&self, bytes: u64) -> Claim {
         self.0.claimed.fetch_add(bytes, Ordering::Relaxed);
         Claim(Arc::new(Claimed {
@@ -63,8 +65,8 @@ impl Memory {
     }
 }
 
-/// Wraps a partition's bytes for delivery, so that they count in its [`lent`](PartitionState::lent) while any slice of
-/// them exists.
+/// Wraps a partition's bytes for delivery. While any slice of the result exists, they are included in
+/// [`lent`](PartitionState::lent), the partition's count of bytes that the reader or the application holds.
 pub fn lend(bytes: Bytes, state: &Arc<PartitionState>) -> Bytes {
     state.lend(bytes.len() as u64);
     Bytes::from_owner(Lent {
@@ -98,7 +100,8 @@ mod tests {
     use crate::shared::SharedState;
 
     #[test]
-    fn f014_memory_that_the_consumer_no_longer_needs_counts_as_held_by_the_application() {
+    fn f014_response_counts_as_held_by_the_application_if_it_keeps_a_record_after_all_were_delivered()
+     {
         let memory = Memory::new(1000);
         let reply = memory.seal_reply(vec![0; 600]);
         let claim = memory.claim(600);
@@ -120,7 +123,8 @@ mod tests {
     }
 
     #[test]
-    fn application_held_byte_count_does_not_underflow_if_more_is_claimed_than_allocated() {
+    fn bytes_held_by_the_application_are_zero_if_the_consumer_claims_more_bytes_than_are_allocated()
+    {
         let memory = Memory::new(1000);
         let claim = memory.claim(600);
         assert_eq!(memory.kept(), 0);

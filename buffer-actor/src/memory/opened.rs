@@ -8,7 +8,7 @@ use record_batch::Buffers;
 use super::{Claim, GRAIN, Memory};
 use crate::shared::PartitionState;
 
-/// Provides the buffers for one partition's batches.
+/// Provides the pooled buffers into which the reader decompresses or copies one partition's batches.
 #[derive(Debug)]
 pub struct BatchBuffers<'a> {
     memory: &'a Memory,
@@ -36,9 +36,9 @@ impl<'a> BatchBuffers<'a> {
         self.seal(bytes.to_vec())
     }
 
-    /// Marks the buffers filled so far as still needed by the consumer, so that they do not count as held by the
-    /// application. The reader keeps the returned claim until it has delivered their records. Returns `None` if no
-    /// buffer was filled.
+    /// Returns a guard that counts the buffers filled so far as still needed by the consumer, rather than as held by
+    /// the application. The reader keeps the guard until it has delivered their records. Returns `None` if no buffer
+    /// was filled.
     pub fn claim(&self) -> Option<Claim> {
         (self.sealed > 0).then(|| self.memory.claim(self.sealed))
     }
@@ -100,7 +100,8 @@ mod tests {
     }
 
     #[test]
-    fn freeing_a_batch_wakes_the_buffer_actor_only_if_the_actor_had_counted_its_memory() {
+    fn freeing_a_batch_wakes_the_waiting_buffer_actor_only_if_the_actor_had_counted_its_allocation()
+    {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let batch = || BatchBuffers::new(&memory, &state).copy(&[7; 100]);
@@ -139,7 +140,7 @@ mod tests {
 
     /// A decoder may grow a buffer, and the pool must count its final capacity.
     #[test]
-    fn f013_grown_buffer_is_counted_at_its_final_capacity() {
+    fn f013_pool_counts_the_final_capacity_of_a_buffer_that_grew_while_it_was_filled() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let seal = |buffers: &mut BatchBuffers<'_>, grown| drop(buffers.seal(grown));

@@ -12,7 +12,8 @@ use super::Memory;
 pub struct ReplyBuffer {
     memory: Memory,
     buffer: Vec<u8>,
-    /// The capacity that the pool has counted. The buffer grows beyond it if the response is longer than expected.
+    /// The capacity with which this buffer is included in the pool's total. The real capacity becomes larger if the
+    /// response is longer than expected.
     counted: usize,
 }
 
@@ -30,8 +31,8 @@ impl Memory {
 }
 
 impl ReplyBuffer {
-    /// Converts the filled buffer into `Bytes`, which count against the budget until their last slice is dropped. They
-    /// are not charged here, because the Fetch request has already reserved memory for them.
+    /// Converts the filled buffer into `Bytes`, which count against the budget until their last slice is dropped. This
+    /// call adds nothing to the budget's usage, because the Fetch request has already reserved memory for the response.
     pub fn seal(mut self) -> Bytes {
         let filled = self.take();
         self.memory.seal_reply(filled)
@@ -73,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn f013_incomplete_response_returns_its_buffer_to_the_pool() {
+    fn f013_response_buffer_returns_to_the_pool_even_if_it_is_dropped_before_the_read_completes() {
         let memory = Memory::new(1 << 20);
         for length in [10, 100_000, 500_000] {
             let mut buffer = memory.reply(100_000);

@@ -30,13 +30,13 @@ pub struct PartitionEof {
     pub offset: i64,
 }
 
-/// The state of one partition's end-of-partition signal. Code that needs both locks must lock the partition's offsets
-/// before this state.
+/// Tracks whether a partition's end-of-partition signal is due, queued or already reported. To avoid a deadlock, code
+/// that also needs the lock on the partition's offsets must take that lock first.
 #[derive(Debug, Default)]
 pub(super) struct EndState {
     /// The watermarks come from a Fetch request that was sent after the last seek or reset.
     is_current: bool,
-    /// The partition is in the queue of the [`EndWatch`].
+    /// The partition's end-of-partition signal is queued in the [`EndWatch`], and the reader has not collected it yet.
     is_queued: bool,
     /// The position at which the last end-of-partition signal was reported, so that it is not reported twice.
     reported: Option<i64>,
@@ -88,7 +88,8 @@ impl PartitionState {
     }
 }
 
-/// Queues partitions that have reached their end, each at most once, until the reader reports them. Cheap to clone.
+/// Queues an end-of-partition signal for each partition whose position has reached the end of its log, until the reader
+/// collects it. A partition is queued at most once at a time. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct EndWatch {
     limit: ReadLimit,
@@ -104,7 +105,8 @@ impl EndWatch {
         }
     }
 
-    /// Queues the partition if it is at an end that has not been reported. Returns whether this call queued it.
+    /// Queues an end-of-partition signal if the partition's position is at the end of its log, and no signal was
+    /// reported for that position. Returns whether this call queued one.
     pub fn check(&self, partition: &Arc<PartitionState>) -> bool {
         let (end, mut state) = partition.unreported_end(self.limit);
         let is_new = end.is_some() && !state.is_queued;

@@ -3,8 +3,8 @@
 use super::PartitionState;
 use crate::model::CommittedOffset;
 
-/// Why a partition's position jumped. If several causes occur before the jump is reported, the variant declared last
-/// among them is reported.
+/// Why a partition's position jumped. If several jumps occur before the caller checks, only one cause is reported: the
+/// one that is declared last in this enum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum JumpCause {
@@ -33,8 +33,8 @@ impl PartitionState {
     /// Returns the partition's jump since the previous call, if any. While the new position is still being looked up,
     /// every call returns the same jump.
     ///
-    /// Call this before each [`deliver`](Self::deliver). The caller then sees jumps and records in order, because a
-    /// jump between the two calls makes `deliver` fail.
+    /// Call this before each [`deliver`](Self::deliver). The caller then cannot receive records from after a jump
+    /// without having seen the jump: if one happens between the two calls, `deliver` rejects the records.
     #[doc(hidden)]
     pub fn take_jump(&self) -> Option<Jump> {
         let mut progress = self.lock();
@@ -45,7 +45,8 @@ impl PartitionState {
         Some(Jump { cause, to })
     }
 
-    /// Records that the partition's next jump is caused by a seek. It must be called before the position moves.
+    /// Records that the coming change of the position is caused by a seek, so that it is reported as a seek and not as
+    /// an offset lookup. It must be called before the position moves.
     pub(crate) fn begin_seek(&self) {
         self.lock().report_jump(JumpCause::Seek);
     }
@@ -61,7 +62,7 @@ mod tests {
     use crate::{FetchEpoch, SharedState};
 
     #[test]
-    fn a_seek_of_a_revoked_partition_is_reported_once_its_position_is_known() {
+    fn seek_of_a_revoked_partition_is_reported_as_a_jump_repeatedly_until_its_offset_is_known() {
         let (shared, name) = (SharedState::default(), TopicPartition::new("t", 0));
         let state = Arc::new(shared.partition(name.clone()));
         shared.insert(Arc::clone(&state));

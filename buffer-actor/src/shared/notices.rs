@@ -41,7 +41,8 @@ impl SharedState {
         self.0.notices.is_pending.store(true, Ordering::Release);
     }
 
-    /// The next error that the reader must return before it delivers more records.
+    /// Removes and returns the next error that `poll` must return exactly once before it delivers more records, such as
+    /// a change of the topic id.
     #[inline]
     pub fn take_notice(&self) -> Option<PartitionError> {
         let notices = &self.0.notices;

@@ -12,14 +12,15 @@ use crate::model::CommittedOffset;
 #[derive(Debug)]
 pub(super) struct Progress {
     pub(super) offsets: Offsets,
-    /// The data epoch of the last seek or reset. Unlike `offsets.data_epoch`, it is not overwritten when the partition
-    /// is unassigned.
+    /// The data epoch of the last seek or reset. Unassigning the partition sets `offsets.data_epoch` to the maximum but
+    /// leaves this copy, so that a batch which proves corrupt afterwards can still lower the offset to commit.
     epoch: FetchEpoch,
     is_revoked: bool,
     /// Delivered records that no acknowledged commit covers.
     uncommitted: Range<i64>,
     store: Store,
-    /// The first offsets of batches that were delivered undecoded and may still prove corrupt.
+    /// The first offsets of batches that the application received undecoded and has not finished decoding. Automatic
+    /// commits do not pass them, because such a batch may still prove corrupt.
     undecoded: Vec<i64>,
     /// A delivered batch proved corrupt: nothing after it is delivered before a seek.
     is_blocked: bool,
@@ -29,7 +30,8 @@ pub(super) struct Progress {
     /// The offset of the last commit that the group coordinator acknowledged.
     pub(super) committed: Option<i64>,
     pub(super) topic_ids: TopicIds,
-    /// The cause of a jump that [`PartitionState::take_jump`] has yet to report.
+    /// Why the position last jumped, for example by a seek or a reset. It is `None` once [`PartitionState::take_jump`]
+    /// has reported the jump with its new position.
     pub(super) unreported_jump: Option<JumpCause>,
 }
 
@@ -38,7 +40,8 @@ pub(super) struct Progress {
 #[derive(Debug, Clone, Copy)]
 enum Store {
     Automatic,
-    /// The application stores offsets itself. The stored offset is kept until it is committed.
+    /// The application stores offsets itself. The value is the offset that it stored last, until a commit of it is
+    /// acknowledged.
     Manual(Option<CommittedOffset>),
 }
 
@@ -98,8 +101,9 @@ impl Progress {
         self.unreported_jump = self.unreported_jump.max(Some(cause));
     }
 
-    /// Lowers the stored offset and the uncommitted range to the current position. Records from that position on will
-    /// be delivered again, so no commit may cover them.
+    /// Called after the position has jumped or was rewound. If the offset stored for the next commit, or the end of the
+    /// delivered but uncommitted range, is beyond the position, it is lowered to the position. The records from there
+    /// on will be delivered again, so no commit may cover them.
     fn rewind(&mut self) {
         let position = self.position();
         let limit = position.map_or(0, |position| position.offset);
@@ -145,7 +149,8 @@ impl PartitionState {
         true
     }
 
-    /// A shorthand for [`deliver`](Self::deliver) when the last delivered record is directly before `next`.
+    /// Advances the consumed position to `next`, like [`deliver`](Self::deliver), when the last delivered record has
+    /// the offset `next - 1`.
     pub fn give(&self, epoch: FetchEpoch, next: i64, leader_epoch: Option<i32>) -> bool {
         self.deliver(epoch, next, leader_epoch, Some(next))
     }
@@ -239,7 +244,8 @@ impl PartitionState {
             .fold(processed?, i64::min);
         Some(CommittedOffset {
             offset,
-            // The leader epoch belongs to the last delivered record, so it is valid only for the consumed position.
+            // The stored leader epoch is that of the last delivered record. It is committed only if the offset to
+            // commit is the one right after that record.
             leader_epoch: leader_epoch.filter(|_| given == Some(offset)),
         })
     }
@@ -270,8 +276,8 @@ impl PartitionState {
         !self.lock().uncommitted.is_empty()
     }
 
-    /// Stops tracking the records that were delivered but not committed. Returns true if there were any, unless the
-    /// application stores offsets itself and has no stored offset left to commit.
+    /// Forgets the records that were delivered but not committed, and returns true if there were any. With
+    /// `enable.auto.offset.store=false`, it returns true only if a stored offset is also waiting to be committed.
     pub fn abandon_uncommitted(&self) -> bool {
         let mut progress = self.lock();
         let uncommitted = std::mem::take(&mut progress.uncommitted);

@@ -29,9 +29,10 @@ impl PartitionState {
         self.lock().topic_ids.current
     }
 
-    /// Returns the id of the topic that `offset`, supplied by the application, belongs to. After a topic was recreated,
-    /// an offset beyond the current position but not beyond the last position in the deleted topic is attributed to the
-    /// deleted topic.
+    /// Returns the id of the topic that `offset`, supplied by the application, belongs to. That is normally the current
+    /// topic. After a topic was recreated, the application may still pass an offset that it read from the deleted
+    /// topic. An offset is treated as such if it is beyond the current position, but not beyond the last position in
+    /// the deleted topic.
     pub fn topic_id_of(&self, offset: i64) -> Option<Uuid> {
         let progress = self.lock();
         match progress.topic_ids.predecessor {

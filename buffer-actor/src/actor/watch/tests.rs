@@ -130,7 +130,7 @@ fn logged(test: impl Future<Output = ()>) -> Vec<String> {
 }
 
 #[test]
-fn i8_unrequested_partition_is_counted_and_logged_once() {
+fn i8_fetchable_partition_without_a_request_for_too_long_is_counted_and_logged_once() {
     let lines = logged(async {
         let world = World::new(1).await;
         let ticket = world.offer().await;
@@ -164,7 +164,7 @@ fn i8_unrequested_partition_is_counted_and_logged_once() {
 }
 
 #[test]
-fn watchdog_logs_ten_partitions_and_counts_the_rest() {
+fn watchdog_names_ten_of_a_hundred_unfetched_partitions_and_logs_the_count_of_the_rest() {
     let lines = logged(async {
         let world = World::new(100).await;
         let ticket = world.offer().await;
@@ -176,10 +176,10 @@ fn watchdog_logs_ten_partitions_and_counts_the_rest() {
     assert!(lines[10].contains("more=90"), "{}", lines[10]);
 }
 
-/// Each gap between two Fetch requests is shorter than the watchdog's limit, although the sum of the gaps is much
-/// longer.
+/// The test sends 20 Fetch requests with a gap after each. The watchdog must not warn, because each gap is shorter than
+/// its time limit, although their sum is much longer.
 #[test]
-fn short_gaps_between_requests_cause_no_warning() {
+fn watchdog_logs_no_warning_if_each_gap_between_fetches_is_below_its_time_limit() {
     let lines = logged(async {
         let world = World::new(2).await;
         for _ in 0..20 {

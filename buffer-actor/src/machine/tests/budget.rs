@@ -11,8 +11,8 @@ fn small(memory: u64) -> BufferConfig {
 
 #[test]
 fn b036_full_budget_delays_a_fetch_until_enough_memory_for_a_useful_request_is_free() {
-    // The only node may reserve half of the 8 MiB budget. With two partitions of 1 MiB each, its preferred request size
-    // is 2 MiB.
+    // A single node may reserve up to 4 MiB, half of the budget. Its two partitions have a limit of 1 MiB each, so it
+    // would request 2 MiB if enough memory were free.
     let mut world = World::new(small(8 << 20), 2);
     let mut held = 0;
     let kept = u64::from(6 * MIB);
@@ -44,7 +44,7 @@ fn b036_full_budget_delays_a_fetch_until_enough_memory_for_a_useful_request_is_f
 }
 
 #[test]
-fn response_larger_than_its_reservation_waits_for_memory() {
+fn response_larger_than_its_reservation_and_the_free_memory_waits_until_the_buffer_is_drained() {
     let mut world = World::new(small(8 << 20), 1);
     let first = world.reserve(Lane::Session).unwrap();
     let ticket = first.ticket;
@@ -76,7 +76,7 @@ fn response_larger_than_its_reservation_waits_for_memory() {
 }
 
 #[test]
-fn oversized_responses_of_two_nodes_are_read_one_at_a_time() {
+fn responses_of_two_nodes_that_each_exceed_the_budget_are_read_one_at_a_time() {
     let mut world = World::new(small(1 << 20), 2);
     let (a, b) = (world.ids[0], world.ids[1]);
     let mut tickets = Vec::new();
@@ -127,8 +127,9 @@ fn response_is_discarded_after_waiting_half_the_request_timeout_for_memory() {
     let again = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&again), [(10, false)], "the position did not move");
     assert!(again.reserved >= second.reserved + (8 << 20));
-    // The retry of the discarded response now fails. After a throttled response (some bytes received), the next attempt
-    // still reserves the extra memory; after a lost connection (no bytes), it does not.
+    // The repeated request, which reserves extra memory for the oversized response, now fails twice. After a failure
+    // with a response (as in throttling), the next attempt still reserves the extra memory. After a lost connection (no
+    // bytes received), it does not.
     let mut retry = again;
     for (received, is_kept) in [(20, true), (0, false)] {
         world.run(|machine, now, effects| {
@@ -171,7 +172,7 @@ fn no_request_is_granted_while_a_response_waits_for_memory() {
 }
 
 #[test]
-fn lane_2_does_not_overtake_another_node_that_waits_for_memory() {
+fn small_request_on_lane_2_is_not_granted_before_another_nodes_request_that_waits_for_memory() {
     let config = BufferConfig {
         max_partition_fetch_bytes: MIB / 4,
         ..small(8 << 20)
@@ -193,7 +194,8 @@ fn lane_2_does_not_overtake_another_node_that_waits_for_memory() {
     offer(&mut world, 2, Lane::Session, &ids[8..]).remove(0);
     offer(&mut world, 2, Lane::Quick, &ids[8..]);
     world.machine.charge(7 << 20);
-    // Half a mebibyte is free, which is too little for eight partitions but enough for one.
+    // About half a mebibyte is free. That is too little for node 1's request for eight partitions, but would be enough
+    // for node 2's request for one.
     assert_eq!(offer(&mut world, 1, Lane::Session, &ids[..8]), []);
     assert_eq!(world.machine.reason(ids[1]), Some(Reason::Budget));
     let effects = world.seek_to(8, 5);
@@ -220,7 +222,8 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
             machine.reserve(NodeId(node), Lane::Session, 1, list.into(), false, effects);
         }))
     };
-    // One fetch is left leased to the reader, because an empty buffer would let a node fetch beyond the budget.
+    // One fetch stays leased to the reader. With nothing buffered or leased, requests would be granted despite the full
+    // budget, and no node would wait.
     let first = offer(&mut world, 9, ids[3]).remove(0);
     world.done(&first, vec![data(&first.asks[0], 1, 1000)]);
     world.take();
@@ -254,7 +257,7 @@ fn request_is_granted_with_half_of_the_budget_in_use() {
 }
 
 #[test]
-fn records_held_by_the_application_never_stop_fetching() {
+fn empty_buffer_grants_a_fetch_even_if_records_kept_by_the_application_exceed_the_budget() {
     let mut world = World::new(small(1 << 20), 1);
     world.machine.charge(10 << 20);
     let first = world.reserve(Lane::Session).unwrap();
@@ -269,7 +272,7 @@ fn records_held_by_the_application_never_stop_fetching() {
 }
 
 #[test]
-fn f014_request_uses_the_memory_that_the_application_does_not_hold() {
+fn f014_request_shrinks_to_the_free_memory_if_the_application_keeps_over_half_of_the_budget() {
     let mut world = World::new(small(1 << 20), 1);
     let kept = u64::from(MIB / 2) + 1000;
     world.machine.charge(kept);
@@ -334,7 +337,8 @@ fn oversized_response_evicts_paused_records_only_if_an_active_partition_has_none
     assert_eq!(world.machine.counters().dropped_paused, 0);
 }
 
-/// No request is granted while a response waits for memory, so that response holds up every partition.
+/// The oversized response belongs to a partition that is paused by now. Paused records must still be evicted for it,
+/// because no request is granted while it waits for memory, and unpaused partition 2 has nothing buffered.
 #[test]
 fn paused_records_are_evicted_when_a_response_waiting_for_memory_blocks_another_partition() {
     let mut world = World::new(small(3 << 20), 3);
@@ -354,7 +358,8 @@ fn paused_records_are_evicted_when_a_response_waiting_for_memory_blocks_another_
 }
 
 #[test]
-fn f013_evicting_paused_records_frees_no_memory_while_their_response_is_still_in_use() {
+fn f013_evicting_paused_records_frees_no_memory_while_the_application_keeps_part_of_their_response()
+{
     let mut world = World::new(small(8 << 20), 3);
     let alone = world.reserve(Lane::Session).unwrap();
     world.done(&alone, vec![data(&alone.asks[0], 10, 1000)]);
@@ -363,7 +368,8 @@ fn f013_evicting_paused_records_frees_no_memory_while_their_response_is_still_in
     world.done(&shared, replies);
     let paused = [tp(0), tp(1)];
     world.run(|machine, _, effects| machine.pause(&paused, true, effects).unwrap());
-    // The reader finishes partition 2's part of the shared response, but the application keeps those records.
+    // All three partitions share one response buffer. Partition 2's records from it are delivered, but the application
+    // keeps them, so evicting the two paused partitions frees no memory.
     let items = world.take();
     assert_eq!(spans(&world, &items), [(2, 0, 10)]);
     world.take();
@@ -371,7 +377,7 @@ fn f013_evicting_paused_records_frees_no_memory_while_their_response_is_still_in
     assert_eq!(world.reserve(Lane::Session), None);
     assert_eq!(world.machine.counters().dropped_paused, 2);
     assert_eq!(world.machine.reason(world.ids[2]), Some(Reason::Budget));
-    // The whole response is freed when its last record is dropped.
+    // The application drops its records, which frees the whole 3 MiB response.
     let granted = grants(world.release(u64::from(3 * MIB)));
     assert_eq!(offsets(&granted[0]), [(10, false)]);
     assert!(world.machine.memory_used() <= 8 << 20);
@@ -379,7 +385,7 @@ fn f013_evicting_paused_records_frees_no_memory_while_their_response_is_still_in
 }
 
 #[test]
-fn f013_all_paused_partitions_of_a_response_are_evicted_together() {
+fn f013_memory_shortage_evicts_the_records_of_all_paused_partitions_that_share_one_response() {
     let mut world = World::new(small(8 << 20), 3);
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     let first = world.reserve(Lane::Session).unwrap();
@@ -395,7 +401,7 @@ fn f013_all_paused_partitions_of_a_response_are_evicted_together() {
 }
 
 #[test]
-fn f015_unreadable_batch_does_not_block_a_response_that_waits_for_memory() {
+fn f015_oversized_response_does_not_wait_for_the_lease_of_a_partition_with_an_undecodable_batch() {
     let mut world = World::new(small(1 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1000)]);
@@ -408,8 +414,8 @@ fn f015_unreadable_batch_does_not_block_a_response_that_waits_for_memory() {
         machine.need_more(now, ticket, 8 << 20, effects);
     });
     assert_eq!(effects, [Effect::ReadReply(ticket)]);
-    // The take still lists the blocked partition as held, because the reader keeps its decoding error. The machine's
-    // invariants must hold in that state.
+    // The reader still lists the partition with the undecodable batch as held, because it keeps the decoding error.
+    // This take must not break the machine's invariants, which debug builds check.
     world.request(vec![bad], Vec::new(), None);
 }
 
@@ -431,7 +437,7 @@ fn evicting_a_paused_partitions_records_does_not_end_its_error_backoff() {
 }
 
 #[test]
-fn budget_is_fully_restored_after_failed_and_successful_requests() {
+fn budget_usage_returns_to_zero_after_a_request_fails_or_its_records_are_delivered_and_freed() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(world.machine.memory_used(), first.reserved);
     world.fail(&first);
@@ -468,7 +474,7 @@ fn memory_of_evicted_records_that_were_once_leased_is_not_assumed_to_be_free() {
 }
 
 #[test]
-fn fetch_size_reduced_by_an_eviction_grows_to_fit_a_larger_batch() {
+fn fetch_size_that_was_reduced_after_an_eviction_grows_when_a_larger_batch_arrives() {
     let mut world = World::new(small(4 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1024)]);

@@ -146,7 +146,8 @@ fn b106_new_partition_starts_at_the_committed_offset_or_by_the_reset_policy() {
 }
 
 #[test]
-fn b107_committed_offsets_are_looked_up_together_and_only_once() {
+fn b107_committed_offset_lookup_is_not_repeated_after_a_poll_a_leader_change_or_an_added_partition()
+{
     let (mut world, lookups) = world(ResetPolicy::Earliest, 3);
     let names: Vec<_> = lookups.iter().map(|lookup| lookup.name.clone()).collect();
     assert_eq!(names, [tp(0), tp(1), tp(2)]);
@@ -158,8 +159,8 @@ fn b107_committed_offsets_are_looked_up_together_and_only_once() {
     let wanted = (0..3).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(effects, []);
-    // Assigning a fourth partition looks up only that partition's committed offset. The results of the three lookups
-    // from before the leader change still apply.
+    // Assigning a fourth partition looks up only that partition's committed offset. The first three lookups began
+    // before the leader change, but their results are still accepted.
     let wanted = (0..4).map(|partition| (tp(partition), Start::Committed));
     let effects = world.run(|machine, now, effects| machine.assign(now, wanted, effects));
     assert_eq!(asked(&effects).len(), 1);
@@ -191,7 +192,7 @@ fn b107_seek_overrides_a_pending_committed_offset_lookup() {
 }
 
 #[test]
-fn b107_committed_offset_for_an_earlier_assignment_is_ignored() {
+fn b107_committed_offset_looked_up_before_the_partition_was_unassigned_and_reassigned_is_ignored() {
     let (mut world, former) = world(ResetPolicy::Earliest, 1);
     world.run(|machine, now, effects| machine.assign(now, [], effects));
     assert_eq!(find(&mut world, &former, at(5)), []);
@@ -216,7 +217,7 @@ fn b107_duplicate_committed_offset_response_is_ignored() {
 }
 
 #[test]
-fn b108_missing_commit_without_reset_policy_fails_a_waiting_poll() {
+fn b108_waiting_poll_fails_if_nothing_was_committed_and_auto_offset_reset_is_none() {
     let (mut world, lookups) = world(ResetPolicy::None, 1);
     assert_eq!(
         answer(world.request(Vec::new(), Vec::new(), Some(Duration::from_secs(9)))),
@@ -225,13 +226,13 @@ fn b108_missing_commit_without_reset_policy_fails_a_waiting_poll() {
     let reported = answer(find(&mut world, &lookups, None)).unwrap();
     let expected = PartitionError::NoOffsetForPartition { partition: tp(0) };
     assert_eq!(errors(&reported), [&expected]);
-    // A seek stops the error from repeating.
+    // After a seek, the partition has a position, so no timer remains to repeat the missing-position error.
     world.seek_to(0, 1);
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
 #[test]
-fn b108_coordinator_error_is_reported_and_a_later_offset_still_applies() {
+fn b108_failed_committed_offset_lookup_is_reported_and_fetching_starts_once_the_lookup_succeeds() {
     let (mut world, lookups) = world(ResetPolicy::Earliest, 1);
     let refused = PartitionError::TopicAuthorizationFailed { partition: tp(0) };
     let error = refused.clone();

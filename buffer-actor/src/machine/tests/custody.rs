@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn grant_takes_custody_and_the_next_request_starts_after_the_buffered_records() {
+fn partition_in_flight_gets_no_second_request_and_is_next_fetched_after_its_buffered_records() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(offsets(&first), [(0, false), (0, false)]);
     assert_eq!(first.asks[0].leader_epoch, 5);
@@ -20,7 +20,7 @@ fn grant_takes_custody_and_the_next_request_starts_after_the_buffered_records() 
 }
 
 #[test]
-fn b007_b008_unassignment_drops_only_that_partitions_records() {
+fn b007_b008_unassigning_a_partition_discards_its_buffered_records_and_keeps_those_of_others() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 3, 30), data(&first.asks[1], 3, 30)];
     world.done(&first, replies);
@@ -32,7 +32,7 @@ fn b007_b008_unassignment_drops_only_that_partitions_records() {
 }
 
 #[test]
-fn f012_b120_recreated_topic_restarts_by_the_reset_policy() {
+fn f012_b120_recreated_topic_discards_buffered_records_and_restarts_by_auto_offset_reset() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 10, 100), data(&first.asks[1], 10, 100)];
     world.done(&first, replies);
@@ -61,7 +61,7 @@ fn f012_b120_recreated_topic_restarts_by_the_reset_policy() {
 }
 
 #[test]
-fn b009_response_for_an_unassigned_partition_is_dropped() {
+fn b009_records_that_arrive_after_their_partition_was_unassigned_are_not_delivered() {
     let (mut world, first) = World::fetching(1);
     world.assign(0);
     assert_eq!(world.done(&first, vec![data(&first.asks[0], 3, 30)]), []);
@@ -89,7 +89,8 @@ fn b010_fetch_in_flight_survives_a_cooperative_but_not_an_eager_rebalance() {
 fn old_leader_is_not_fetched_from_after_a_leader_change() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(world.reserve(Lane::Quick), None);
-    // Lane 2's offer still lists the partition, because the planner's new list has not arrived yet.
+    // The leader changes while the old leader's lane 2 is idle and still offered with a list that contains the
+    // partition.
     let moved = world.ids[0];
     let effects = world.run(|machine, _, effects| machine.leaders_changed([moved], effects));
     assert_eq!(
@@ -120,8 +121,8 @@ fn old_leader_is_not_fetched_from_after_a_leader_change() {
 
 #[test]
 fn i8_fetch_from_the_new_leader_starts_when_the_request_to_the_old_leader_ends() {
-    // The planner offers the new leader while a grant for the old leader still has custody of the partition. That
-    // happens when the planner is about to abandon a grant made for an outdated partition list.
+    // The planner offers a lane of the new leader while a request granted for the old leader still has custody of the
+    // partition. That happens if the planner's partition lists change just after a grant.
     let (mut world, first) = World::fetching(1);
     let candidates = world.candidates();
     let effects = world.run(|machine, _, effects| {
@@ -150,7 +151,7 @@ fn f026_b182_seek_to_the_same_offset_invalidates_the_request_in_flight() {
 }
 
 #[test]
-fn f027_a_seek_leaves_the_other_partitions_alone() {
+fn f027_seeking_one_partition_keeps_the_buffered_records_of_the_others() {
     let (mut world, first) = World::fetching(2);
     let replies = vec![data(&first.asks[0], 10, 10), data(&first.asks[1], 10, 10)];
     world.done(&first, replies);
@@ -183,7 +184,7 @@ fn leader_change_invalidates_requests_and_keeps_buffered_records() {
 }
 
 #[test]
-fn failed_request_frees_custody_and_keeps_the_position() {
+fn partition_is_requested_again_at_the_same_offset_after_its_request_fails() {
     let (mut world, first) = World::fetching(1);
     world.reserve(Lane::Session);
     let again = grant(world.fail(&first)).unwrap();
@@ -194,7 +195,7 @@ fn failed_request_frees_custody_and_keeps_the_position() {
 }
 
 #[test]
-fn f003_empty_response_keeps_the_position() {
+fn f003_empty_response_does_not_advance_the_fetch_position_even_below_the_high_watermark() {
     let (mut world, first) = World::fetching(1);
     let mut empty = data(&first.asks[0], 0, 0);
     empty.high_watermark = 1000;

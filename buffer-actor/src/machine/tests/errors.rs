@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn metadata_error_is_reported_to_a_waiting_poll_at_once() {
+fn unknown_partition_error_from_the_metadata_actor_ends_a_waiting_poll_at_once() {
     let mut world = World::new(config(), 2);
     let waits = Some(Duration::from_secs(60));
     assert_eq!(answer(world.request(Vec::new(), Vec::new(), waits)), None);
@@ -15,7 +15,8 @@ fn metadata_error_is_reported_to_a_waiting_poll_at_once() {
 }
 
 #[test]
-fn b185_b186_b188_fetch_error_code_decides_metadata_refresh_poll_error_and_backoff() {
+fn b185_b186_b188_fetch_errors_back_off_leader_errors_refresh_metadata_and_acl_errors_fail_the_poll()
+ {
     // Columns: error code, whether metadata is refreshed, whether the application gets the error, longest backoff in
     // ms.
     let table = [
@@ -59,7 +60,7 @@ fn b185_b186_b188_fetch_error_code_decides_metadata_refresh_poll_error_and_backo
             (Lane::Quick, MaxWait::Zero)
         );
         assert_eq!(offsets(&retried), [(0, false)]);
-        // A successful response returns the partition to the session.
+        // After a successful response on lane 2, lane 1 fetches the partition again.
         world.done(&retried, vec![data(&retried.asks[0], 0, 0)]);
         world.done(&second, Vec::new());
         assert_eq!(
@@ -71,7 +72,7 @@ fn b185_b186_b188_fetch_error_code_decides_metadata_refresh_poll_error_and_backo
 }
 
 #[test]
-fn b109_out_of_range_resets_by_policy_or_repeats_its_error() {
+fn b109_offset_out_of_range_resets_the_position_or_fails_repeatedly_if_auto_offset_reset_is_none() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![error(&first.asks[0], 1)]);
     let lookup = world.lookups.pop().unwrap();
@@ -108,7 +109,7 @@ fn b109_out_of_range_resets_by_policy_or_repeats_its_error() {
 
 /// The position is out of range now, but the records fetched earlier are still delivered in order.
 #[test]
-fn b109_buffered_records_are_delivered_before_the_position_is_reset() {
+fn b109_after_offset_out_of_range_buffered_records_are_delivered_before_the_position_is_reset() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let second = world.reserve(Lane::Session).unwrap();
@@ -144,7 +145,8 @@ fn f041_repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff
             }
             effects = world.wait_for_deadline(Duration::from_millis(1200));
         };
-        // The first retry is immediate. The next ones wait 0.2, 0.4, 0.8 and 1 s, with 20 % jitter.
+        // The fetch after the first reset has no backoff. Those after the next resets wait 0.2, 0.4, 0.8 and 1 s, with
+        // 20 % jitter.
         let least = [0, 160, 320, 640, 800][attempt as usize];
         assert!(
             world.now - begin >= Duration::from_millis(least),
@@ -163,7 +165,7 @@ fn f041_repeated_offset_resets_after_out_of_range_errors_use_exponential_backoff
 }
 
 #[test]
-fn b098_seek_overrides_a_pending_reset() {
+fn b098_seek_during_an_offset_reset_lookup_wins_over_the_lookup_result() {
     let mut world = World::empty(config());
     world.run(|machine, now, effects| machine.assign(now, [(tp(0), Start::Reset)], effects));
     let lookup = world.lookups.pop().unwrap();
@@ -177,7 +179,7 @@ fn b098_seek_overrides_a_pending_reset() {
 }
 
 #[test]
-fn b108_missing_position_without_reset_policy_is_reported_with_its_partition() {
+fn b108_partition_without_a_position_fails_polls_until_a_seek_if_auto_offset_reset_is_none() {
     let mut world = World::empty(BufferConfig {
         reset: ResetPolicy::None,
         ..config()
@@ -188,7 +190,7 @@ fn b108_missing_position_without_reset_policy_is_reported_with_its_partition() {
     assert_eq!(world.take(), []);
     world.wait_for_deadline(Duration::from_millis(1200));
     assert_eq!(errors(&world.take()), [&expected]);
-    // A seek stops the error from repeating.
+    // After a seek, the partition has a position, so it is fetched and the missing-position error is not repeated.
     world.seek_to(0, 1);
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
@@ -198,7 +200,7 @@ fn b108_missing_position_without_reset_policy_is_reported_with_its_partition() {
 }
 
 #[test]
-fn b108_missing_position_error_repeats_after_a_leader_change() {
+fn b108_no_offset_for_partition_error_keeps_repeating_after_a_leader_change() {
     let mut world = World::empty(BufferConfig {
         reset: ResetPolicy::None,
         ..config()
@@ -257,7 +259,7 @@ fn error_after_three_truncated_responses(needed: u64) -> PartitionError {
 }
 
 #[test]
-fn f015_b073_bytes_without_a_whole_batch_are_an_error_after_three_tries() {
+fn f015_b073_three_responses_with_only_a_truncated_batch_cause_a_record_too_large_error() {
     let expected = PartitionError::RecordTooLarge {
         partition: tp(0),
         offset: 0,
@@ -268,7 +270,7 @@ fn f015_b073_bytes_without_a_whole_batch_are_an_error_after_three_tries() {
 }
 
 #[test]
-fn b039_b073_truncated_batch_of_unknown_size_is_reported_as_no_progress() {
+fn b039_b073_three_responses_with_a_truncated_batch_of_unknown_size_cause_a_no_progress_error() {
     let expected = PartitionError::NoProgress {
         partition: tp(0),
         offset: 0,
@@ -309,14 +311,14 @@ fn partition_is_not_fetched_after_the_reader_reports_an_undecodable_batch() {
         "records after the unreadable batch are dropped"
     );
     assert_eq!(world.reserve(Lane::Session), None);
-    // The reader's report of an unreadable batch is ignored if that batch was fetched before the latest seek.
+    // The reader's report of an undecodable batch is ignored if that batch was fetched before the latest seek.
     world.seek_to(0, 9);
     world.run(|machine, _, effects| machine.block(id, epoch, effects));
     assert_ne!(world.machine.reason(id), Some(Reason::Blocked));
 }
 
 #[test]
-fn unreadable_batch_invalidates_the_request_in_flight() {
+fn response_in_flight_is_ignored_after_the_reader_reports_an_undecodable_batch() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 3, 30)]);
     let Item::Data(bad) = world.take().remove(0) else {
@@ -336,7 +338,7 @@ fn unreadable_batch_invalidates_the_request_in_flight() {
 /// `retry.backoff.ms` and `retry.backoff.max.ms` may both be 0, but time must still pass between repeats of the
 /// missing-position error.
 #[test]
-fn b108_repeated_error_does_not_spin_with_zero_backoff() {
+fn b108_no_offset_for_partition_error_is_repeated_after_a_delay_even_if_retry_backoff_is_zero() {
     for max in [Duration::ZERO, Duration::from_secs(1)] {
         let mut world = World::empty(BufferConfig {
             reset: ResetPolicy::None,

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Uses up the credit (2 MiB) of partition 0 with two responses, while partition 1 has no records. Afterwards lane 1
-/// has been offered, but is blocked by partition 0.
+/// Fills partition 0 to its prefetch limit (2 MiB) with two responses, while partition 1 has no records. Lane 1 is then
+/// offered again, but gets no request because of that limit.
 pub(super) fn hot_at_credit(world: &mut World) {
     let first = world.reserve(Lane::Session).unwrap();
     world.done(
@@ -40,8 +40,8 @@ fn lane_2_polls_the_other_partitions_while_one_is_at_its_prefetch_limit() {
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::InFlight));
 }
 
-/// If the application never takes records, lane 1 stays blocked by a partition's credit and lane 2 polls indefinitely.
-/// The state kept for lane 1 must not grow meanwhile.
+/// If the application never takes records, a partition stays at its prefetch limit. Lane 1 then sends nothing, while
+/// lane 2 polls for the other partition indefinitely. The machine's memory use must not grow meanwhile.
 #[test]
 fn machine_state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() {
     let mut world = World::new(config(), 2);
@@ -73,16 +73,16 @@ fn machine_state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() 
 }
 
 #[test]
-fn lane_1_waits_rather_than_omit_a_partition_at_its_prefetch_limit() {
+fn lane_1_sends_no_request_while_one_of_its_partitions_is_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
-    // Lane 2 is not offered, so partition 1 is not fetched either. Lane 1 cannot just omit partition 0, whose credit is
-    // used up, because the broker would fetch it again from its old offset (I5).
+    // Lane 2 is not offered, so partition 1 is not fetched either. Lane 1 cannot just omit partition 0, which is at its
+    // prefetch limit, because the fetch session would fetch it again from its previous offset (I5).
     assert_eq!(world.machine.reason(world.ids[1]), Some(Reason::Credit));
 }
 
 #[test]
-fn pausing_a_partition_at_its_prefetch_limit_unblocks_its_node() {
+fn pausing_a_partition_at_its_prefetch_limit_lets_lane_1_fetch_the_other_partitions_again() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
     let effects = world.run(|machine, _, effects| {
@@ -151,7 +151,7 @@ fn partition_resumed_during_a_long_poll_uses_lane_2_until_lane_1_takes_it_over()
 }
 
 #[test]
-fn resumed_partition_waits_for_at_most_one_short_poll_of_lane_2() {
+fn partition_resumed_while_both_lanes_are_busy_is_fetched_as_soon_as_lane_2s_short_poll_ends() {
     let mut world = World::new(config(), 3);
     world.run(|machine, _, effects| machine.pause([&tp(1), &tp(2)], true, effects).unwrap());
     world.reserve(Lane::Session).unwrap();
@@ -176,8 +176,8 @@ fn lane_2_fetches_with_zero_wait_until_a_partitions_high_watermark_is_known() {
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     hot_at_credit(&mut world);
     world.run(|machine, _, effects| machine.pause([&tp(2)], false, effects).unwrap());
-    // Lane 1 cannot park the resumed partition, whose high watermark is unknown, and must wait while lane 2 fetches it.
-    // Lane 2's first request therefore has a maximum wait of zero.
+    // To park the resumed partition while lane 2 fetches it, lane 1 needs its high watermark, which is not known yet.
+    // So lane 2's first request has a maximum wait of zero, to learn that watermark quickly.
     let first = world.reserve(Lane::Quick).unwrap();
     assert_eq!((first.asks.len(), first.max_wait), (2, MaxWait::Zero));
     let replies = first.asks.iter().map(|ask| data(ask, 0, 0)).collect();
@@ -195,11 +195,13 @@ fn sought(world: &mut World) -> Grant {
 }
 
 #[test]
-fn lane_2_retries_after_an_abandoned_or_discarded_request_but_not_a_failed_one() {
+fn lane_2_requests_a_partition_again_after_an_unsent_request_or_discarded_response_but_not_a_failure()
+ {
     for (outcome, asked_again) in [
         (Outcome::Abandoned, true),
         (Outcome::Discarded, true),
-        // Lane 1 takes the partition over, so that a broken second connection is not retried endlessly.
+        // After a failure, lane 2 does not try again and leaves the partition to lane 1. A broken second connection
+        // would otherwise be retried endlessly.
         (Outcome::Failed, false),
     ] {
         let mut world = World::new(config(), 1);
@@ -216,7 +218,8 @@ fn lane_2_retries_after_an_abandoned_or_discarded_request_but_not_a_failed_one()
 }
 
 #[test]
-fn i8_partition_recovering_from_an_error_is_retried_however_its_request_ends() {
+fn i8_retry_after_a_fetch_error_moves_to_lane_1_if_it_fails_and_stays_on_lane_2_if_unsent_or_discarded()
+ {
     for (outcome, lane) in [
         (Outcome::Abandoned, Lane::Quick),
         (Outcome::Discarded, Lane::Quick),
@@ -236,7 +239,7 @@ fn i8_partition_recovering_from_an_error_is_retried_however_its_request_ends() {
 }
 
 #[test]
-fn reported_reason_for_not_fetching_a_partition_comes_from_the_lane_that_would_fetch_it() {
+fn partition_due_on_lane_2_is_reported_as_waiting_for_memory_only_while_that_lane_is_offered() {
     // Partition 0 is resumed while lane 1 is busy. Lane 2 would fetch it if there were memory.
     let mut world = World::new(
         BufferConfig {
@@ -257,7 +260,7 @@ fn reported_reason_for_not_fetching_a_partition_comes_from_the_lane_that_would_f
         Some(Reason::NextRequest)
     );
 
-    // Partition 0 is recovering from an error, so it waits only for lane 2.
+    // Partition 0 now gets a Fetch error. Only lane 2 retries it, so the reported reason must describe lane 2.
     world.release(3 << 20);
     world.done(&first, Vec::new());
     let second = world.reserve(Lane::Session).unwrap();
@@ -271,7 +274,7 @@ fn reported_reason_for_not_fetching_a_partition_comes_from_the_lane_that_would_f
 }
 
 #[test]
-fn partition_that_returned_records_on_lane_2_is_fetched_there_again() {
+fn partition_that_returned_records_on_lane_2_is_fetched_on_lane_2_again_while_lane_1_is_busy() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Session).unwrap();
     world.reserve(Lane::Quick);
@@ -283,7 +286,7 @@ fn partition_that_returned_records_on_lane_2_is_fetched_there_again() {
 }
 
 #[test]
-fn lane_1_waits_for_lane_2_rather_than_park_at_an_unknown_watermark() {
+fn lane_1_sends_no_request_while_lane_2_fetches_a_partition_whose_high_watermark_is_unknown() {
     let (mut world, first) = World::fetching(2);
     world.reserve(Lane::Quick);
     let sought = world.seek_to(0, 50);
@@ -320,7 +323,8 @@ fn withdrawn_lane_offer_is_not_granted() {
 }
 
 #[test]
-fn policies_treat_buffered_partitions_as_kafka_17182_describes() {
+fn partition_with_buffered_records_is_prefetched_omitted_limited_or_stops_its_node_by_fetch_policy()
+{
     // Columns: policy, and the (offset, max bytes) entries of lane 1's request while partition 0 is buffered.
     let table: [(Policy, &[(i64, i32)]); 5] = [
         (Policy::ReadAhead, &[(10, 1 << 20), (0, 1 << 20)]),
@@ -355,15 +359,15 @@ fn policies_treat_buffered_partitions_as_kafka_17182_describes() {
 
 /// Checks the maximum wait of lane 1's request when the node has rejected a fetch session.
 #[test]
-fn sessionless_long_poll_is_extended_only_if_it_delays_no_record() {
+fn long_poll_exceeds_fetch_max_wait_only_without_a_session_with_min_bytes_1_and_lane_2_enabled() {
     // Columns: `fetch.min.bytes`, policy, whether the session was rejected, expected maximum wait.
     let table = [
         (1, Policy::ReadAhead, true, MaxWait::Patient),
         (1, Policy::ReadAhead, false, MaxWait::Full),
         // A longer wait would delay records smaller than `fetch.min.bytes`.
         (2, Policy::ReadAhead, true, MaxWait::Full),
-        // The `SkipNode` policy does not use lane 2, so a longer wait would delay partitions that become fetchable
-        // meanwhile.
+        // The `SkipNode` policy never uses lane 2. A partition that is resumed or repositioned would have to wait for
+        // lane 1's long poll to end, so that poll is not extended.
         (1, Policy::SkipNode, true, MaxWait::Full),
     ];
     for (fetch_min_bytes, policy, refused, wait) in table {
@@ -384,7 +388,7 @@ fn sessionless_long_poll_is_extended_only_if_it_delays_no_record() {
 }
 
 #[test]
-fn i8_lane_2_polls_newly_fetchable_partitions_during_an_extended_long_poll() {
+fn i8_lane_2_polls_a_partition_after_a_seek_while_lane_1_waits_longer_than_fetch_max_wait() {
     let mut world = World::new(config(), 2);
     let first = world.reserve_of(Lane::Session, true).unwrap();
     world.reserve(Lane::Quick);

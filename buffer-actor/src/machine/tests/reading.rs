@@ -34,32 +34,33 @@ fn waiting_reader_receives_all_partitions_of_a_response_at_once() {
 }
 
 #[test]
-fn i8_a_reader_that_is_woken_before_its_take_arrives_does_not_wait() {
+fn i8_wake_up_while_no_take_is_waiting_makes_the_next_take_return_empty_at_once() {
     let wait = Some(Duration::from_secs(1));
     let wake = |world: &mut World| world.run(|machine, _, effects| machine.wake_reader(effects));
     let mut world = World::new(config(), 1);
-    // A wake-up makes a take that is already waiting return at once, without records.
+    // `wake_reader` makes a take that is already waiting return at once, without records.
     world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(wake(&mut world)), Some(Vec::new()));
-    // This wake-up arrives after the reader has checked for events but before its take has arrived, so that take must
-    // return at once.
+    // `wake_reader` is now called while no take is waiting. The reader may already have sent its next take without
+    // noticing the event, so that take must return at once.
     assert_eq!(wake(&mut world), [Effect::Changed]);
     let effects = world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(effects), Some(Vec::new()));
-    // The wake-up was consumed by the previous take, so the next take waits normally.
+    // One call of `wake_reader` ends only one take, so the next take waits normally.
     let effects = world.request(Vec::new(), Vec::new(), wait);
     assert_eq!(answer(effects), None);
 }
 
 #[test]
-fn i6_lease_that_the_reader_has_not_received_yet_blocks_later_records() {
+fn i6_partition_gets_no_second_lease_while_the_reader_has_not_received_the_first() {
     let mut world = World::new(config(), 1);
     let wait = Some(Duration::from_secs(1));
     let fetch = |world: &mut World| {
         let asked = world.reserve(Lane::Session).unwrap();
         world.done(&asked, vec![data(&asked.asks[0], 5, 50)])
     };
-    // `World::new` has already sent one take, so the result of this take is the second one that the machine sends.
+    // The buffer's response to this take is its second, because `World::new` has already sent one take. The `received`
+    // counts below depend on that.
     world.request(Vec::new(), Vec::new(), wait);
     let first = answer(fetch(&mut world)).unwrap();
     assert_eq!(spans(&world, &first), [(0, 0, 5)]);
@@ -126,12 +127,12 @@ fn lease_contains_at_most_one_completed_fetch_per_partition() {
 }
 
 #[test]
-fn reader_is_notified_once_of_records_for_partitions_it_does_not_hold() {
+fn reader_is_notified_once_of_new_records_unless_it_has_unread_records_of_that_partition() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
     let hot = world.reserve(Lane::Session).unwrap();
-    // New records of a partition that the reader holds cause no notification.
+    // New records of a partition cause no notification while the reader still has unread records of that partition.
     let effects = world.done(&hot, vec![data(&hot.asks[0], 5, 50)]);
     assert!(!effects.contains(&Effect::Changed));
     world.now += Duration::from_millis(5);
@@ -173,7 +174,7 @@ fn paused_records_are_kept_and_delivered_after_resume_without_a_fetch() {
 }
 
 #[test]
-fn unread_records_that_the_reader_hands_back_after_a_seek_are_dropped() {
+fn records_leased_before_a_seek_are_discarded_when_the_reader_hands_them_back_unread() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     let Item::Data(completed) = world.take().remove(0) else {
@@ -187,11 +188,12 @@ fn unread_records_that_the_reader_hands_back_after_a_seek_are_dropped() {
 }
 
 #[test]
-fn i8_lease_made_stale_by_a_seek_does_not_block_new_records() {
+fn i8_records_fetched_after_a_seek_are_delivered_although_a_take_listed_the_old_lease_as_unread() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
-    // The reader sent its take before the seek, so the take lists the stale lease as held.
+    // The reader sent its take before it learned of the seek, so the take still says that it has unread records of the
+    // partition.
     let holding = vec![world.ids[0]];
     world.seek_to(0, 0);
     world.request(holding, Vec::new(), None);
@@ -222,9 +224,9 @@ fn i8_seek_and_pause_notify_the_reader() {
 }
 
 #[test]
-fn i6_reader_is_notified_of_every_change_even_after_an_earlier_notification() {
-    // The reader checks the shared state and then sends its take. A seek, pause or reassignment between those two steps
-    // would be missed unless it caused a notification of its own.
+fn i6_seek_pause_or_reassignment_notifies_the_reader_even_if_it_was_just_notified_of_new_records() {
+    // The reader checks for changes and then sends its take. It would miss a seek, pause or reassignment between those
+    // two steps, unless each of them causes a new notification.
     let change: [fn(&mut World) -> Effects<u32>; 3] = [
         |world| world.seek_to(0, 2),
         |world| world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap()),
@@ -252,7 +254,7 @@ fn i6_reader_is_notified_of_every_change_even_after_an_earlier_notification() {
 }
 
 #[test]
-fn calls_for_a_partition_that_is_not_assigned_are_errors() {
+fn seek_or_pause_of_an_unassigned_partition_returns_an_error_and_changes_nothing() {
     let mut world = World::new(config(), 1);
     let mut effects = Vec::new();
     let now = world.now;
@@ -268,7 +270,8 @@ fn calls_for_a_partition_that_is_not_assigned_are_errors() {
 /// The reader holds valid records while a later fetch brings a corrupt batch. A pause hands the valid records back to
 /// the buffer, and they must still be delivered after the resume.
 #[test]
-fn records_requeued_by_a_pause_are_delivered_although_a_later_batch_is_corrupt() {
+fn valid_records_handed_back_on_pause_are_delivered_after_resume_although_a_later_batch_is_corrupt()
+{
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let Item::Data(held) = world.take().remove(0) else {

@@ -25,7 +25,8 @@ fn redirect(ask: &Ask, to: NodeId) -> PartitionReply<u32> {
     }
 }
 
-/// Redirects the partition to a follower, offers that follower, and returns the request to it.
+/// Makes the leader redirect the partition to a follower, offers that follower's lane 1, and returns the request
+/// granted for it.
 fn following() -> (World, Grant) {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
@@ -43,9 +44,10 @@ fn b025_the_next_fetch_goes_to_the_preferred_replica_and_the_position_stays() {
     assert_eq!((grant.node, offsets(&grant)), (FOLLOWER, vec![(10, false)]));
 }
 
-/// Between the redirect and the planner's next list, the partition is not requested from the leader again.
+/// After the leader has named a preferred read replica, the partition is not requested from the leader again, although
+/// the planner's partition list for the leader still contains it.
 #[test]
-fn redirected_partition_is_not_fetched_until_the_follower_is_offered() {
+fn partition_redirected_to_a_follower_is_not_fetched_from_the_leader_again() {
     let (mut world, first) = World::fetching(1);
     // Both lanes are offered with the same partition list, as they would be before the planner has learned of the
     // redirect.
@@ -124,7 +126,8 @@ fn b027_f033_out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
 
 /// The preferred replica expires while its request is in flight. The response still counts as a follower's.
 #[test]
-fn b026_f033_out_of_range_at_an_expired_preferred_replica_does_not_reset() {
+fn b026_f033_out_of_range_from_a_follower_that_expired_during_the_request_does_not_reset_the_position()
+ {
     let (mut world, granted) = following();
     world.now += config().metadata_max_age + Duration::from_millis(1);
     let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
@@ -161,7 +164,7 @@ fn f033_repeated_out_of_range_at_a_follower_always_returns_to_the_leader() {
 }
 
 #[test]
-fn b027_errors_and_failures_of_a_follower_lead_back_to_the_leader() {
+fn b027_partition_returns_to_its_leader_after_an_error_or_a_failed_request_at_the_follower() {
     const OFFSET_NOT_AVAILABLE: i16 = 78;
     const NOT_LEADER_OR_FOLLOWER: i16 = 6;
     const UNKNOWN_TOPIC_ID: i16 = 100;
@@ -205,7 +208,8 @@ fn leader_change_or_new_leader_epoch_clears_the_preferred_replica() {
     );
 }
 
-/// A leader that keeps redirecting to an unknown or failing node is retried with backoff.
+/// A leader keeps naming a preferred read replica whose address is unknown or whose requests fail. The partition must
+/// back off between attempts, instead of looping between the two brokers.
 #[test]
 fn b025_redirects_to_an_unknown_or_failing_replica_back_off() {
     // The planner does not know the follower, and offers the leader again.
@@ -244,7 +248,7 @@ fn b025_redirects_to_an_unknown_or_failing_replica_back_off() {
 /// A leader that redirects to a follower returns no records. Its watermarks are not published, because they could
 /// trigger an end-of-partition signal before the follower has been read.
 #[test]
-fn redirect_response_publishes_no_watermarks() {
+fn watermarks_are_not_published_after_a_redirect_to_a_follower_until_the_follower_responds() {
     let has_watermarks = |effects: &[Effect<u32>]| {
         let mut effects = effects.iter();
         effects.any(|effect| matches!(effect, Effect::Watermarks { .. }))

@@ -18,7 +18,7 @@ fn empty(grant: &Grant) -> Vec<PartitionReply<u32>> {
 }
 
 #[test]
-fn watchdog_detects_a_planner_that_stops_offering_lanes() {
+fn watchdog_finds_unfetched_partitions_when_the_planner_stops_offering_lanes() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(second_check(&mut world), []);
     world.done(&first, empty(&first));
@@ -30,7 +30,7 @@ fn watchdog_detects_a_planner_that_stops_offering_lanes() {
 }
 
 #[test]
-fn watchdog_detects_a_partition_stuck_waiting_for_the_next_request() {
+fn watchdog_finds_a_resumed_partition_that_stays_unfetched_while_lane_1s_request_never_ends() {
     let mut world = World::new(config(), 2);
     world.run(|machine, _, effects| machine.pause([&tp(1)], true, effects).unwrap());
     world.reserve(Lane::Session).unwrap();
@@ -56,7 +56,7 @@ fn watchdog_ignores_a_partition_requested_since_the_last_check() {
 /// An incremental Fetch request also fetches the unchanged session partitions that it does not list, so the watchdog
 /// must count them as requested.
 #[test]
-fn unchanged_session_partition_counts_as_requested_by_each_incremental_fetch() {
+fn watchdog_counts_a_session_partition_as_fetched_even_if_incremental_requests_do_not_list_it() {
     let mut world = World::new(config(), 1);
     let candidates = world.candidates();
     let request = |world: &mut World| {
@@ -83,7 +83,7 @@ fn unchanged_session_partition_counts_as_requested_by_each_incremental_fetch() {
 }
 
 #[test]
-fn watchdog_ignores_partitions_with_a_legitimate_reason_to_wait() {
+fn watchdog_ignores_partitions_that_are_paused_backing_off_or_lack_a_position_memory_or_leader() {
     type Make = fn() -> World;
     let table: [(Reason, Make); 8] = [
         (Reason::InFlight, || {
@@ -114,7 +114,7 @@ fn watchdog_ignores_partitions_with_a_legitimate_reason_to_wait() {
             assert_eq!(world.reserve(Lane::Session), None);
             world
         }),
-        // Error code 29 is TOPIC_AUTHORIZATION_FAILED.
+        // The partition backs off after error code 29, TOPIC_AUTHORIZATION_FAILED.
         (Reason::Backoff, || {
             let (mut world, granted) = World::fetching(1);
             world.done(&granted, vec![error(&granted.asks[0], 29)]);
@@ -146,7 +146,7 @@ fn watchdog_ignores_partitions_with_a_legitimate_reason_to_wait() {
             assert_eq!(world.reserve(Lane::Session), None);
             world
         }),
-        // No node was ever offered for the partition.
+        // The planner has never listed the partition for a node, as when its leader is unknown.
         (Reason::NoNode, || World::new(config(), 1)),
     ];
     for (reason, make) in table {
@@ -157,7 +157,7 @@ fn watchdog_ignores_partitions_with_a_legitimate_reason_to_wait() {
 }
 
 #[test]
-fn watchdog_ignores_a_partition_until_its_new_leader_is_offered() {
+fn watchdog_ignores_a_partition_after_a_leader_change_until_the_planner_lists_it_for_a_node() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Session).unwrap();
     let moved = world.ids.clone();
@@ -165,11 +165,11 @@ fn watchdog_ignores_a_partition_until_its_new_leader_is_offered() {
     assert_eq!(second_check(&mut world), []);
 }
 
-/// The injected fault keeps lane 1 blocked by a partition whose credit is used up, even after that partition was
-/// paused. The watchdog must report the other partition, which is no longer fetched.
+/// Partition 0 reaches its prefetch limit, which stops lane 1. Pausing it should let lane 1 continue, but an injected
+/// fault prevents that. The watchdog must report partition 1, which is no longer fetched.
 #[cfg(feature = "mutants")]
 #[test]
-fn i8_watchdog_detects_a_missed_wake_up_after_a_pause() {
+fn i8_watchdog_finds_an_unfetched_partition_if_a_bug_keeps_lane_1_waiting_for_a_paused_one() {
     let mut world = World::new(config(), 2);
     world.machine.mutate(Mutant::PauseLooksNotAgain);
     super::lanes::hot_at_credit(&mut world);

@@ -67,14 +67,16 @@ fn position_is_validated_at_a_new_leader_before_fetching_continues() {
 
 /// The expected results follow the Java client's `SubscriptionState.maybeCompleteValidation`.
 #[test]
-fn b113_b114_b115_leader_epoch_validation_keeps_rewinds_or_resets_the_position_or_fails() {
+fn b113_b114_b115_validation_keeps_the_position_if_the_log_is_intact_and_moves_it_or_fails_if_truncated()
+ {
     use ResetPolicy::{Earliest, None as Nowhere};
     let lookup_at_the_beginning = Some(Sought::End(ResetTo::Earliest));
     // Columns: reset policy and leader's response; then the expected fetch offset, lookup and error.
     let table = [
         (Earliest, ends(5, 10), Some(10), None, None),
         (Nowhere, ends(5, 11), Some(10), None, None),
-        // As in Java, an older epoch that ends at or after the position is no truncation.
+        // The leader returns an older epoch than the requested one, but its end offset is not below the position. As in
+        // the Java client, that does not count as a truncation.
         (Earliest, ends(4, 10), Some(10), None, None),
         (Earliest, EpochAnswer::Unsupported, Some(10), None, None),
         (Nowhere, EpochAnswer::Unsupported, Some(10), None, None),
@@ -146,7 +148,7 @@ fn b113_truncation_moves_the_position_to_the_divergence_offset_and_epoch() {
 
 /// Records fetched before the leader change are delivered first. The reset or the error follows them.
 #[test]
-fn buffered_records_are_delivered_before_a_truncation_is_handled() {
+fn buffered_records_are_delivered_before_a_log_truncation_rewinds_the_position_or_fails_the_poll() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
     let lookup = move_leader(&mut world);
     let effects = answer_with(&mut world, &lookup, ends(4, 7));
@@ -193,16 +195,16 @@ fn b113_truncation_without_reset_policy_waits_for_a_seek_or_a_leader_with_the_fu
 }
 
 #[test]
-fn seek_overrides_a_pending_validation() {
+fn seek_during_leader_epoch_validation_is_fetched_at_once_and_the_validation_result_is_ignored() {
     let (mut world, lookup) = moved(ResetPolicy::Earliest);
     let effects = world.seek_to(0, 3);
-    // An offset that the application chose has no leader epoch to validate.
+    // A seek to a plain offset supplies no leader epoch, so the partition is fetched without validation.
     assert_eq!(offsets(&grant(effects).unwrap()), [(3, false)]);
     assert_eq!(answer_with(&mut world, &lookup, ends(4, 1)), []);
 }
 
 #[test]
-fn b113_a_seek_with_an_epoch_is_validated_before_anything_is_fetched() {
+fn b113_seek_with_a_leader_epoch_is_validated_against_the_leaders_log_before_any_fetch() {
     let mut world = World::new(config(), 1);
     assert_eq!(
         offsets(&world.reserve(Lane::Session).unwrap()),
@@ -288,7 +290,7 @@ fn new_leader_epoch_invalidates_the_fetch_or_validation_in_flight() {
 /// A partition that backs off after FENCED_LEADER_EPOCH becomes fetchable as soon as the planner reports the new leader
 /// epoch.
 #[test]
-fn fenced_partition_ends_its_backoff_when_the_new_epoch_is_known() {
+fn backoff_after_fenced_leader_epoch_ends_as_soon_as_the_new_leader_epoch_is_known() {
     const FENCED_LEADER_EPOCH: i16 = 74;
     let (mut world, first) = World::fetching(1);
     let refused = vec![error(&first.asks[0], FENCED_LEADER_EPOCH)];
@@ -302,7 +304,7 @@ fn fenced_partition_ends_its_backoff_when_the_new_epoch_is_known() {
 
 /// A broker can report a divergence in a Fetch response, without a validation request.
 #[test]
-fn diverging_epoch_in_a_fetch_response_is_a_truncation() {
+fn diverging_epoch_in_a_fetch_response_rewinds_the_position_to_the_divergence_offset() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
     world.take();
     world.take();
@@ -315,7 +317,8 @@ fn diverging_epoch_in_a_fetch_response_is_a_truncation() {
     world.done(&second, vec![reply]);
     let third = world.reserve(Lane::Session).unwrap();
     assert_eq!(offsets(&third), [(8, false)]);
-    // A diverging epoch that ends at the position is ignored.
+    // A divergence offset equal to the fetch position means that no fetched record was lost, so the response's records
+    // are accepted.
     let mut reply = data(&third.asks[0], 5, 50);
     reply.diverging = Some(EpochEnd {
         leader_epoch: 4,
@@ -326,10 +329,12 @@ fn diverging_epoch_in_a_fetch_response_is_a_truncation() {
     assert_eq!(spans(&world, &items), [(0, 8, 13)]);
 }
 
-/// After a truncation, the position moves only when the leased records have been delivered, which the buffer learns
-/// from the next take. That take must therefore wake the actor instead of being left in the `TakeSlot`.
+/// After a log truncation, the position is rewound only when the leased records have been delivered, which the buffer
+/// learns from the next take. So the reader must send that take as a message, instead of storing it in shared memory
+/// without waking the actor.
 #[test]
-fn take_wakes_the_buffer_if_a_rewind_after_log_truncation_waits_for_the_lease_to_end() {
+fn take_must_wake_the_buffer_actor_while_a_log_truncation_waits_for_leased_records_to_be_delivered()
+{
     let mut world = read_to_ten(ResetPolicy::Earliest);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
@@ -365,7 +370,8 @@ fn evicting_buffered_records_rewinds_the_fetch_position_and_its_leader_epoch() {
     assert_eq!(world.lookups.pop().unwrap().sought, Sought::EpochEnd(5));
 }
 
-/// The eviction rewinds the position below the divergence offset, so the evicted records are fetched again.
+/// The log is truncated at offset 7, within the buffered offsets 0 to 9 of a paused partition. Evicting those records
+/// rewinds the position to 0, so fetching resumes at 0 and not at 7.
 #[test]
 fn evicted_records_are_refetched_from_their_start_if_the_log_was_truncated_among_them() {
     let (mut world, first) = World::fetching(2);

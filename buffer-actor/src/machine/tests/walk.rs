@@ -100,7 +100,8 @@ impl Walk {
         }
     }
 
-    /// Checks that a take has no effects whenever `take_would_wait` is true.
+    /// Checks that whenever `take_would_wait` predicts that a take would only wait, such a take really produces no
+    /// effects.
     fn check_take(&self) {
         if !self.world.machine.take_would_wait() {
             return;
@@ -143,8 +144,8 @@ impl Walk {
             }
         }
         if is_redirected {
-            // After a replica change the buffer waits for a new list, so the lists are rebuilt even if their contents
-            // are the same.
+            // After a replica change, the buffer fetches the partition only once it receives a new partition list. So
+            // new lists are allocated even if their contents are the same.
             for (_, candidates, _) in &mut self.plans {
                 *candidates = Candidates::default();
             }
@@ -285,8 +286,8 @@ impl Walk {
         let mut never: Vec<PartitionId> = Vec::new();
         for round in 0..40 {
             self.find_positions();
-            // Two takes lease and finish buffered records, because a partition whose credit is used up would block its
-            // node's lane 1.
+            // Two takes drain buffered records, because lane 1 sends no request while one of its partitions is at its
+            // prefetch limit.
             self.take();
             self.take();
             while !self.live.is_empty() && self.below(4) > 0 {
