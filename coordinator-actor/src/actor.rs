@@ -41,11 +41,11 @@ use crate::messages::{
 use crate::model::{CallId, Connection, Effect, LeaveOption, Note, Request, RequestId, Response};
 use crate::poll_clock::PollClock;
 
-/// The upper limit for the timeout of a close.
+/// The upper limit for the timeout that the application passes when it closes the consumer.
 const LONGEST_CLOSE: Duration = Duration::from_secs(3600);
 
-/// The idle time after which the spare connection to the coordinator is closed. That connection carries heartbeats only
-/// while JoinGroup or SyncGroup blocks the main one.
+/// The idle time after which the second connection to the coordinator is closed. That connection carries only
+/// heartbeats, while a JoinGroup or SyncGroup request blocks the main connection.
 const SPARE_IDLE: Duration = Duration::from_secs(30);
 
 /// The recipients of the coordinator actor's messages.
@@ -61,9 +61,10 @@ pub struct Neighbours {
     pub wake_reader: Recipient<WakeReader>,
     /// The address at which the metadata actor receives the topics that the group needs.
     pub watch: Recipient<WatchTopics>,
-    /// The address at which the facade receives group errors, each of which is returned by a single poll.
+    /// The address at which the facade receives group errors. Each of these errors makes one call of `poll` fail.
     pub failed: Recipient<GroupFailed>,
-    /// The group errors that the reader checks in every poll.
+    /// The shared memory through which the actor passes two kinds of group error to `poll`: a fatal error, and a
+    /// failure that the actor is still retrying.
     pub lasting: LastingFailure,
     /// The channel that carries rebalance events to the reader.
     pub events: mpsc::UnboundedSender<Rebalance>,
@@ -80,8 +81,8 @@ pub struct CoordinatorActor {
     metadata_stale: Option<Recipient<MetadataStale>>,
     pool: Pool,
     turnstile: Arc<Turnstile>,
-    /// The pool for the [`Connection::Spare`], which carries heartbeats while JoinGroup or SyncGroup blocks the main
-    /// connection.
+    /// The pool for a second connection to the coordinator, which carries heartbeats while JoinGroup or SyncGroup
+    /// blocks the main connection.
     spare_pool: Pool,
     max_idle: Option<Duration>,
     /// The requests in flight to the coordinator.
@@ -137,7 +138,7 @@ impl CoordinatorActor {
         })
     }
 
-    /// Makes the actor report its own panic to the facade, through the guard `vital`.
+    /// Attaches the guard `vital`, which notifies the facade if the actor panics.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -192,8 +193,8 @@ impl CoordinatorActor {
 
     fn ring(&mut self, ctx: &mut Context<Self>) {
         self.alarm.rang();
-        // The application can change a manual assignment without notifying this actor, so each timer tick drops the
-        // offset lookups of partitions that are no longer assigned.
+        // The application can change a manual assignment without notifying this actor. Each time the timer fires, the
+        // actor therefore cancels the committed-offset lookups of partitions that are no longer assigned.
         self.machine
             .assigned(|name| self.shared.get(name).is_some());
         self.run(ctx, |machine, now, effects| machine.timeout(now, effects));
@@ -233,8 +234,8 @@ impl CoordinatorActor {
                     self.shared.notify();
                     self.neighbours.wake_reader.do_send(WakeReader);
                 } else {
-                    // The reader has been dropped and no poll will handle the rebalance event, so the actor confirms
-                    // the event itself.
+                    // The reader no longer exists, so no poll will handle the rebalance event. The actor marks the
+                    // event as handled itself, so that the rebalance can proceed.
                     self.machine.confirmed(now, id, more);
                 }
             }
@@ -275,8 +276,8 @@ impl CoordinatorActor {
                 self.neighbours.failed.do_send(GroupFailed(error));
             }
             Effect::Report(error) => {
-                // The error is logged only at debug level, because the next poll returns it, and because it is reported
-                // repeatedly while the failure lasts.
+                // The error is logged only at debug level, because the next poll returns it to the application, and
+                // because it recurs for as long as the request keeps failing.
                 debug!(%error, "consumer group error; retrying with backoff");
                 self.neighbours.lasting.set_retried(Some(error));
                 self.neighbours.wake_reader.do_send(WakeReader);
@@ -442,8 +443,8 @@ impl Drop for CoordinatorActor {
     fn drop(&mut self) {
         self.vital.dropped(&self.machine);
         if let Some((sender, leave)) = self.last_request.take().zip(self.machine.last_request()) {
-            // A send error is ignored: the task that sends the leave request is gone only if the whole runtime is being
-            // dropped.
+            // An error on this channel is ignored. The receiving task, which sends the request to leave the group, can
+            // be gone only if the whole runtime is shutting down.
             let _ = sender.send(leave);
         }
     }

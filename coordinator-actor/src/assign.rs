@@ -99,8 +99,8 @@ pub trait Assignor: fmt::Debug + Send + Sync + 'static {
 
     /// Data for the leader's assignor, sent with this member's subscription.
     ///
-    /// `owned` is the last assignment, even if since revoked, and `generation` is its generation (-1 before the first). `topics`
-    /// are the subscribed topics.
+    /// `owned` is the member's last assignment, even if those partitions have been revoked since. `generation` is the
+    /// generation of that assignment, or -1 before the first one. `topics` are the subscribed topics.
     fn user_data(
         &self,
         owned: &[TopicPartition],
@@ -111,7 +111,8 @@ pub trait Assignor: fmt::Debug + Send + Sync + 'static {
         None
     }
 
-    /// Returns each member's partitions, in the order of `group`. Topics missing from `cluster` have none.
+    /// Computes the assignment. Returns one list of partitions per member, in the order of the members in `group`. A
+    /// topic that is missing from `cluster` has no partitions to assign.
     fn assign(&self, cluster: &TopicsMetadata, group: &[Member]) -> Vec<Vec<TopicPartition>>;
 }
 

@@ -45,9 +45,9 @@ const BATCHED_FETCH: i16 = 8;
 /// The first version of OffsetFetch that carries the member id and epoch (KIP-848).
 const MEMBER_FETCHES: i16 = 9;
 
-/// A lock that keeps the requests to the coordinator in order. A commit may have to send a Metadata request before its
-/// OffsetCommit. A JoinGroup request that overtook the commit meanwhile would block the connection for a whole
-/// rebalance.
+/// A lock that keeps other requests to the coordinator from overtaking a commit. A commit may first have to check its
+/// topic ids with a Metadata request. If a JoinGroup request were sent during that check, it would block the
+/// connection, and the OffsetCommit behind it, for a whole rebalance.
 pub(crate) type Turnstile = Mutex<()>;
 
 /// Sends a request and decodes the response.
@@ -58,8 +58,8 @@ pub(crate) async fn send(
     config: &GroupConfig,
     limit: Duration,
 ) -> Result<Response, WireError> {
-    // Requests wait for the ordering lock, so that they do not overtake a commit. OffsetCommit takes the lock below,
-    // and FindCoordinator needs none because it uses another connection.
+    // A commit holds the `turnstile` lock while it checks its topic ids, so waiting for the lock keeps this request
+    // from overtaking the commit. FindCoordinator does not wait, because it uses another connection.
     if !matches!(
         request,
         Request::OffsetCommit { .. } | Request::FindCoordinator

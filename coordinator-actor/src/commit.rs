@@ -43,8 +43,9 @@ impl BoundOffset {
         offsets.collect()
     }
 
-    /// Returns the offsets after the delivered records of these partitions, for a manual commit. The records are marked
-    /// as processed, so that the next automatic commit does not move the committed offsets back.
+    /// Returns, for each of these partitions, the offset after the last delivered record, for a manual commit. It also
+    /// makes those records eligible for automatic commits, so that the next automatic commit does not commit a lower
+    /// offset.
     pub fn delivered<'a>(
         states: impl IntoIterator<Item = &'a Arc<PartitionState>>,
     ) -> BoundOffsets {
@@ -72,9 +73,9 @@ impl BoundOffset {
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct CommitOutcome {
-    /// The partitions whose offsets were not stored.
+    /// The partitions whose offsets were not committed, each with its error.
     pub failed: BTreeMap<TopicPartition, GroupError>,
-    /// The error that ended the commit as a whole.
+    /// The error that failed the whole commit rather than single partitions, such as a timeout.
     aborted: Option<GroupError>,
 }
 
@@ -92,8 +93,8 @@ impl CommitOutcome {
         self
     }
 
-    /// The commit's most general error, if any. An error of the whole group or commit takes precedence over a rejected
-    /// offset, and a rejected offset over a recreated topic.
+    /// Picks one error to represent a failed commit, or returns `None` if the commit succeeded. It prefers an error of
+    /// the whole group or commit, then the broker's rejection of one partition's offset, and last `TopicRecreated`.
     pub fn error(&self) -> Option<&GroupError> {
         let errors = self.aborted.iter().chain(self.failed.values());
         errors.min_by_key(|error| match error {

@@ -58,7 +58,7 @@ pub enum GroupError {
     CoordinatorUnusable {
         /// `group.id`.
         group: Arc<str>,
-        /// The last failure.
+        /// The most recent connection or authentication error.
         source: WireError,
     },
     /// A commit could not include some delivered records, because their partitions had already been revoked. The
@@ -118,7 +118,7 @@ pub enum GroupError {
     CommitFailed {
         /// `group.id`.
         group: Arc<str>,
-        /// The broker's error code; [`ErrorCode::NONE`] if no request was sent.
+        /// The broker's error code, or [`ErrorCode::NONE`] if the client failed the commit without sending a request.
         error: ErrorCode,
     },
     /// The commit failed because the partition is not assigned to this member. Committing it could have overwritten the
@@ -144,7 +144,8 @@ pub enum GroupError {
         /// The broker's error code.
         error: ErrorCode,
     },
-    /// The offset belongs to a deleted topic. Committed to the new topic of the same name, it would skip records.
+    /// The offset was not committed, because it was read from a topic that has since been deleted and recreated. In the
+    /// new topic of the same name, it would make consumers skip records.
     #[error(
         "group {group}: the offset of {partition} was not committed because it belongs to a topic that has been deleted and \
          recreated (UNKNOWN_TOPIC_ID); poll, and commit the offsets of the new topic"
@@ -184,7 +185,7 @@ pub enum GroupError {
     TimedOut {
         /// `group.id`.
         group: Arc<str>,
-        /// The last failure.
+        /// The error of the most recent failed request, if any, which is the likely cause of the timeout.
         last: Option<WireError>,
     },
     /// A subscription or assignment cannot be encoded or decoded, or an assignor failed.
@@ -206,7 +207,8 @@ pub enum GroupError {
     InvalidPattern {
         /// The pattern.
         pattern: Arc<str>,
-        /// The syntax error; may be empty if the broker rejected the pattern.
+        /// The description of the pattern's syntax error. It can be empty if the broker rejected the pattern without an
+        /// error message.
         reason: String,
     },
 }

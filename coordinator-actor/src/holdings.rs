@@ -23,11 +23,12 @@ pub(crate) struct Holdings {
     /// Partitions that were revoked or lost, but for which the application may still start commits, for example in its
     /// rebalance listener.
     leaving: BTreeMap<TopicPartition, Arc<PartitionState>>,
-    /// Former partitions of this member whose revocation ended with delivered records still uncommitted. They are kept
-    /// until a commit reports that to the application.
+    /// Partitions that this member lost or gave up while some of their delivered records were uncommitted. They are
+    /// remembered until a later commit reports them to the application as `PartitionsRevoked`.
     released: BTreeMap<TopicPartition, Arc<PartitionState>>,
-    /// For each commit in progress, the former partitions that had uncommitted records when the commit began. If those
-    /// records are still uncommitted when it ends, the commit fails with `PartitionsRevoked`.
+    /// For each commit in progress, the partitions that had already been revoked with uncommitted delivered records
+    /// when the commit began. If those records are still uncommitted when the commit ends, it fails with
+    /// `PartitionsRevoked`.
     accounts: HashMap<CallId, Vec<Arc<PartitionState>>>,
 }
 
@@ -56,9 +57,9 @@ impl Holdings {
         self.assigned = assigned;
     }
 
-    /// Ends the revocation of these partitions, so that the application can start no more commits for them. If
-    /// `reports` is true and they have delivered, uncommitted records, a later commit fails with `PartitionsRevoked`.
-    /// It is false after an unsubscribe.
+    /// Ends the revocation of these partitions, so that the application can start no more commits for them. If they
+    /// have delivered, uncommitted records, a later commit reports that as `PartitionsRevoked`. After an unsubscribe
+    /// the caller passes `reports = false`, which suppresses that error.
     pub(crate) fn release(&mut self, partitions: &[TopicPartition], reports: bool) {
         for name in partitions {
             self.shared.release(name);
@@ -73,7 +74,7 @@ impl Holdings {
         }
     }
 
-    /// Whether one of these revoked partitions has delivered, uncommitted records.
+    /// Whether any of these revoked partitions has records that were delivered to the application but not committed.
     pub(crate) fn has_uncommitted(&self, partitions: &[TopicPartition]) -> bool {
         let mut states = partitions.iter().filter_map(|name| self.leaving.get(name));
         states.any(|state| state.has_uncommitted())
@@ -99,8 +100,9 @@ impl Holdings {
         }
     }
 
-    /// Begins a commit of all delivered records. Remembers the former partitions with uncommitted records, which this
-    /// commit cannot include and must report as `PartitionsRevoked`.
+    /// Records the start of a commit of all delivered records. It notes which partitions were revoked earlier with
+    /// records still uncommitted. The commit cannot include those records, so it must report their partitions as
+    /// `PartitionsRevoked` when it ends.
     pub(crate) fn begin_commit(&mut self, call: CallId) {
         // A revoked partition is not reported as uncommitted if it has been assigned to this member again and has
         // delivered records since, because the commit then includes it.
@@ -114,9 +116,9 @@ impl Holdings {
             .insert(call, self.released.values().cloned().collect());
     }
 
-    /// Returns the result of a finished commit for its caller, and the revoked partitions whose delivered records
-    /// remain uncommitted. Those partitions are determined only when the commit ends, because an earlier commit that
-    /// was still in flight may have included their records.
+    /// Records the end of a commit. Returns the result for the application, and the revoked partitions whose delivered
+    /// records are still uncommitted. That list is computed only now, because an earlier commit that was in flight when
+    /// this one began may have committed those records.
     pub(crate) fn end_commit(
         &mut self,
         call: CallId,
@@ -140,8 +142,8 @@ impl Holdings {
         let uncovered: BTreeSet<_> = uncovered.map(|state| state.name().clone()).collect();
         let uncovered = Vec::from_iter(uncovered);
         self.released.retain(|_, state| state.has_uncommitted());
-        // `CommitFailed` is never replaced by `PartitionsRevoked`, because applications match on it to learn that the
-        // member was removed from the group.
+        // A commit that failed with `CommitFailed` keeps that error even if revoked partitions have uncommitted
+        // records, because applications match on it to learn that the member was removed from the group.
         if uncovered.is_empty() || matches!(result, Err(GroupError::CommitFailed { .. })) {
             return (result, uncovered);
         }
@@ -152,7 +154,8 @@ impl Holdings {
         (Err(error), uncovered)
     }
 
-    /// The states of the partitions that an event revokes or reports as lost.
+    /// Returns the shared state, including the delivered offsets, of each partition in a `Revoked` or `Lost` event. The
+    /// list is empty for other events.
     pub(crate) fn going(&self, event: &RebalanceEvent) -> Vec<Arc<PartitionState>> {
         match event {
             RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
@@ -167,8 +170,8 @@ impl Holdings {
     pub(crate) fn processed(&self, partitions: Option<&[TopicPartition]>) -> BoundOffsets {
         let states = match partitions {
             None => {
-                // Revoked partitions are filtered out, because the buffer may not have removed them from the shared
-                // state yet.
+                // Revoked partitions are left out of the automatic commit. They can still appear in the state shared
+                // with the buffer, which removes them asynchronously.
                 let mut states = self.shared.all();
                 states.retain(|state| !state.is_revoked());
                 states
@@ -207,8 +210,8 @@ impl Holdings {
         for (name, offset) in BoundOffset::delivered(self.leaving.values()) {
             offsets.entry(name).or_insert(offset);
         }
-        // Partitions whose revocation has ended must not be committed, even if the buffer has not removed them from the
-        // shared state yet.
+        // Partitions whose revocation has ended must not be committed, because another member may own them. They can
+        // still appear in the state shared with the buffer, which removes them asynchronously.
         let is_released = |name: &TopicPartition| {
             !self.leaving.contains_key(name)
                 && self
@@ -244,7 +247,7 @@ impl Holdings {
             {
                 next.leader_epoch.take_if(|_| state.has_foreign_epochs());
                 // The explicit offset is also recorded for automatic commits, so that the next automatic commit does
-                // not overwrite it with an older offset.
+                // not overwrite it with a lower offset.
                 state.store(CommittedOffset {
                     offset: next.offset,
                     leader_epoch: next.leader_epoch,
@@ -254,8 +257,9 @@ impl Holdings {
         Ok(chosen)
     }
 
-    /// Whether the application's explicit offset stems from an earlier assignment of the partition to this member.
-    /// Committing it could overwrite what another member has committed since.
+    /// Whether an offset that the application passed to a commit refers to records delivered before the partition was
+    /// revoked and assigned to this member again. Committing it could overwrite what another member committed in
+    /// between.
     fn is_stale(&self, name: &TopicPartition, offset: i64) -> bool {
         let (released, current) = (self.released.get(name), self.shared.owned(name));
         released.is_some_and(|state| Some(offset) <= state.offsets().given)
@@ -269,8 +273,9 @@ impl Holdings {
     }
 }
 
-/// Returns the offsets after the delivered records of these partitions, for a manual commit. The records are marked as
-/// processed, because the next automatic commit would otherwise move the committed offsets back.
+/// Returns, for each of these partitions, the offset after the last delivered record, for a manual commit. It also
+/// makes those records eligible for automatic commits, so that the next automatic commit does not commit a lower
+/// offset.
 #[doc(alias = "delivered")]
 pub fn given<'a>(states: impl IntoIterator<Item = &'a Arc<PartitionState>>) -> Offsets {
     let offsets = BoundOffset::delivered(states).into_iter();

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::error::GroupError;
 
-/// The group's current errors, shared with the reader. Only the coordinator actor sets them, so a fatal error of the
-/// previous subscription is cleared by the time that `subscribe` returns. Cheap to clone.
+/// The group errors that `poll` must return: a fatal error, and a failure that the coordinator actor is still retrying.
+/// Only that actor writes them, so it can clear the fatal error before a new `subscribe` call returns. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct LastingFailure(Arc<Mutex<Failures>>);
 
@@ -22,8 +22,8 @@ impl LastingFailure {
         self.lock().fatal.clone()
     }
 
-    /// Removes and returns the pending error about a failure that the coordinator actor is still retrying, so that only
-    /// one poll returns that error.
+    /// Takes the error, if any, of a request that keeps failing and that the coordinator actor is still retrying. The
+    /// error is removed, so that only one poll returns it.
     pub fn take_retried(&self) -> Option<GroupError> {
         self.lock().retried.take()
     }

@@ -95,17 +95,19 @@ pub(crate) struct CoordinatorMachine {
     watched: WatchTopics,
     /// The member's current id and generation.
     current_identity: GroupMetadata,
-    /// The member id and generation that the application sees. After a rebalance that revoked partitions, they keep
-    /// their old values until the next poll.
+    /// The member id and generation that the application gets for its transactional producer. After a rebalance that
+    /// revoked partitions, they keep their old values until the next poll.
     known: KnownIdentity,
     last_poll: LastPoll,
-    /// When the application last subscribed, or was last seen waiting in a commit for a rebalance to end. Both events
-    /// restart the `max.poll.interval.ms` timer, as a poll does.
+    /// The last time, other than in a poll, at which the application showed that it is alive: it called `subscribe`, or
+    /// its commit was waiting for a rebalance to end. The `max.poll.interval.ms` timer restarts at this time, as it
+    /// does at a poll.
     alive_at: Instant,
     auto_commit: Option<AutoCommit>,
-    /// The subscribed topics that were reported to the application as unreadable, with their errors.
+    /// The subscribed topics whose non-retriable Metadata error, such as TOPIC_AUTHORIZATION_FAILED, has been reported
+    /// to the application. They are remembered so that each error is reported only once.
     rejected_topics: BTreeMap<Arc<str>, ErrorCode>,
-    /// A fatal error has stopped the membership until the application subscribes again.
+    /// Whether a fatal error has stopped the membership. The member rejoins only when the application subscribes again.
     has_failed: bool,
     closing: Option<Closing>,
     jitter: Jitter,
@@ -117,8 +119,8 @@ pub(crate) struct CoordinatorMachine {
 #[derive(Debug, Clone, Copy)]
 struct Closing {
     until: Instant,
-    /// Whether the machine is still waiting for the offsets of the final automatic commit, which it requested with
-    /// [`Effect::Collect`].
+    /// Whether the close is still waiting for the shell to supply the offsets of the final automatic commit, which the
+    /// machine requested with [`Effect::Collect`].
     collects: bool,
     is_over: bool,
 }
@@ -249,9 +251,9 @@ impl CoordinatorMachine {
         }
     }
 
-    /// Passes changes of the topics that the group needs to the metadata actor, and changes of the member id or
-    /// generation to the application's view. Emits `Effect::Closed` once a closing member has left and no commit is
-    /// pending.
+    /// Runs after each input. It sends the metadata actor the topics that the group needs, if they changed, and records
+    /// a new member id or generation for the application's transactional producer. During a close, it emits
+    /// `Effect::Closed` once the member has left and no commit is pending.
     fn publish_changes(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let watched = self.member.watched();
         if self.watched != watched {
@@ -333,8 +335,8 @@ impl CoordinatorMachine {
             node: Some(node.0),
             address: address.clone(),
         });
-        // FindCoordinator is sent to the bootstrap servers after the known brokers, because every known broker may have
-        // been replaced.
+        // The bootstrap servers are appended to the brokers that FindCoordinator tries, as a fallback in case all
+        // brokers from the metadata have been replaced.
         let bootstrap = self.config.bootstrap.iter().cloned().map(bootstrap_peer);
         self.finder.set_seeds(peers.chain(bootstrap).collect());
         let before = std::mem::replace(&mut self.cluster, cluster);
@@ -345,8 +347,8 @@ impl CoordinatorMachine {
         self.report_rejected_topics(effects);
     }
 
-    /// Reports an error, once per topic, for each subscribed topic that cannot be read. The application would otherwise
-    /// wait for that topic's partitions indefinitely.
+    /// Reports an error, once per topic, for each subscribed topic with a non-retriable Metadata error, such as a
+    /// missing ACL or an invalid name. The application would otherwise wait for that topic's partitions indefinitely.
     fn report_rejected_topics(&mut self, effects: &mut Vec<Effect>) {
         let named = self.member.named().into_iter();
         let missing = named.filter_map(|topic| {
@@ -381,13 +383,14 @@ impl CoordinatorMachine {
             parts.recover(context);
             Ok(())
         })?;
-        // Each call of `subscribe` reports the unreadable topics again.
+        // Each call of `subscribe` reports unauthorized or invalid topics again, even if they were reported before.
         self.rejected_topics.clear();
         self.report_rejected_topics(effects);
         Ok(())
     }
 
-    /// Revokes all partitions, and leaves the group as `option` specifies.
+    /// Revokes all partitions and ends the subscription. `option` decides whether the member leaves the group at once
+    /// or stays until its session expires.
     pub(crate) fn unsubscribe(
         &mut self,
         now: Instant,
@@ -413,7 +416,8 @@ impl CoordinatorMachine {
         });
     }
 
-    /// Records that the application has handled this rebalance event and all earlier ones.
+    /// Records that the application has handled the rebalance event `event` and all earlier events, so that a rebalance
+    /// that waited for the event can proceed.
     pub(crate) fn confirmed(&mut self, now: Instant, event: EventId, effects: &mut Vec<Effect>) {
         self.handle(now, effects, |parts, context| {
             parts.member.ownership_mut().confirmed(event, context);
@@ -439,8 +443,9 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Receives the processed offsets that an [`Effect::Collect`] requested, and queues their automatic commit.
-    /// `partitions` are the partitions being revoked, or `None` for a periodic or final commit.
+    /// Queues an automatic commit of `offsets`, which the shell has read in response to an [`Effect::Collect`].
+    /// `partitions` lists the partitions being revoked if the commit precedes a revocation, and is `None` for the
+    /// periodic commit and the commit on close.
     pub(crate) fn collected(
         &mut self,
         now: Instant,
@@ -498,7 +503,8 @@ impl CoordinatorMachine {
         self.handle(now, effects, |_, _| ());
     }
 
-    /// Drops the offset lookups of partitions that are no longer assigned, whether by the group or manually.
+    /// Cancels the pending committed-offset lookups of partitions that are no longer assigned, whether the assignment
+    /// comes from the group or is manual.
     pub(crate) fn assigned(&mut self, is_assigned: impl Fn(&TopicPartition) -> bool) {
         self.committed.retain(is_assigned);
     }
@@ -561,7 +567,8 @@ impl CoordinatorMachine {
         });
     }
 
-    /// Does the work that is due at `now`.
+    /// Handles the expiry of the machine's timer: does whatever is due at `now`, such as a heartbeat, a retry, an
+    /// automatic commit or the timeout of a call.
     pub(crate) fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if let Some(auto_commit) = &mut self.auto_commit
             && self.closing.is_none()

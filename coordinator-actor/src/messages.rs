@@ -51,17 +51,19 @@ pub struct Commit {
     pub reply: oneshot::Sender<Result<(), GroupError>>,
 }
 
-/// The offsets of a [`Commit`].
+/// Selects the offsets that a [`Commit`] message commits: explicit offsets, or those after the delivered records.
 #[derive(Debug)]
 pub enum ToCommit {
     /// Offsets that the application chose. The commit fails if this member does not own one of the partitions.
     Chosen(Offsets),
-    /// The offsets after the records that had been delivered at the time of the call, from [`given`](crate::given).
-    /// Partitions that are being revoked are added, and those that this member no longer owns are omitted.
+    /// Commits the offsets after the records that had been delivered when the application called commit, as read by
+    /// [`given`](crate::given). The actor adds partitions that are being revoked, and omits those that this member no
+    /// longer owns.
     #[doc(alias = "Delivered")]
     Given(Offsets),
-    /// Like [`Given`](Self::Given), commits the offsets after the delivered records, but reads them when the actor
-    /// handles the message. It is used when the commit was queued behind the application's earlier calls.
+    /// Commits the offsets after the records that have been delivered by the time that the actor handles the message.
+    /// It is used when the commit was queued behind earlier calls of the application, which may still change those
+    /// offsets.
     #[doc(alias = "DeliveredByNow")]
     GivenByNow,
 }
@@ -81,7 +83,7 @@ pub struct CommitBound {
 }
 
 impl CommitBound {
-    /// Creates the message.
+    /// Creates the message from the offsets to commit, an optional timeout and the channel for the outcome.
     pub const fn new(
         offsets: Selection,
         timeout: Option<Duration>,
@@ -95,19 +97,23 @@ impl CommitBound {
     }
 }
 
-/// The offsets of a [`CommitBound`].
+/// Selects the offsets that a [`CommitBound`] message commits: explicit offsets, or those after the delivered records.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Selection {
-    /// Offsets that the application chose, as in [`ToCommit::Chosen`].
+    /// Commits offsets that the application passed explicitly. The commit fails if this member does not own one of the
+    /// partitions.
     Chosen(BoundOffsets),
-    /// The delivered offsets at the time of the call, as in [`ToCommit::Given`].
+    /// Commits the offsets after the records that had been delivered when the application called commit. The actor adds
+    /// partitions that are being revoked, and omits those that this member no longer owns.
     Delivered(BoundOffsets),
-    /// The delivered offsets when the message is handled, as in [`ToCommit::GivenByNow`].
+    /// Commits the offsets after the records that have been delivered by the time that the actor handles the message,
+    /// rather than by the time of the application's call.
     DeliveredByNow,
 }
 
-/// Handle -> Coordinator: returns whether commits are waiting for the end of a rebalance. A [`Close`] ends that wait.
+/// Handle -> Coordinator: returns whether commits are currently held back because the member is joining or leaving the
+/// group. After a [`Close`], the member waits only briefly for a join, and then sends those commits.
 #[derive(Debug, Default, Message)]
 #[rtype(result = "bool")]
 #[non_exhaustive]
@@ -156,13 +162,14 @@ pub struct Rebalance {
     pub id: EventId,
     /// The rebalance event that the reader must handle.
     pub event: RebalanceEvent,
-    /// The states of the revoked or lost partitions, which hold their delivered offsets.
+    /// The shared state of each partition that the event revokes or reports as lost, from which the reader can read the
+    /// partition's delivered offsets. Empty for other events.
     #[doc(alias = "revoked")]
     pub going: Vec<Arc<PartitionState>>,
 }
 
-/// Coordinator -> facade: an error that fails the next `poll`. An error that fails every poll goes into the
-/// [`LastingFailure`](crate::LastingFailure) instead.
+/// Coordinator -> facade: a group error that the next `poll` returns once. Fatal errors, which every poll returns,
+/// reach the reader through [`LastingFailure`](crate::LastingFailure) instead.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct GroupFailed(pub GroupError);

@@ -118,8 +118,9 @@ pub struct GroupMetadata {
 /// A step of a rebalance. Events arrive in order, and the reader confirms each.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RebalanceEvent {
-    /// An event that is not passed to the listener. The poll that handles it marks the records delivered so far as
-    /// processed, so that an automatic commit before a revocation includes them.
+    /// An internal event with which the coordinator actor waits for the application's next poll; the rebalance listener
+    /// does not see it. That poll marks the records delivered so far as processed, so that the automatic commit before
+    /// a revocation includes them.
     Checkpoint,
     /// These partitions were revoked. Their offsets can still be committed.
     Revoked(Vec<TopicPartition>),
@@ -302,7 +303,7 @@ pub(crate) enum Effect {
         request: Request,
         limit: Duration,
     },
-    /// Close the connections to the former coordinator, and fail the requests in flight on them.
+    /// The shell must close the connections to the former coordinator, and fail the requests in flight on them.
     Disconnect,
     /// The shell sends the buffer this complete new assignment. New partitions start at their committed offsets.
     Assign(Vec<TopicPartition>),
@@ -313,9 +314,10 @@ pub(crate) enum Effect {
     /// The shell must read the offsets that are ready for an automatic commit, for these partitions or for all assigned
     /// partitions if `None`, and pass them to the machine's `collected`.
     Collect(Option<Vec<TopicPartition>>),
-    /// Find out whether these revoked partitions have delivered, uncommitted records, and call the machine's `inspected`.
+    /// The shell must check whether these revoked partitions have records that were delivered but not committed, and
+    /// pass the result to the machine's `inspected`.
     Inspect(Vec<TopicPartition>),
-    /// The coordinator has stored these offsets.
+    /// The group coordinator has accepted the commit of these offsets, so the shell records them as committed.
     Acknowledged(BoundOffsets),
     /// The shell requests a metadata refresh, because the coordinator does not know this partition, whose topic may
     /// have been deleted or recreated.
@@ -347,7 +349,7 @@ pub(crate) enum Effect {
     Recovered,
     /// The close has finished or timed out.
     Closed,
-    /// Write a log message.
+    /// The shell logs this event.
     Log(Note),
 }
 

@@ -42,8 +42,9 @@ impl PollClock {
         polling
     }
 
-    /// Records that the current poll is calling the rebalance listener. If the poll's own timeout has already passed,
-    /// `max.poll.interval.ms` counts from `now` instead of from that timeout.
+    /// Records that the current poll is about to call the rebalance listener. During a poll, `max.poll.interval.ms`
+    /// normally counts from the poll's deadline. If that deadline has passed, it counts from `now` instead, so that the
+    /// listener gets the whole interval.
     pub fn calls(&self, now: Instant) {
         if matches!(self.last(), LastPoll::Until(until) if until < now) {
             self.set(now, true);
@@ -84,8 +85,8 @@ impl Polling {
         self.waits = true;
     }
 
-    /// Records that the poll has resumed after a wait. `now` counts as the poll's end time, unless the poll waits
-    /// again.
+    /// Records that the poll has resumed at `now` after waiting. Unless the poll waits again, `now` is also recorded as
+    /// its end time, which saves reading the clock when it returns.
     #[doc(alias = "resumed")]
     pub const fn goes_on(&mut self, now: Instant) {
         self.at = now;
@@ -95,7 +96,8 @@ impl Polling {
 
 impl Drop for Polling {
     fn drop(&mut self) {
-        // To keep polls cheap, the clock is read only if the poll was dropped while it waited.
+        // Reading the clock in every poll would be costly, so the end time is normally the time that the poll last
+        // supplied. The clock is read only if the poll was cancelled while it waited.
         let end = if self.waits {
             actor_kit::now()
         } else {
@@ -110,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_poll_is_in_progress_until_its_guard_is_dropped() {
+    fn the_poll_clock_reports_the_deadline_during_a_poll_and_the_end_time_after_it() {
         let start = actor_kit::now();
         let clock = PollClock::new(start);
         assert_eq!(clock.last(), LastPoll::At(start));

@@ -35,8 +35,9 @@ pub struct GroupReport {
     pub changes: VecDeque<AssignmentChange>,
 }
 
-/// The state of the member's session, from which a caller can judge whether its partitions still belong to this member.
-/// Unlike a [`RebalanceEvent`], this state is current even while earlier listener calls are still running.
+/// A snapshot of the member's group session: whether the member was removed, and how long ago the session was last
+/// renewed. A caller uses it to judge whether other members may own the partitions by now. Unlike a [`RebalanceEvent`],
+/// it is not delayed by listener calls that are still running.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
 pub struct Standing {

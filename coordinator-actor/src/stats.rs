@@ -29,8 +29,9 @@ pub struct GroupCounts {
     pub syncs: Timing,
     /// The count and latency of OffsetCommit responses.
     pub commits: Timing,
-    /// Successful rebalances, timed from the first JoinGroup to the assignment (classic), or from the new target until the
-    /// application acknowledges it (KIP-848).
+    /// The count and duration of successful rebalances. A classic rebalance lasts from the first JoinGroup request to
+    /// the SyncGroup response. Under KIP-848 it lasts from when the member starts to apply a new target assignment
+    /// until the application has handled the change.
     pub rebalances: Timing,
     /// The total duration of all successful rebalances.
     pub rebalance_time: Duration,

@@ -12,11 +12,12 @@ use crate::error::{GroupError, list};
 use crate::messages::{AreCommitsHeld, Commit, CommitBound, Selection, ToCommit};
 use crate::model::CallId;
 
-/// A commit in progress.
+/// A commit call of the application that has not finished yet, with the channel for its result.
 pub(super) struct Call {
     reply: Reply,
-    /// Whether the application passed explicit offsets. If so, an offset of a recreated topic fails the commit instead
-    /// of only being logged.
+    /// Whether the application passed explicit offsets, rather than committing all delivered records. An explicit
+    /// offset of a topic that was deleted and recreated fails the commit. Otherwise such an offset is skipped with a
+    /// warning.
     is_chosen: bool,
 }
 
@@ -74,8 +75,9 @@ impl CoordinatorActor {
         };
         let group = &*self.config.group_id;
         if !is_chosen {
-            // Offsets of a recreated topic are only logged and do not fail the commit: had they been committed just
-            // before the topic's deletion, the commit would have succeeded with the same end result.
+            // When the application commits all delivered records, offsets of a topic that was deleted and recreated are
+            // skipped with a warning and do not fail the commit. Committing them just before the deletion would have
+            // made no difference, because Kafka deletes a topic's committed offsets with the topic.
             let recreated = outcome.failed.extract_if(.., |_, error| {
                 matches!(error, GroupError::TopicRecreated { .. })
             });

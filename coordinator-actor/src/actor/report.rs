@@ -1,4 +1,5 @@
-//! The coordinator actor's response to [`Inspect`].
+//! Handles [`Inspect`] messages, which request the coordinator actor's diagnostic report or the state of its group
+//! session.
 
 use actix::{Context, Handler, MessageResult};
 use actor_kit::Inspect;

@@ -42,8 +42,8 @@ struct Class<'a> {
     /// For each partition of this class, its number and its previous owner's position in the sorted member list. Sorted
     /// by partition number.
     partitions: Vec<(usize, Option<usize>)>,
-    /// For each member that gets or previously owned some of these partitions, how many it gets and owned. Sorted by
-    /// the member's position in the sorted member list (its rank).
+    /// For each member that gets or previously owned partitions of this class (same topic and replica racks): how many
+    /// it gets, and how many it owned. The entries are ordered like the group's sorted member list.
     shares: Vec<Share>,
 }
 
@@ -190,9 +190,9 @@ impl<'a> Flow<'a> {
         self.loads[rank] -= 1;
     }
 
-    /// Turns the number of partitions that each member gets into concrete partitions. A member keeps its previous
-    /// partitions, lowest first, up to its number. The remaining partitions go to the members that get more than they
-    /// owned.
+    /// Chooses the actual partitions of each member, once it is decided how many the member gets. A member first keeps
+    /// as many of its previous partitions as that count allows, starting at the lowest partition number. The remaining
+    /// partitions go to the members that get more than they owned.
     fn into_assignment(self, group: &Subscribers<'_>) -> Vec<Vec<TopicPartition>> {
         let mut assigned = vec![Vec::new(); self.loads.len()];
         for mut class in self.classes {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Member, PartitionMetadata};
 
-/// The number that stands for a rack's name.
+/// A small integer that identifies a rack, so that the assignors compare numbers instead of rack names.
 pub(super) type Rack = u32;
 
 /// Maps rack names to numbers.

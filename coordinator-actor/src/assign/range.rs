@@ -76,8 +76,9 @@ fn assign_near(topics: &mut [TopicSplit<'_>]) {
     }
 }
 
-/// Assigns co-partitioned topics by rack. Partition N of all these topics goes to one member, which must share a rack
-/// with a replica of each of those partitions and be below its quota in each topic.
+/// Assigns topics with the same subscribers and partition count by rack, keeping them co-partitioned. Partition N of
+/// all these topics goes to one member. That member's rack must hold a replica of each of those partitions, and the
+/// member must not yet have its full share of any of the topics.
 fn assign_alike(topics: &mut [TopicSplit<'_>], places: &[usize]) {
     let Some(&first) = places.first() else { return };
     let mut remaining: Vec<usize> = (0..topics[first].counts.len()).collect();
@@ -101,7 +102,8 @@ fn assign_alike(topics: &mut [TopicSplit<'_>], places: &[usize]) {
     }
 }
 
-/// A topic that is being split into ranges. Subscribers and partitions are identified by their index within the topic.
+/// The `range` assignor's working state for one topic. Partitions are identified by their number, and subscribers by
+/// their position in the topic's subscriber list.
 #[derive(Debug)]
 struct TopicSplit<'a> {
     topic: &'a SubscribedTopic<'a>,
@@ -112,7 +114,8 @@ struct TopicSplit<'a> {
     /// The minimum number of partitions per subscriber: the topic's partition count divided by its subscriber count,
     /// rounded down.
     length: usize,
-    /// How many more subscribers may get one extra partition.
+    /// How many more subscribers may get one partition above the minimum share. It starts as the remainder of the
+    /// topic's partition count divided by its subscriber count.
     longer: usize,
     /// The rack of each subscriber.
     subscriber_racks: Vec<Option<Rack>>,
@@ -150,7 +153,7 @@ impl<'a> TopicSplit<'a> {
         }
     }
 
-    /// How many more partitions a subscriber may have.
+    /// How many more partitions of this topic the subscriber may get before it has its full share.
     fn room(&self, subscriber: usize) -> usize {
         let most = self.length + usize::from(self.longer > 0);
         most.saturating_sub(self.counts[subscriber])
@@ -171,7 +174,8 @@ impl<'a> TopicSplit<'a> {
         }
     }
 
-    /// Fills each subscriber's range in turn with the first unassigned partitions that `may_have` allows.
+    /// Goes through the subscribers in order, and assigns each the lowest unassigned partitions until it has its full
+    /// share. The predicate `may_have` decides whether a subscriber may get a partition.
     fn assign_ranges(&mut self, may_have: impl Fn(&Self, usize, usize) -> bool) {
         let mut free: Vec<usize> = (0..self.owners.len())
             .filter(|partition| self.owners[*partition].is_none())

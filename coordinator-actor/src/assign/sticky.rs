@@ -14,7 +14,8 @@ use super::{Assignor, Member, TopicsMetadata};
 /// `sticky`: optimizes first for balance, then for members whose `client.rack` holds a replica (KIP-881), then for the fewest
 /// moved partitions (KIP-54).
 ///
-/// The result is optimal even if subscriptions differ, where Java uses a heuristic. It needs 16 bytes per pair of members.
+/// The result is optimal even if subscriptions differ, whereas Java uses a heuristic in that case. The optimization
+/// needs 16 bytes of memory per pair of members.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sticky;
 

@@ -64,7 +64,8 @@ impl<'a> Subscribers<'a> {
                     .get(&**name)
                     .and_then(|index| topics.get_mut(*index));
                 let Some(topic) = topic else { continue };
-                // A subscription may list a topic twice.
+                // A subscription may list a topic twice, but the member must count only once among the topic's
+                // subscribers.
                 if topic.subscribers.last() != Some(&rank) {
                     topic.subscribers.push(rank);
                 }

@@ -90,13 +90,13 @@ fn b150_range_splits_a_topic_only_among_its_subscribers() {
 }
 
 #[test]
-fn range_assigns_partitions_to_members_in_their_rack() {
+fn range_assigns_each_partition_to_a_member_whose_rack_holds_a_replica() {
     let mut cluster = TopicsMetadata::default();
     let racks = ["x", "y", "x", "y"].map(|rack| PartitionMetadata::on_racks([rack]));
     cluster.insert("t", racks.to_vec());
     let group = [near("a", "y", &["t"]), near("b", "x", &["t"])];
     assert_eq!(assigned(&Range, &cluster, &group), ["t-1 t-3", "t-0 t-2"]);
-    // An empty rack counts as unset.
+    // A member whose `client.rack` is an empty string is treated as having no rack.
     let group = [near("a", "", &["t"]), member("b", &["t"])];
     assert_eq!(assigned(&Range, &cluster, &group), ["t-0 t-1", "t-2 t-3"]);
 }
@@ -118,7 +118,7 @@ fn range_prefers_co_partitioning_to_rack_locality() {
 }
 
 #[test]
-fn roundrobin_continues_its_rotation_across_topics() {
+fn roundrobin_starts_each_topic_at_the_member_after_the_one_that_got_the_previous_partition() {
     let cluster = cluster([("t", 3), ("u", 3)]);
     let group = [member("a", &["t", "u"]), member("b", &["t", "u"])];
     assert_eq!(
@@ -207,7 +207,7 @@ fn sticky_moves_the_fewest_partitions_needed_for_balance() {
 /// Member `c` subscribes only to topic `u`, so it takes over a partition of `u` from member `a`. Member `b` keeps both
 /// partitions of topic `t`, since moving one to `a` would not improve the balance.
 #[test]
-fn b150_sticky_balances_unequal_subscriptions() {
+fn b150_sticky_balances_the_partition_counts_of_members_that_subscribe_to_different_topics() {
     let cluster = cluster([("t", 2), ("u", 2)]);
     let group = [
         former_owner("a", 1, "u-0 u-1", &["t", "u"]),
@@ -221,7 +221,8 @@ fn b150_sticky_balances_unequal_subscriptions() {
 }
 
 #[test]
-fn f022_a_partition_claimed_by_two_members_stays_with_the_newer_generation_and_ties_are_ignored() {
+fn f022_sticky_leaves_a_partition_that_two_members_claim_with_the_member_of_the_higher_generation()
+{
     let cluster = cluster([("t", 4)]);
     let group = [
         former_owner("a", 4, "t-2 t-3", &["t"]),
@@ -240,7 +241,8 @@ fn f022_a_partition_claimed_by_two_members_stays_with_the_newer_generation_and_t
 }
 
 #[test]
-fn f022_sticky_assignors_ignore_invalid_previously_owned_partitions() {
+fn f022_sticky_assignors_ignore_owned_partitions_that_are_nonexistent_unsubscribed_or_undecodable()
+{
     let cluster = cluster([("t", 2), ("u", 2)]);
     let group = [
         former_owner("a", 1, "t-7 gone-0 u-0 u-1", &["t"]),
@@ -296,9 +298,10 @@ fn f022_cooperative_sticky_leaves_a_partition_that_two_members_claim_unassigned(
     );
 }
 
-/// Before version 2 of the subscription the generation is in the user data.
+/// Clients that use a subscription format older than version 2 send their generation in the user data, because the
+/// subscription has no field for it.
 #[test]
-fn f022_cooperative_sticky_reads_the_generation_of_older_clients() {
+fn f022_cooperative_sticky_reads_the_generation_from_user_data_if_the_subscription_has_none() {
     let cluster = cluster([("t", 2)]);
     let old = |id, generation| {
         let mut member = owner(id, generation, "t-0", &["t"]);
@@ -477,7 +480,7 @@ fn an_invalid_assignment_is_rejected_with_the_assignors_name() {
 /// The test prints how long each assignment takes, because computing it blocks the group leader's other work.
 #[expect(clippy::disallowed_methods, reason = "a time that is printed")]
 #[test]
-fn every_assignor_handles_1000_partitions_and_200_members() {
+fn every_assignor_distributes_1000_partitions_among_200_members_and_again_after_one_leaves() {
     let cluster = cluster([("t", 1000)]);
     let mut group: Vec<Member> = (0..200)
         .map(|n| member(&format!("m{n:03}"), &["t"]))
@@ -491,7 +494,8 @@ fn every_assignor_handles_1000_partitions_and_200_members() {
             let assigned = assignor.assign(&cluster, group);
             println!("{}, {left} members: {:?}", assignor.name(), begin.elapsed());
             let total = assigned.iter().map(Vec::len).sum::<usize>();
-            // A cooperative assignor leaves the partitions that move unassigned at first.
+            // `cooperative-sticky` leaves a partition that changes its owner unassigned until a second rebalance, so a
+            // few partitions may be missing from its result.
             let moves = if assignor.name() == "cooperative-sticky" {
                 5
             } else {

@@ -123,8 +123,9 @@ fn by_topic(
     topics
 }
 
-/// Checks the topic ids with a Metadata request to the coordinator. Returns the topics whose expected id is not
-/// confirmed, each with the error code that OffsetCommit version 10 would have returned.
+/// Detects deleted or recreated topics before a commit, by requesting their current topic ids with a Metadata request.
+/// Returns each topic whose id does not match or cannot be read, with the error code that OffsetCommit version 10,
+/// which carries topic ids, would have returned.
 async fn mismatches<'a>(
     client: &ControlClient,
     topics: impl Iterator<Item = &'a Topic>,

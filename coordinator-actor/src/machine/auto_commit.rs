@@ -9,7 +9,7 @@ const SHORTEST_INTERVAL: Duration = Duration::from_millis(1);
 pub(super) struct AutoCommit {
     interval: Duration,
     next: Instant,
-    /// A commit became due while the previous one was still pending.
+    /// Whether an automatic commit became due while the previous one was still pending.
     is_overdue: bool,
 }
 
@@ -38,8 +38,9 @@ impl AutoCommit {
         !is_busy
     }
 
-    /// Records the end of an automatic commit, and returns whether the next one is overdue and must start at once.
-    /// After a retriable failure, `retry` is the time of the next attempt, which commits the newest offsets.
+    /// Records that an automatic commit has ended. If it failed with a retriable error, `retry` is the time at which to
+    /// commit again. Returns true if the next automatic commit must start at once, because it became due while this one
+    /// was pending.
     pub(super) fn ended(&mut self, retry: Option<Instant>) -> bool {
         if let Some(retry) = retry {
             self.next = self.next.min(retry);

@@ -171,7 +171,8 @@ impl Classic {
         waits.then(|| poll_deadline(context)).flatten()
     }
 
-    /// Drops the generation, and reports all partitions as lost, since other members may own them by now.
+    /// Resets the member to having no generation, so that it must join again. All its partitions are reported as lost,
+    /// since other members may own them by now.
     fn forget_generation(&mut self, context: &mut Context<'_>) {
         self.generation = -1;
         self.state = State::Unjoined;
@@ -227,10 +228,10 @@ impl Membership for Classic {
             None => Some("the consumer subscribed"),
         };
         match self.leaving {
-            // LeaveGroup has already been sent, so the consumer joins as a new member.
+            // The application subscribes again after LeaveGroup has been sent, so the consumer joins as a new member.
             Some(Leaving::InFlight(_)) => self.finish_leaving(context),
-            // The JoinGroup request in progress lists as owned the partitions that the unsubscribe has revoked since,
-            // so the join is abandoned and restarted.
+            // The application unsubscribed and subscribed again during a join. The JoinGroup request still lists as
+            // owned the partitions that the unsubscribe revoked, so the member abandons that join and starts a new one.
             Some(Leaving::Wanted { .. })
                 if self.is_joining() && !self.awaits_member_id(context) =>
             {
@@ -253,11 +254,11 @@ impl Membership for Classic {
             self.ownership.revoke_for_unsubscribe(context);
         }
         if !matches!(self.leaving, Some(Leaving::InFlight(_))) {
-            // A leaving member waits briefly for a join in progress. A cooperative member keeps its partitions while it
-            // joins (KIP-429), so it may have offsets to commit, and once all members have joined, the broker accepts
-            // commits only in the new generation. Such a commit is safe, because this member's partitions are not
-            // reassigned before it leaves. The other members learn of the rebalance from their heartbeats, so the wait
-            // is limited to two heartbeat intervals.
+            // If a join is in progress, the member lets it finish before leaving. A cooperative member may have offsets
+            // to commit (KIP-429), and once all members have joined, the broker accepts commits only in the new
+            // generation. Committing then is safe, because this member's partitions are not reassigned before it
+            // leaves. The member waits at most two heartbeat intervals, which is enough for the other members to learn
+            // of the rebalance and join.
             let max_wait = if self.awaits_member_id(context) {
                 context.config.request_timeout
             } else {
@@ -302,8 +303,9 @@ impl Membership for Classic {
     fn identity(&self, context: &Context<'_>) -> Result<Option<Identity>, GroupError> {
         let group = context.group();
         match self.state {
-            // A commit without a member id is allowed only after all revocations have ended, because partitions that
-            // are still being revoked were owned as a group member.
+            // After an unsubscribe, the consumer commits without a member id, as with manual assignment, but only once
+            // all revocations have ended. Until then such a commit could overwrite the offsets of the partitions' next
+            // owner, because the broker would not check the generation.
             _ if self.topics.is_none()
                 && !self.is_member()
                 && !self.ownership.is_handing_over() =>
@@ -323,17 +325,19 @@ impl Membership for Classic {
 
     fn is_identity_pending(&self) -> bool {
         match self.leaving {
-            // Commits wait for the LeaveGroup response, after which they are sent without a member id.
+            // While LeaveGroup is in flight, commits wait. Afterwards the consumer is outside the group, and sends them
+            // without a member id.
             Some(Leaving::InFlight(_)) => true,
             Some(Leaving::Wanted { .. }) => self.is_joining(),
-            // A cooperative member keeps its partitions while it rejoins, and commits in the new generation.
+            // A cooperative member keeps its partitions while it rejoins, so its commits wait and are then sent in the
+            // new generation.
             None => {
                 self.is_member()
                     && match self.state {
                         State::Stable => false,
-                        // The generation may be stale, so commits normally wait for the rejoin. During a revocation
-                        // they are sent anyway, because the JoinGroup request itself waits for the revocation and its
-                        // commits.
+                        // The member has to rejoin and its generation may be stale, so commits normally wait for the
+                        // new generation. While partitions are being revoked, commits are sent at once instead:
+                        // JoinGroup waits for those commits, so holding them back would deadlock.
                         State::Unjoined => !self.ownership.is_handing_over(),
                         State::Joining(_) | State::Assigning(..) | State::Syncing(_) => true,
                     }
@@ -515,7 +519,8 @@ impl Membership for Classic {
                 context.log(Note::Fenced(error));
                 self.want_rejoin("the member was removed from the group");
                 self.forget_generation(context);
-                // The first rejoin after a removal from the group is immediate, and repeated rejoins back off.
+                // After a removal from the group, the member rejoins at once. If it is removed again before a join
+                // succeeds, it backs off first.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {

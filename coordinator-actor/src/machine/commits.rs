@@ -39,13 +39,14 @@ pub(super) struct Commits {
 #[derive(Debug)]
 struct InFlight {
     id: RequestId,
-    /// The commits that wait for the OffsetCommit request in flight, and all their offsets, including offsets that did
-    /// not fit into that request.
+    /// The commits whose result depends on the OffsetCommit request in flight, with all their offsets. This includes
+    /// offsets that the request size limit kept out of the request.
     batch: Batch,
     split: Split,
     identity: Option<Identity>,
-    /// The partitions whose offsets must not be sent again if the request in flight fails, each with the error to
-    /// report. A retry could overwrite the next owner's commit or reach a new topic of the same name.
+    /// The partitions that were revoked, or whose topic was deleted, while the OffsetCommit request was in flight, each
+    /// with the error to report. Their offsets are not retried if the request fails, because a retry could overwrite
+    /// the next owner's commit or reach a new topic of the same name.
     cancelled: BTreeMap<TopicPartition, GroupError>,
 }
 
@@ -58,7 +59,8 @@ struct Batch {
 #[derive(Debug)]
 struct Waiter {
     requester: Requester,
-    /// The partitions of this commit whose offsets have been neither stored nor finally rejected yet.
+    /// The partitions of this commit that have no final result yet: their offsets are queued, in flight or waiting for
+    /// a retry.
     partitions: Vec<TopicPartition>,
     deadline: Instant,
     outcome: CommitOutcome,
@@ -122,7 +124,7 @@ impl Commits {
         waiters.any(|waiter| waiter.requester == requester)
     }
 
-    /// Whether a pending manual commit includes one of these partitions.
+    /// Whether a manual commit that is queued or in flight includes one of these partitions.
     pub(super) fn concerns(&self, partitions: &[TopicPartition]) -> bool {
         let partitions: BTreeSet<_> = partitions.iter().collect();
         self.called().any(|name| partitions.contains(name))
@@ -160,9 +162,9 @@ impl Commits {
         self.queued.offsets.extend(offsets);
     }
 
-    /// Makes the most recently queued commit also wait for the pending offsets that earlier commits hold for these
-    /// revoked partitions. The new commit may no longer include those partitions itself, but must not report success
-    /// before they are stored.
+    /// Makes the newest commit also wait for earlier, unfinished commits of these revoked partitions. The newest commit
+    /// can no longer include those partitions, but the application takes its success to mean that all delivered records
+    /// are committed.
     pub(super) fn also_await<'a>(&mut self, partitions: impl Iterator<Item = &'a TopicPartition>) {
         let Batch { offsets, waiters } = &mut self.queued;
         let sent = self.in_flight.as_ref().map(|sent| &sent.batch.offsets);
@@ -176,9 +178,9 @@ impl Commits {
         }
     }
 
-    /// Sends the queued offsets in an OffsetCommit request, with the member id and generation in `identity`. If
-    /// `identity` holds an error, the queued commits fail with it. If `identity` is `None`, a join or leave is in
-    /// progress and they keep waiting.
+    /// Sends the queued offsets in an OffsetCommit request, unless a request is in flight or a backoff is running.
+    /// `identity` is the member id and generation to send. If it is an error, the queued commits fail with that error.
+    /// If it is `None`, the member is joining or leaving the group, and the commits stay queued.
     pub(super) fn act(
         &mut self,
         identity: Option<Result<Option<Identity>, GroupError>>,
@@ -193,7 +195,8 @@ impl Commits {
             ended,
         );
         if self.queued.offsets.is_empty() {
-            // No offsets are queued and no request is in flight, so the remaining, empty commits succeed at once.
+            // No offsets are left to send, so the queued commits, which are all empty, finish without an OffsetCommit
+            // request.
             ended.extend(self.queued.waiters.drain(..).map(Waiter::end));
             return;
         }
@@ -285,7 +288,8 @@ impl Commits {
         self.fail_queued(error, ended);
     }
 
-    /// Prevents a retry of each offset in flight for which the function `error` returns an error.
+    /// Marks offsets of the OffsetCommit request in flight so that they are not retried if the request fails. The
+    /// callback `error` selects those offsets by returning the error to report for each.
     fn cancel_in_flight(
         &mut self,
         error: impl Fn(&TopicPartition, &BoundOffset) -> Option<GroupError>,
@@ -364,7 +368,8 @@ impl Commits {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
 
-    /// Drops the queued offsets that no commit is waiting for.
+    /// Removes from the queue the offsets that belong to no pending commit, for example because their commit has timed
+    /// out, so that they are not sent.
     fn drop_unawaited_offsets(&mut self) {
         let waiters = self.queued.waiters.iter();
         let wanted: BTreeSet<_> = waiters.flat_map(|waiter| &waiter.partitions).collect();
@@ -372,7 +377,8 @@ impl Commits {
     }
 }
 
-/// Reports the outcome to the caller, or logs the failure of an automatic commit.
+/// Returns a finished manual commit's outcome to the application. For an automatic commit, which has no caller, it only
+/// logs a failure.
 pub(super) fn report_outcome(Ended { requester, outcome }: Ended, context: &mut Context<'_>) {
     if let Requester::Call(call) = requester {
         context.push(Effect::Committed(call, outcome));

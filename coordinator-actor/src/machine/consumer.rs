@@ -61,16 +61,18 @@ pub(super) struct Consumer {
     names: TopicNames,
     /// Whether the target assignment or the topic metadata has changed since the last reconciliation.
     is_unsettled: bool,
-    /// Whether the target assignment has changed and no heartbeat has acknowledged it yet. The acknowledgement must
-    /// list the owned partitions even if they are unchanged: the coordinator may have assigned and revoked further
-    /// partitions in between, and counts those as owned until the member reports otherwise (KIP-848).
+    /// Whether the coordinator has sent a new target assignment that no heartbeat has acknowledged yet (KIP-848). The
+    /// member then lists its owned partitions in a heartbeat even if they are unchanged. The coordinator may have
+    /// assigned a partition and revoked it again before the member applied either change, and it treats that partition
+    /// as owned until a heartbeat omits it.
     is_unacknowledged: bool,
     reconciliation: Reconciliation,
-    /// An assignment, possibly empty, has been passed to the application since the member joined.
+    /// Whether an assignment, possibly empty, has been passed to the application since the member joined.
     was_assigned: bool,
-    /// A heartbeat has been sent, so the coordinator may know this member.
+    /// Whether a heartbeat has been sent since the member was last outside the group. If so, the coordinator may know
+    /// the member, which must then send a heartbeat to leave.
     may_be_known: bool,
-    /// The next heartbeat is sent without waiting for the interval.
+    /// Whether the next heartbeat must be sent at once, without waiting for the heartbeat interval.
     needs_heartbeat: bool,
     sent_fields: SentFields,
     heartbeat: Option<RequestId>,
@@ -93,8 +95,8 @@ enum Reconciliation {
 
 #[derive(Debug)]
 enum Leaving {
-    /// The leave heartbeat has yet to be sent. If no coordinator is known at `until`, the member lets its session
-    /// expire instead.
+    /// The member wants to leave the group, but has not sent the heartbeat for that yet. If the coordinator is still
+    /// unknown at the time `until`, the member sends none and lets its session expire.
     Wanted {
         option: LeaveOption,
         until: Instant,
@@ -177,12 +179,14 @@ impl Consumer {
         self.ownership.revoke_all(true, context);
     }
 
-    /// Takes the next steps towards the target assignment.
+    /// Moves the member's partitions towards the coordinator's target assignment as far as is possible now. It revokes
+    /// the partitions that are not in the target, then assigns the new ones, and finally schedules a heartbeat that
+    /// acknowledges the result.
     fn reconcile(&mut self, context: &mut Context<'_>) {
         let Some(target) = &self.target else {
             return;
         };
-        // Internal topics are filtered out of the assignment here, because the coordinator evaluates subscription
+        // The client removes internal topics from the assignment itself, because the coordinator evaluates subscription
         // patterns without regard to `exclude.internal.topics`.
         let (config, cluster) = (context.config, context.cluster);
         let is_excluded = |name: &str| {
@@ -191,8 +195,9 @@ impl Consumer {
                 && !matches!(&self.subscription, Some(Subscription::Topics(named)) if named.contains(name))
         };
         if self.reconciliation == Reconciliation::None {
-            // Reconciliation waits for the heartbeat in flight. That heartbeat may report fewer owned partitions than
-            // the current target assignment has, and the coordinator may respond with a smaller target.
+            // The member does not start to apply the target assignment while a heartbeat is in flight. That heartbeat
+            // does not list the target's new partitions as owned, so the coordinator may take them out of the target in
+            // its response and assign them to another member.
             if self.heartbeat.is_some() || !std::mem::take(&mut self.is_unsettled) {
                 return;
             }
@@ -246,13 +251,14 @@ impl Consumer {
             return;
         }
         if self.epoch == JOIN && self.ownership.is_handing_over() {
-            // The joining heartbeat waits until the listener has handled the lost partitions, so that no commit for
-            // them is sent under the new membership.
+            // A fenced member delays the heartbeat that rejoins the group until the listener has handled the lost
+            // partitions. A commit made in the `lost` callback would otherwise be sent with the new member epoch and be
+            // accepted.
             return;
         }
         if context.coordinator.is_none() {
-            // Building a heartbeat records its fields as sent, and later heartbeats omit unchanged fields. No heartbeat
-            // is therefore built while the coordinator is unknown.
+            // The member returns before building a heartbeat that it could not send. Building one records its fields as
+            // sent, so later heartbeats would wrongly omit them as unchanged.
             return;
         }
         let request = match &self.subscription {
@@ -264,8 +270,8 @@ impl Consumer {
                 self.names.ids_of(&self.ownership.held()),
                 context.config,
             ),
-            // The member has unsubscribed but cannot leave yet, so it sends an empty heartbeat that only keeps its
-            // session alive.
+            // The application has unsubscribed, but the member stays in the group until its revocations and commits
+            // have finished. Meanwhile it sends heartbeats without optional fields, only to keep its session alive.
             None => SentFields::empty_heartbeat(&self.member_id, self.epoch),
         };
         if let Some(id) = context.send(Request::ConsumerHeartbeat(request)) {
@@ -368,8 +374,9 @@ impl Membership for Consumer {
         self.ownership.resubscribed();
         self.subscription = Some(subscription);
         self.needs_heartbeat = true;
-        // The coordinator does not resend the target assignment to a member that never left the group, so the member
-        // reconciles the stored target again.
+        // If the application unsubscribes and subscribes again before the member has left, the coordinator does not
+        // resend the target assignment. The member therefore applies the last target that it received, to regain the
+        // partitions that the unsubscribe revoked.
         self.is_unsettled = true;
         Ok(())
     }
@@ -417,8 +424,9 @@ impl Membership for Consumer {
                 by_epoch: true,
             }));
         }
-        // A commit without a member id is allowed only after all revocations have ended, because partitions that are
-        // still being revoked were owned as a group member.
+        // After an unsubscribe, the consumer commits without a member id, as with manual assignment, but only once all
+        // revocations have ended. Until then such a commit could overwrite the offsets of the partitions' next owner,
+        // because the broker would not check the member epoch.
         if self.subscription.is_none() && !self.ownership.is_handing_over() {
             return Ok(None);
         }
@@ -429,8 +437,8 @@ impl Membership for Consumer {
     }
 
     fn is_identity_pending(&self) -> bool {
-        // Commits wait for the response to the heartbeat that leaves the group, after which they are sent without a
-        // member id.
+        // While the heartbeat that leaves the group is in flight, commits wait. Afterwards the consumer is outside the
+        // group, and sends them without a member id.
         matches!(self.leaving, Some(Leaving::InFlight(_)))
     }
 
@@ -563,8 +571,8 @@ impl Membership for Consumer {
 
     fn handle_group_error(&mut self, error: ErrorCode, message: String, context: &mut Context<'_>) {
         match error {
-            // These error codes only start a backoff. A stale member epoch needs no rejoin, because the next heartbeat
-            // response carries the current epoch.
+            // The member only backs off before its next heartbeat, and keeps its partitions. Even STALE_MEMBER_EPOCH
+            // needs no rejoin, because the next heartbeat response carries the current epoch.
             ErrorCode::NONE | ErrorCode::STALE_MEMBER_EPOCH | ErrorCode::REBALANCE_IN_PROGRESS => {
                 self.retry.failed(context);
             }
@@ -573,7 +581,8 @@ impl Membership for Consumer {
             | ErrorCode::ILLEGAL_GENERATION => {
                 context.log(Note::Fenced(error));
                 self.fenced(context);
-                // The first rejoin after being fenced is immediate, and repeated rejoins back off.
+                // After being fenced, the member rejoins at once. If it is fenced again before a heartbeat succeeds, it
+                // backs off first.
                 self.retry.ended(context);
             }
             ErrorCode::NOT_COORDINATOR | ErrorCode::COORDINATOR_NOT_AVAILABLE => {
@@ -619,7 +628,9 @@ impl Membership for Consumer {
     }
 }
 
-/// The epoch of the leave heartbeat, or `None` if the member sends none (KIP-1092).
+/// The member epoch to send in the heartbeat that leaves the group: -1 to leave permanently, or -2 for a static
+/// member's temporary leave. `None` for a dynamic member that is closed with `RemainInGroup`, which sends no such
+/// heartbeat (KIP-1092).
 fn leave_epoch(option: LeaveOption, config: &GroupConfig) -> Option<i32> {
     let is_static = config.instance_id.is_some();
     match option {

@@ -13,8 +13,9 @@ use crate::error::GroupError;
 use crate::model::{Connection, Effect, LastPoll, Note, Request, RequestId};
 use crate::stats::GroupStats;
 
-/// The minimum backoff after the broker returns a non-retriable error. Each failed retry can make a poll return an
-/// error, so `retry.backoff.ms` cannot shorten this backoff.
+/// The minimum backoff after the broker returns a non-retriable error, such as a missing ACL. The request is still
+/// repeated, and each failure can make a poll return an error, so a low `retry.backoff.ms` must not shorten this
+/// backoff.
 const REJECTED: Backoff = Backoff {
     base: Duration::from_millis(100),
     max: Duration::from_secs(1),
@@ -29,7 +30,8 @@ pub(super) struct Context<'a> {
     pub(super) cluster: &'a ClusterSnapshot,
     /// The group's coordinator, if it is known.
     pub(super) coordinator: Option<Peer>,
-    /// No commit is pending, so the member may leave the group.
+    /// Whether no commit is queued or in flight. A member leaves the group only then, so that its commits are not
+    /// rejected.
     pub(super) may_leave: bool,
     /// The deadline of the close in progress, if any.
     pub(super) closes_at: Option<Instant>,

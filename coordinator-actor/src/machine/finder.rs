@@ -54,7 +54,8 @@ impl Finder {
         self.last_error.as_ref()
     }
 
-    /// Whether there have been as many failures in a row as there are brokers to try.
+    /// Whether FindCoordinator has been tried on every broker without finding a working coordinator, judging by the
+    /// number of consecutive failures.
     pub(super) const fn has_tried_all(&self) -> bool {
         self.retry.failures() >= self.seeds.len()
     }
@@ -138,8 +139,9 @@ impl Finder {
         context: &mut Context<'_>,
     ) {
         if let State::Known(peer) = &self.state {
-            // Only the error that made the coordinator unknown is kept as the cause. The requests that the resulting
-            // disconnect aborts fail later, when the state is already `Unknown`, and do not overwrite it.
+            // The error that caused the loss of the coordinator is stored, to be named as the cause if a call times
+            // out. Disconnecting also aborts the other requests in flight, but their errors do not replace it, because
+            // the coordinator is already unknown when they arrive.
             if error.is_some() {
                 self.last_error = error;
             }

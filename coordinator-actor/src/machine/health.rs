@@ -46,14 +46,15 @@ pub(super) struct Health {
 #[derive(Debug)]
 struct Failing {
     streak: Streak<WireError>,
-    /// Whether joining the group is itself failing: JoinGroup timed out, or the member is removed repeatedly. Otherwise
-    /// a JoinGroup request in flight postpones reporting the failure to the application.
+    /// Whether the join itself is what fails: JoinGroup timed out, or the member keeps being removed from the group.
+    /// Such a failure is reported to the application even while a JoinGroup request is in flight, whereas other
+    /// failures are reported only after the join.
     includes_join: bool,
-    /// Whether no background task has been retrying this work since it last failed, as after a failed manual commit.
-    /// `poll` does not report such a failure.
+    /// Whether the failed request is not being retried in the background, as after a manual commit that failed. `poll`
+    /// does not return such a failure.
     is_dormant: bool,
-    /// Whether this run of failures has already been reported early because an operator must fix its cause, such as
-    /// rejected credentials.
+    /// Whether these consecutive failures have already been reported without the usual delay of
+    /// `default.api.timeout.ms`. That happens once, if an operator must fix their cause, such as rejected credentials.
     is_escalated: bool,
 }
 
@@ -86,8 +87,9 @@ impl Health {
             // preliminary step, and a request that the client aborted because another request had failed.
             (ApiKey::FindCoordinator, Ok(None)) | (_, Err(WireError::ShutDown { .. })) => return,
             (ApiKey::JoinGroup, Ok(None)) => {
-                // The time that JoinGroup spent waiting for other members does not count as time spent failing, so
-                // pending failure reports are postponed by that time.
+                // JoinGroup blocked the connection while it waited for the other members, so failed requests could not
+                // be retried. That time is added to the delay after which their failures are reported to the
+                // application.
                 for failing in self
                     .failing
                     .values_mut()
@@ -100,8 +102,8 @@ impl Health {
                 }
                 return;
             }
-            // MEMBER_ID_REQUIRED is a normal step of every new join, so it must not replace the recorded failure that
-            // made the member rejoin.
+            // MEMBER_ID_REQUIRED is a normal step of joining (KIP-394). It must not overwrite the stored error of an
+            // earlier failed request, which is the cause to report to the application.
             (_, Ok(Some(ErrorCode::MEMBER_ID_REQUIRED)))
                 if self.failing.contains_key(&activity) =>
             {
@@ -151,8 +153,9 @@ impl Health {
         self.failing.insert(activity, failing);
     }
 
-    /// Makes the activity's failure due for reporting to the application at once, if an operator must fix its cause
-    /// (such as rejected credentials). This happens once per run of consecutive failures.
+    /// Skips the usual delay of `default.api.timeout.ms` before a failure of this kind of work (membership, offset
+    /// lookup or commit) is reported to the application, if an operator must fix its cause, such as rejected
+    /// credentials. The delay is skipped only once until the work succeeds again.
     pub(super) fn escalate(&mut self, activity: Activity, now: Instant) {
         if let Some(failing) = self.failing.get_mut(&activity)
             && needs_operator(failing.streak.cause())
@@ -162,8 +165,8 @@ impl Health {
         }
     }
 
-    /// Forgets the failure of this kind of work, because the work has succeeded or is no longer needed. An error about
-    /// it that no poll has returned yet is withdrawn.
+    /// Forgets the recorded failure of `activity` (membership, offset lookup or commit), because that work has
+    /// succeeded or is no longer needed. If an error about the failure is waiting for the next poll, it is cancelled.
     pub(super) fn clear(&mut self, activity: Activity, context: &mut Context<'_>) {
         self.failing.remove(&activity);
         if self.reported.take_if(|last| *last == activity).is_some() {
@@ -179,9 +182,9 @@ impl Health {
             .map(|failing| failing.streak.cause())
     }
 
-    /// Returns the latest error of this kind of work and how long the work has been failing, for the health report.
-    /// Returns `None` during a normal rebalance, or if the work is not being retried and last failed more than
-    /// `max_age` ago.
+    /// Returns, for the health report, the latest error of `activity` (membership, offset lookup or commit) and how
+    /// long it has been failing. Returns `None` if it is not failing, if a normal rebalance is in progress, or if the
+    /// request is not being retried and failed more than `max_age` ago.
     pub(super) fn streak(
         &self,
         activity: Activity,
@@ -217,16 +220,18 @@ impl Health {
         context.push(Effect::Report(error));
     }
 
-    /// Reports, through `poll`, each failure of background work whose reporting time has come. A failure that only an
-    /// application call waits for is not reported here, because the call's own result names the cause.
+    /// Makes `poll` return an error for each kind of background work, such as heartbeats or automatic commits, that has
+    /// been failing for `default.api.timeout.ms` or needs an operator. Failures of the application's own calls, such as
+    /// a manual commit, are skipped, because the call itself returns the error.
     pub(super) fn act(
         &mut self,
         is_background: impl Fn(Activity) -> bool,
         context: &mut Context<'_>,
     ) {
         for (activity, failing) in &mut self.failing {
-            // If a rebalance briefly interrupts a failing offset lookup, the resumed lookup continues the same run of
-            // failures, so the time until it is reported does not restart.
+            // A rebalance can briefly interrupt the retries of a failing committed-offset lookup. When they resume, the
+            // failure keeps its original start time, so that rebalances do not keep postponing its report to the
+            // application.
             let resumes = *activity == Activity::Lookup
                 && context.now < failing.streak.last_failure() + period(context);
             failing.is_dormant = !is_background(*activity) || (failing.is_dormant && !resumes);
@@ -250,8 +255,9 @@ impl Health {
     }
 
     fn next(&self, context: &Context<'_>) -> Option<(Instant, Activity)> {
-        // Most failure reports are postponed while JoinGroup is in flight, because it blocks the connection until every
-        // member has joined and may still succeed.
+        // While JoinGroup is in flight, failures are reported to the application only if the join itself is failing.
+        // JoinGroup blocks the connection until every member has joined, so other failed requests cannot be retried
+        // meanwhile.
         let is_joining = context.requests.is_in_flight(ApiKey::JoinGroup);
         self.failing
             .iter()
@@ -277,8 +283,8 @@ const fn is_removal(cause: &WireError) -> bool {
 
 fn needs_operator(cause: &WireError) -> bool {
     match cause {
-        // These failures are not reported at once: broker error codes are handled by the component that sent the
-        // request, and one malformed response does not prove a lasting fault.
+        // A broker's error code or a malformed response does not count as a failure that an operator must fix. The code
+        // that sent the request handles error codes itself, and the next response may be well-formed.
         WireError::Rejected { .. }
         | WireError::Malformed { .. }
         | WireError::Decode { .. }

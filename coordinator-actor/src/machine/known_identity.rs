@@ -27,8 +27,8 @@ impl KnownIdentity {
         }
     }
 
-    /// Records the application's last poll. If the member id or generation changed before that poll, the new values
-    /// become visible to the application.
+    /// Records the time of the application's last poll. If the member id or generation changed before that poll, the
+    /// application gets the new values from now on when it requests its group metadata.
     pub(super) fn polled(&mut self, last: LastPoll) {
         self.last_poll = last;
         let next = self.next.take_if(|(at, _)| has_polled(last, *at));
@@ -49,8 +49,9 @@ impl KnownIdentity {
     ) {
         let is_member = identity.generation_id >= 0;
         let has_all = revoked_at.is_none_or(|at| has_polled(self.last_poll, at));
-        // The new generation is visible at once if nothing was revoked since the last poll, or if the consumer was not
-        // a member before and so holds no records of an earlier generation.
+        // The application gets the new generation without waiting for its next poll in two cases: no partition was
+        // revoked since the last poll, or the consumer was not a member before. In both cases it cannot be processing
+        // records of partitions that it no longer owns.
         if is_member && (has_all || self.known.generation_id < 0) {
             self.next = None;
             self.known = identity;
@@ -107,9 +108,11 @@ mod tests {
         assert_eq!(change(LastPoll::At(at(2)), Some(1), 3, 2, true), 2);
         // After a revocation between two polls, the new generation stays hidden until the next poll.
         assert_eq!(change(LastPoll::At(at(2)), Some(3), 3, 3, true), 2);
-        // If the application polls between two rebalances, it sees the generation of the first rebalance.
+        // Generation 3 began before the last poll, and generation 4 after it with a revocation, so the application sees
+        // generation 3.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 7, 4, true), 3);
-        // A member that was removed from the group still shows its old generation until it has rejoined.
+        // After the member is removed from the group, the application still sees the old generation until the member
+        // has rejoined.
         assert_eq!(change(LastPoll::At(at(6)), Some(7), 8, -1, true), 3);
         assert_eq!(change(LastPoll::Until(at(9)), Some(7), 9, 5, true), 5);
         // A member that has unsubscribed has no generation.
@@ -117,7 +120,8 @@ mod tests {
     }
 
     #[test]
-    fn a_poll_makes_the_new_group_generation_visible_to_the_application() {
+    fn after_a_rebalance_with_a_revocation_the_next_poll_updates_the_generation_in_the_group_metadata()
+     {
         let start = actor_kit::now();
         let later = start + Duration::from_secs(1);
         let mut known = KnownIdentity::new(member(1), start);

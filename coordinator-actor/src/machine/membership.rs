@@ -19,7 +19,7 @@ use crate::config::GroupConfig;
 use crate::error::GroupError;
 use crate::model::{Identity, LastPoll, LeaveOption, Request, RequestId, Response, Subscription};
 
-/// The reason that a failed member gives for leaving (KIP-800).
+/// The reason that the member sends in LeaveGroup (KIP-800) when it leaves after a fatal error or a panic.
 pub(super) const FAILED: &str = "the consumer failed";
 
 pub(super) trait Membership: fmt::Debug {
@@ -60,8 +60,8 @@ pub(super) trait Membership: fmt::Debug {
         false
     }
 
-    /// Whether the member is waiting for the assignment of a new generation. During that wait, a successful heartbeat
-    /// does not prove that the rebalance is progressing.
+    /// Whether a classic member is joining or has to rejoin, and so has no assignment for the current generation yet.
+    /// Always false under KIP-848.
     fn is_rejoining(&self) -> bool {
         false
     }
@@ -78,7 +78,9 @@ pub(super) trait Membership: fmt::Debug {
     /// Ends the membership after a fatal error, and reports all partitions as lost.
     fn abandon_membership(&mut self, context: &mut Context<'_>);
 
-    /// The request with which the member leaves at once. `None` if it is not in the group, or keeps its place as a static member.
+    /// Builds the LeaveGroup or ConsumerGroupHeartbeat request with which the member leaves without first committing or
+    /// calling the listener, for example after a fatal error. `None` if the consumer is not a member, or is a static
+    /// member of a classic group, which does not leave.
     fn leave_request(&self, reason: &'static str, config: &GroupConfig) -> Option<Request>;
 
     /// Sends the requests and makes the state changes that are due.

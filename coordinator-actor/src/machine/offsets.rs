@@ -41,8 +41,9 @@ struct Wanted {
     partition: PartitionId,
     epoch: FetchEpoch,
     name: TopicPartition,
-    /// Whether the OffsetFetch request in flight includes this lookup. A request that was sent before the lookup was
-    /// queued must not serve it, because the response could predate the previous owner's last commit.
+    /// Whether the OffsetFetch request in flight was sent for this lookup. If the lookup was queued only after the
+    /// request was sent, the response is not used for it, because it could predate the last commit of the partition's
+    /// previous owner.
     is_requested: bool,
 }
 
@@ -67,7 +68,8 @@ impl CommittedOffsets {
         !self.positions.is_empty()
     }
 
-    /// Queues the lookup of a partition's starting offset. It replaces an earlier lookup of the same partition.
+    /// Queues the lookup of a newly assigned partition's committed offset, from which the buffer starts fetching. It
+    /// replaces a pending lookup of the same partition.
     pub(super) fn look_up(
         &mut self,
         partition: PartitionId,
@@ -84,7 +86,7 @@ impl CommittedOffsets {
         });
     }
 
-    /// Drops the lookups of partitions that are no longer assigned.
+    /// Cancels the pending committed-offset lookups of partitions that are no longer assigned.
     pub(super) fn retain(&mut self, is_owned: impl Fn(&TopicPartition) -> bool) {
         self.positions.retain(|wanted| is_owned(&wanted.name));
     }
@@ -166,9 +168,9 @@ impl CommittedOffsets {
         self.in_flight.as_ref().is_some_and(|sent| sent.id == id)
     }
 
-    /// Handles the response to the OffsetFetch request in flight. `identity` is the member's current id and epoch.
-    /// Returns the group-level error code, except for an UNKNOWN_MEMBER_ID that does not refer to the current id and
-    /// epoch.
+    /// Handles the response to the OffsetFetch request in flight, and returns its group-level error code for the caller
+    /// to act on. `identity` is the member's current id and epoch. If the request carried another id or epoch, or none,
+    /// UNKNOWN_MEMBER_ID does not mean that this member was removed, so `NONE` is returned instead.
     pub(super) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -190,8 +192,9 @@ impl CommittedOffsets {
             }
             Ok(Response::OffsetFetch(Err(error))) => {
                 self.retry.failed(context);
-                // UNKNOWN_MEMBER_ID and STALE_MEMBER_EPOCH are retried too, because they stop once the member has
-                // rejoined or received its new epoch.
+                // OffsetFetch is also retried after UNKNOWN_MEMBER_ID and STALE_MEMBER_EPOCH, although Kafka does not
+                // mark them as retriable. The request can succeed once the member has rejoined or received its new
+                // epoch.
                 let is_retriable = error.is_retriable()
                     || matches!(
                         error,
@@ -218,8 +221,8 @@ impl CommittedOffsets {
         }
     }
 
-    /// Distributes the fetched committed offsets to the buffer's starting-offset lookups and the application's calls.
-    /// Returns whether any partition must be requested again.
+    /// Passes the committed offsets from an OffsetFetch response to the buffer, as starting positions, and to the
+    /// application calls that requested them. Returns whether any partition must be requested again.
     fn found(&mut self, fetched: &Fetched, context: &mut Context<'_>) -> bool {
         let mut again = false;
         let mut positions = Vec::new();
@@ -300,8 +303,9 @@ impl CommittedOffsets {
         again
     }
 
-    /// Fails all of the application's pending calls for committed offsets. Lookups of starting offsets stay queued and
-    /// a poll returns the error, since an operator may fix the cause.
+    /// Fails the application's pending calls for committed offsets with the error `why`. Lookups for the starting
+    /// positions of assigned partitions keep being retried, since an operator may fix the cause, and the next poll
+    /// returns the error for them.
     pub(super) fn fail_all(&mut self, why: &GroupError, context: &mut Context<'_>) {
         for call in self.calls.drain(..) {
             context.push(Effect::Fetched(call.id, Err(why.clone())));

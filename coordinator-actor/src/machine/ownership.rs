@@ -31,8 +31,8 @@ pub(super) struct Ownership {
     events: u64,
     /// The id of the `Assigned` rebalance event that the application's listener has not finished handling yet.
     announced: Option<EventId>,
-    /// The id of the event that was sent to the reader after `max.poll.interval.ms` expired. The reader's confirmation
-    /// of that event shows that the application is polling again.
+    /// The id of a `Checkpoint` event that was sent to the reader when `max.poll.interval.ms` expired. Only a poll can
+    /// handle that event, so the member rejoins the group once the reader reports it as handled.
     poll_check: Option<EventId>,
     /// Partitions that other members may own by now, and whose pending commits have yet to be cancelled.
     relinquished: Vec<TopicPartition>,
@@ -50,8 +50,9 @@ struct Handover {
     kind: Kind,
     partitions: Vec<TopicPartition>,
     deadline: Instant,
-    /// Whether the automatic commit of the revoked partitions waits for the next poll, which marks the delivered
-    /// records as processed. It is false after an unsubscribe.
+    /// Whether the automatic commit of the revoked partitions waits for the next poll, which shows that the application
+    /// has finished processing the delivered records. It is false after an unsubscribe, because the application may
+    /// never poll again.
     waits_for_poll: bool,
     stage: Stage,
     /// After an unsubscribe, the time at which the member stops waiting for a poll that calls the rebalance listener.
@@ -71,20 +72,21 @@ enum Kind {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Stage {
     Begin,
-    /// The revocation waits for the next poll, which marks the delivered records as processed and confirms the
-    /// `Checkpoint` event with this id.
+    /// The revocation waits for the next poll, which shows that the application has processed the delivered records, so
+    /// that the automatic commit can include them. The id is that of the `Checkpoint` event that the poll must handle.
     Checkpoint(EventId),
     /// The revocation waits for the automatic commit of the processed records.
     Commit,
     /// The revocation waits for the application's listener to handle the `Revoked` or `Lost` event with this id.
     Callback(EventId),
-    /// The revocation waits for a second automatic commit, of the offsets that the listener stored.
+    /// The revocation waits for a second automatic commit, which carries the offsets that the rebalance listener stored
+    /// with `store_offset` in its `revoked` callback.
     Recommit,
     /// The revocation waits for the shell to report whether the partitions have delivered records that are not
     /// committed yet.
     Inspect,
-    /// The revocation waits until the application has committed the delivered records, or until its next poll confirms
-    /// the event with this id.
+    /// The revoked partitions have delivered, uncommitted records, so the revocation waits until the application
+    /// commits them or polls again. The id is that of the `Checkpoint` event with which the next poll is detected.
     Uncommitted(EventId),
     /// The revocation's last stage: it accepts no new commits, and waits for the commits that the application has
     /// already started.
@@ -104,9 +106,9 @@ impl Handover {
     }
 }
 
-/// Whether a revocation must wait for the application to commit its delivered records manually. This applies only
-/// without a listener and without automatic commits, since with either of them the revocation waits for the next poll
-/// anyway.
+/// Whether a revocation is delayed so that the application can commit its delivered records manually. That is necessary
+/// only if there is neither a rebalance listener nor automatic commits. With either of them, the revocation waits for
+/// the next poll anyway, and the records can be committed then.
 const fn holds_for_commits(context: &Context<'_>) -> bool {
     !context.config.has_listener && context.config.auto_commit.is_none()
 }
@@ -184,7 +186,8 @@ impl Ownership {
 
     /// Revokes all partitions.
     pub(super) fn revoke_all(&mut self, lost: bool, context: &mut Context<'_>) {
-        // Assignments that are still queued behind a revocation are cancelled too, before the listener sees them.
+        // Newly assigned partitions may still be queued until an earlier revocation ends. They are discarded, and the
+        // rebalance listener is never called for them.
         self.handovers
             .retain(|handover| handover.kind != Kind::Assigned);
         if lost {
@@ -196,8 +199,8 @@ impl Ownership {
         self.revoke(self.owned.iter().cloned().collect(), lost, context);
     }
 
-    /// Revokes all partitions after an unsubscribe. The automatic commit does not wait for a poll, which may never
-    /// come.
+    /// Revokes all partitions after an unsubscribe. The automatic commit of their offsets starts at once. In other
+    /// revocations it waits for the next poll, but after an unsubscribe the application may never poll again.
     pub(super) fn revoke_for_unsubscribe(&mut self, context: &mut Context<'_>) {
         self.revoke_all(false, context);
         self.stop_holding(context);
@@ -256,13 +259,13 @@ impl Ownership {
         }
     }
 
-    /// Whether the application has not polled since [`request_poll_check`](Self::request_poll_check) was called.
+    /// Whether the application has still not polled since it exceeded `max.poll.interval.ms`.
     pub(super) const fn awaits_poll_check(&self) -> bool {
         self.poll_check.is_some()
     }
 
-    /// Records that the application has handled this rebalance event and all earlier ones, and advances the revocation
-    /// that waited for it.
+    /// Records that the application has handled the rebalance event `event` and all earlier events. If the oldest
+    /// pending revocation was waiting for one of them, it proceeds to its next step.
     pub(super) fn confirmed(&mut self, event: EventId, context: &mut Context<'_>) {
         if self.announced.is_some_and(|id| id <= event) {
             self.announced = None;
@@ -331,7 +334,9 @@ impl Ownership {
         draining.flat_map(|handover| &handover.partitions)
     }
 
-    /// Makes pending revocations stop waiting for manual commits that the application has not started yet.
+    /// Without a listener and without automatic commits, a revocation waits for the application to commit its delivered
+    /// records. This method ends that wait for all pending revocations, which then wait only for commits that have
+    /// already started.
     fn stop_holding(&mut self, context: &mut Context<'_>) {
         if holds_for_commits(context) {
             for handover in &mut self.handovers {
@@ -378,12 +383,14 @@ impl Ownership {
     pub(super) fn due(&self, context: &Context<'_>) -> Option<Instant> {
         let first = self.handovers.front()?;
         let absent_until = match context.last_poll {
-            // After an unsubscribe, each poll restarts the wait for the listener (`LISTENER_GRACE`), because a
-            // cancelled poll leaves a listener call unfinished and the next poll resumes that call.
+            // After an unsubscribe, the member waits up to `LISTENER_GRACE` for a poll to run the rebalance listener.
+            // That time counts from the latest poll, because a cancelled poll can leave the listener call unfinished
+            // for the next poll to resume.
             LastPoll::At(at) => first
                 .absent_until
                 .map(|until| until.max(at + LISTENER_GRACE)),
-            // A poll is in progress, so the listener is running or about to run, and `LISTENER_GRACE` does not apply.
+            // A poll is in progress, so the rebalance listener is running or about to run. The time limit for an
+            // application that has stopped polling after an unsubscribe (`LISTENER_GRACE`) therefore does not apply.
             LastPoll::Until(_) => None,
         };
         [Some(first.deadline), absent_until, context.closes_at]
@@ -462,8 +469,9 @@ impl Ownership {
                     // runs before any of their records is delivered.
                     let event = RebalanceEvent::Assigned(assigned.partitions.clone());
                     let id = self.emit(event, context);
-                    // If the assignment was queued for the whole rebalance timeout, the listener is too slow, so the
-                    // member does not also wait for it to handle the `Assigned` event.
+                    // The member normally waits until the listener has handled the `Assigned` event. It skips that wait
+                    // if earlier listener calls have already delayed this assignment by `max.poll.interval.ms`, so that
+                    // a stuck listener cannot block the rebalance.
                     self.announced = (context.now < assigned.deadline).then_some(id);
                     self.own(assigned.partitions, context);
                 }

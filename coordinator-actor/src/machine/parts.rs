@@ -66,14 +66,15 @@ impl Parts<'_> {
                 .handle_response(response, identity.as_ref(), context);
             self.apply_error(code, failed, context);
         }
-        // A NOT_COORDINATOR response must not reset the backoff, or rediscovery would run in a tight loop.
+        // A response from the coordinator resets the FindCoordinator backoff, unless it is an error such as
+        // NOT_COORDINATOR. Otherwise a broker that keeps returning that error would be rediscovered in a tight loop.
         if has_response && context.verdict.lost.is_none() {
             self.finder.confirm_working();
         }
     }
 
-    /// Records a request's success or failure in the failure tracking of each kind of work (membership, offset lookup
-    /// or commit) that waited for the request.
+    /// Records a request's success or failure for each kind of work (membership, offset lookup or commit) that waited
+    /// for the request. These records decide when a failure that keeps recurring is reported to the application.
     fn observe(
         &mut self,
         id: RequestId,
@@ -86,8 +87,8 @@ impl Parts<'_> {
         if self.member.awaits(id) {
             self.health.observe_session(&sent, response);
         }
-        // Heartbeat responses during a rebalance are left out of the failure tracking, because only JoinGroup and
-        // SyncGroup show whether the rebalance makes progress.
+        // Heartbeat responses during a rebalance count as neither success nor failure of the membership. A successful
+        // heartbeat would otherwise hide JoinGroup or SyncGroup requests that keep failing.
         let is_heartbeat_response = sent.api == ApiKey::Heartbeat && response.is_ok();
         if sent.connection == Connection::Spare
             || (is_heartbeat_response && self.member.is_rejoining())
@@ -95,9 +96,9 @@ impl Parts<'_> {
             return;
         }
         let finds = sent.api == ApiKey::FindCoordinator;
-        // A failed FindCoordinator request is reported at once only after all brokers have been tried, because another
-        // broker may still respond. If no broker has ever returned metadata, the metadata actor reports the cause
-        // instead.
+        // Errors that an operator must fix, such as rejected credentials, are normally reported to the application at
+        // once. For FindCoordinator this happens only after all brokers have been tried, because another broker may
+        // still respond. If no broker has ever returned metadata, the metadata actor reports the error instead.
         let is_decisive =
             !finds || (self.finder.has_tried_all() && !context.cluster.brokers.is_empty());
         for activity in Activity::ALL {
@@ -235,8 +236,9 @@ impl Parts<'_> {
                     && let Some(auto_commit) = self.auto_commit
                 {
                     if ended.outcome.error().is_none() && self.commits.is_idle() {
-                        // A periodic automatic commit that succeeds clears the recorded commit failure, even if it had
-                        // no offsets and sent no request.
+                        // A periodic automatic commit that ends without an error shows that commits are no longer
+                        // failing, even if it had no offsets to send. An earlier commit failure is then no longer
+                        // reported to the application.
                         self.health.clear(Activity::Commit, context);
                     }
                     let is_retriable = ended.outcome.error().is_some_and(GroupError::is_retriable);

@@ -12,8 +12,9 @@ pub(super) fn seed(flow: &mut Flow<'_>) {
     fill(flow);
 }
 
-/// Lets each member keep up to a fair share. If the partitions do not divide evenly, the members that owned most get
-/// the larger shares, so that fewer partitions move.
+/// Lets each member keep its previous partitions, up to the partition count divided by the member count. If that
+/// division leaves a remainder, the members that owned the most partitions keep one more each, so that fewer partitions
+/// move.
 fn keep(flow: &mut Flow<'_>) {
     let mut owned: Vec<Vec<(usize, usize)>> = vec![Vec::new(); flow.loads.len()];
     for (place, class) in flow.classes.iter().enumerate() {
@@ -49,8 +50,8 @@ fn keep(flow: &mut Flow<'_>) {
             larger -= 1;
             kept += 1;
         }
-        // Sorting by partition index spreads the kept partitions over all topics, so that the member loses no topic
-        // entirely.
+        // A member that must give up partitions keeps those with the lowest partition numbers, whatever their topic.
+        // The kept partitions are thus spread over its topics.
         owned.sort_unstable();
         for &(_, class) in owned.iter().take(kept) {
             flow.assign(class, rank);

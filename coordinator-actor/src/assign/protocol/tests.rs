@@ -80,7 +80,7 @@ fn subscriptions_of_other_clients_decode_in_every_version() {
 }
 
 #[test]
-fn encoded_messages_are_sorted_and_decodable_by_other_clients() {
+fn encoded_subscriptions_and_assignments_have_sorted_partitions_and_other_clients_decode_them() {
     let bytes = full_subscription().encode(Subscription::VERSION).unwrap();
     let read = ConsumerProtocolSubscription::decode(&mut bytes.slice(2..), 3).unwrap();
     let owned = consumer_protocol_subscription::TopicPartition::default()
@@ -109,7 +109,7 @@ fn encoded_messages_are_sorted_and_decodable_by_other_clients() {
 }
 
 #[test]
-fn older_subscription_versions_omit_newer_fields() {
+fn encoding_a_subscription_in_an_older_version_omits_the_newer_fields() {
     for version in 0..=3 {
         let bytes = full_subscription().encode(version).unwrap();
         let read = Subscription::decode(&bytes).unwrap();
@@ -121,7 +121,7 @@ fn older_subscription_versions_omit_newer_fields() {
 }
 
 #[test]
-fn unknown_fields_of_a_newer_version_are_ignored() {
+fn decoding_a_subscription_or_assignment_of_a_newer_version_ignores_its_unknown_fields() {
     let mut bytes = BytesMut::from(&full_subscription().encode(3).unwrap()[..]);
     bytes[..2].copy_from_slice(&9_i16.to_be_bytes());
     bytes.put_slice(b"what is new");
@@ -159,7 +159,7 @@ fn an_invalid_subscription_or_assignment_version_is_rejected() {
 }
 
 #[test]
-fn an_overlong_topic_name_is_rejected() {
+fn encoding_a_subscription_fails_if_a_topic_name_exceeds_32767_bytes() {
     let rejected = Subscription::new(["t".repeat(32_768)])
         .encode(3)
         .unwrap_err();
@@ -200,7 +200,7 @@ fn f022_a_truncated_subscription_is_rejected_with_the_name_of_the_incomplete_fie
 /// The first test input declares two billion topics. The decoder of `kafka-protocol` would allocate memory for all of
 /// them and abort the process.
 #[test]
-fn f022_an_invalid_count_or_length_is_rejected_without_allocating() {
+fn f022_decoding_rejects_a_huge_or_negative_array_length_without_allocating_memory_for_it() {
     let huge = [0, 3, 0x7f, 0xff, 0xff, 0xff];
     let rejected = Subscription::decode(&Bytes::copy_from_slice(&huge));
     let expected = AssignError::Truncated {

@@ -10,7 +10,8 @@ pub(super) struct Heartbeat {
     session_timeout: Duration,
     next: Option<Instant>,
     in_flight: Option<(RequestId, Connection, Instant)>,
-    /// The coordinator counts as dead if no successful response arrives by this time.
+    /// The time at which `session.timeout.ms` expires. If no heartbeat has succeeded by then, the member treats the
+    /// coordinator as dead and looks for it again.
     session_end: Option<Instant>,
 }
 
@@ -74,7 +75,8 @@ impl Heartbeat {
         self.in_flight = Some((id, connection, now));
     }
 
-    /// The connection of the heartbeat in flight.
+    /// The connection to the coordinator on which the heartbeat in flight was sent, or `None` if no heartbeat is in
+    /// flight.
     pub(super) fn connection(&self) -> Option<Connection> {
         self.in_flight.map(|(_, connection, _)| connection)
     }
@@ -98,7 +100,8 @@ impl Heartbeat {
         }
     }
 
-    /// Records that the request failed. The next heartbeat is due as soon as a coordinator is known.
+    /// Records that the heartbeat request failed without a response. The next heartbeat is due as soon as a coordinator
+    /// is known.
     pub(super) const fn handle_no_response(&mut self) {
         self.in_flight = None;
         self.next = None;

@@ -81,8 +81,8 @@ impl Classic {
         let assigned = &self.assigned;
         let metadata = |used: &Arc<dyn Assignor>| {
             let mut subscription = Subscription::new(topics.iter().cloned());
-            // The previous assignment is passed only to the assignor that computed it. The other assignors build their
-            // user data from an empty assignment.
+            // Of the configured assignors, only the one that the group used in the last rebalance gets this member's
+            // previous assignment for its user data. The others get an empty assignment.
             let (owned, generation) = if used.name() == &*assigned.assignor {
                 (&assigned.partitions[..], assigned.generation)
             } else {
@@ -110,8 +110,8 @@ impl Classic {
         self.want_rejoin("JoinGroup was rejected");
         if error == ErrorCode::MEMBER_ID_REQUIRED {
             if !self.member_id.is_empty() || member_id.is_empty() {
-                // The broker returned MEMBER_ID_REQUIRED although the member sent an id, or it supplied an empty id. A
-                // backoff prevents a tight JoinGroup loop with such a broker.
+                // The broker returned MEMBER_ID_REQUIRED although the request had a member id, or the response has no
+                // id to use. Neither should happen, and the backoff prevents a tight JoinGroup loop with such a broker.
                 self.retry.failed(context);
             }
             // The member joins again with the id from the response, normally without a backoff (KIP-394).
@@ -170,8 +170,9 @@ impl Classic {
             return;
         }
         let computes = joined.is_leader && !joined.skip_assignment;
-        // The group leader waits for topic metadata even if it skips the assignment (KIP-814), because metadata that
-        // arrived later would look like a change and cause a rebalance.
+        // A static group leader that restarts skips computing the assignment (KIP-814), but still waits for the
+        // metadata of the group's topics. If that metadata arrived after SyncGroup, the leader would mistake it for a
+        // change of partitions and start a needless rebalance.
         let is_ready = !joined.is_leader || self.leader.knows_enough(context.cluster);
         if !is_ready && context.now < *until {
             return;
@@ -228,7 +229,8 @@ impl Classic {
             member_id: Arc::clone(&self.member_id),
         });
         if self.topics.is_none() {
-            // The member is about to leave, so it ignores the assignment.
+            // The application has unsubscribed and the member is about to leave, so it ignores the assignment in the
+            // SyncGroup response.
             return;
         }
         let topics = self.topics.as_ref();

@@ -107,7 +107,8 @@ impl Leader {
         differs
     }
 
-    /// Partitions of the group's topics, and the racks of their replicas.
+    /// Returns, for each topic that a member subscribes to and that has metadata, its partitions with the racks of
+    /// their replicas.
     fn shape(
         &self,
         cluster: &ClusterSnapshot,

@@ -54,8 +54,8 @@ impl Classic {
     }
 
     /// Whether this is a dynamic member that has no member id yet, and gets one from its JoinGroup response (KIP-394).
-    /// A leaving member waits for that response, because the coordinator delays the group's next rebalance until the
-    /// new id joins or leaves.
+    /// If such a member is closed during the join, it waits for that id in order to send LeaveGroup. The coordinator
+    /// would otherwise delay the group's next rebalance, waiting for the new id to join.
     pub(super) fn awaits_member_id(&self, context: &Context<'_>) -> bool {
         self.member_id.is_empty() && context.config.instance_id.is_none()
     }

@@ -19,19 +19,19 @@ use crate::model::{Effect, Identity, Response};
 enum Fate {
     /// The offset did not fit into the OffsetCommit request, and is sent in the next request.
     Deferred,
-    /// The offset is sent again after a backoff. The exception is a periodic automatic commit, which fails and is
-    /// repeated with newer offsets.
+    /// The offset is sent again after a backoff. A periodic automatic commit is the exception: it fails, and a new
+    /// automatic commit with the latest offsets takes its place.
     Retried(GroupError),
-    /// The offset is sent again for manual commits, but fails automatic commits: the error may persist, and an
-    /// automatic commit must not delay a rebalance.
+    /// A manual commit retries the offset after a backoff, whereas an automatic commit fails at once. The error can
+    /// recur for a long time, and a rebalance that waits for an automatic commit must not be delayed by retries.
     RetriedByCalls(GroupError),
     Failed(GroupError),
 }
 
 impl Commits {
-    /// Handles the response to the OffsetCommit request in flight. `identity` is the member's current id and
-    /// generation. Returns the most severe error code, or `NONE` if that code is a membership error and the request
-    /// carried an older id or generation.
+    /// Handles the response to the OffsetCommit request in flight, and returns its most severe error code for the
+    /// caller to act on. `identity` is the member's current id and generation. If they have changed since the request
+    /// was sent, a membership error such as ILLEGAL_GENERATION is outdated, and `NONE` is returned instead.
     pub(in crate::machine) fn handle_response(
         &mut self,
         response: Result<Response, WireError>,
@@ -83,9 +83,9 @@ impl Commits {
                         worst = code;
                     }
                     let fate = match code {
-                        // The consumer is not a group member and knows no id for the missing topic, so the topic may
-                        // not have been created yet. As in Java, a manual commit is retried until the topic exists or
-                        // the commit times out.
+                        // The coordinator does not know the topic, and this consumer, which is not a group member, has
+                        // no topic id for it either. The topic may not have been created yet, so, as in Java, a manual
+                        // commit is retried until the topic exists or the commit times out.
                         _ if is_missing(code) && !is_member && offset.topic_id.is_none() => {
                             Fate::RetriedByCalls(error)
                         }

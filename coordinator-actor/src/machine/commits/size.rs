@@ -36,8 +36,9 @@ pub(super) struct SizeLimit {
 #[derive(Debug, Default)]
 pub(super) struct Split {
     pub(super) deferred: BTreeSet<TopicPartition>,
-    /// The estimated size of the OffsetCommit request, if it could be split should the broker reject it as too large.
-    /// `None` if it has a single partition or is already at most `MIN_BYTES`.
+    /// The estimated size of the OffsetCommit request in bytes, from which a lower size limit is derived if the broker
+    /// rejects the request as too large. `None` if the request cannot be made smaller, because it has a single
+    /// partition or is no larger than `MIN_BYTES`.
     pub(super) reducible_bytes: Option<usize>,
 }
 

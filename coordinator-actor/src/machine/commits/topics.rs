@@ -14,20 +14,23 @@ use crate::machine::context::Context;
 /// topic to reach the coordinator, or for a metadata refresh to reveal that the topic was recreated. Afterwards the
 /// partition's commit fails.
 const GRACE: Duration = Duration::from_secs(2);
-/// How long the client remembers that the coordinator rejected a partition as unknown. After this time, a new rejection
-/// starts a new retry period.
+/// How long the client remembers when the coordinator first rejected a partition's commit as an unknown topic or
+/// partition. Such commits are retried only briefly after that first rejection. Once the rejection is forgotten, they
+/// are briefly retried again.
 const RETENTION: Duration = Duration::from_secs(300);
 
 const DELETED: ErrorCode = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
 
-/// The time at which the coordinator first rejected each partition as unknown. Retries stop a fixed time (`GRACE`)
-/// after that first rejection, so later commits of the partition fail at once instead of each being retried.
+/// For each partition, the time at which the coordinator first rejected its commit as an unknown topic or partition.
+/// Such commits are retried only for `GRACE` after that time. Later commits of a deleted topic thus fail on their first
+/// rejection, instead of each being retried.
 #[derive(Debug, Default)]
 pub(super) struct MissingPartitions(BTreeMap<TopicPartition, Instant>);
 
 impl MissingPartitions {
-    /// Records that the coordinator rejected this partition as unknown, and returns whether to retry its commit.
-    /// Retries stop after `GRACE`, or when metadata shows that the topic is deleted.
+    /// Records that the coordinator rejected this partition's commit as an unknown topic or partition, and returns
+    /// whether to retry the commit. Retries stop 2 seconds (`GRACE`) after the first such rejection, or when metadata
+    /// shows that the topic is deleted.
     pub(super) fn is_retried(&mut self, name: &TopicPartition, context: &Context<'_>) -> bool {
         let since = *self.0.entry(name.clone()).or_insert(context.now);
         context.now < since + GRACE && !is_deleted(name, context.cluster)

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use kafka_types::{ClusterSnapshot, TopicPartition};
 use uuid::Uuid;
 
-/// The names and ids of the assigned topics. They are cached because a deleted topic's partitions must still be revoked
-/// by id.
+/// A cache of the names and ids of the assigned topics. A deleted topic disappears from the metadata, but the member
+/// still needs its name and id to revoke its partitions and to report them in heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct TopicNames {
     names: BTreeMap<Uuid, Arc<str>>,

@@ -63,8 +63,8 @@ impl SentFields {
         let repeats_owned = std::mem::take(&mut self.repeats_owned);
         let before = self.fields.as_ref().filter(|_| epoch != JOIN);
         let is_full = before.is_none();
-        // An empty subscription regex serves only to clear a regex that was sent earlier, so a heartbeat that carries
-        // all fields omits an empty regex.
+        // An empty `SubscribedTopicRegex` makes the coordinator remove the member's pattern. It is therefore sent only
+        // if the previous heartbeat had a pattern, and not in a heartbeat that resends all fields.
         let regex_changed = before.map_or(!now.regex.is_empty(), |sent| sent.regex != now.regex);
         let heartbeat = ConsumerHeartbeat {
             member_id: Arc::clone(member_id),

@@ -12,7 +12,7 @@ fn join_metadata(world: &World) -> JoinMetadata {
 }
 
 #[test]
-fn b140_member_id_required_rejoins_without_a_backoff() {
+fn b140_after_member_id_required_the_member_rejoins_at_once_with_the_id_from_the_response() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
@@ -128,7 +128,8 @@ fn b146_the_coordinator_is_rediscovered_after_a_session_timeout_without_heartbea
 }
 
 #[test]
-fn b147_a_cooperative_member_revokes_only_unsubscribed_topics() {
+fn b147_after_a_subscription_change_a_cooperative_member_revokes_only_partitions_of_removed_topics()
+{
     let mut world = World::member(cooperative(), &["t-0", "u-0"]);
     world.subscribe(&["t"]);
     assert_eq!(
@@ -173,7 +174,8 @@ fn b147_a_cooperative_member_finishes_revoking_moved_partitions_before_it_rejoin
 }
 
 #[test]
-fn an_assignment_queued_behind_a_revocation_is_dropped_when_the_member_is_removed() {
+fn a_member_removed_from_the_group_during_a_revocation_never_applies_its_newly_assigned_partitions()
+{
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     world.join(2, &["t-1"]);
@@ -188,7 +190,8 @@ fn an_assignment_queued_behind_a_revocation_is_dropped_when_the_member_is_remove
 }
 
 #[test]
-fn an_eager_member_rejoins_without_partitions_even_if_its_assigned_callback_was_pending() {
+fn an_eager_member_revokes_all_partitions_before_rejoining_even_if_its_assigned_callback_is_pending()
+ {
     let mut world = World::member(eager(), &["t-0"]);
     world.rebalance();
     assert_eq!(
@@ -206,7 +209,7 @@ fn an_eager_member_rejoins_without_partitions_even_if_its_assigned_callback_was_
 }
 
 #[test]
-fn b149_the_latest_subscription_change_during_a_join_wins() {
+fn b149_if_the_subscription_changes_twice_during_a_join_the_member_rejoins_with_the_latest_one() {
     let mut world = World::new(cooperative());
     world.cluster(&["t", "u", "v"]);
     world.subscribe(&["t"]);
@@ -221,7 +224,7 @@ fn b149_the_latest_subscription_change_during_a_join_wins() {
 }
 
 #[test]
-fn b152_f023_a_fenced_static_member_fails_until_it_subscribes_again() {
+fn b152_f023_fenced_instance_id_is_fatal_and_the_member_rejoins_only_after_a_new_subscribe_call() {
     for request in ["Heartbeat", "JoinGroup", "SyncGroup", "OffsetCommit"] {
         let mut world = World::member(static_member(cooperative()), &["t-0"]);
         match request {
@@ -274,7 +277,7 @@ fn b153_a_subscription_pattern_matches_whole_topic_names_including_topics_create
 }
 
 #[test]
-fn an_invalid_pattern_is_rejected() {
+fn subscribing_to_an_invalid_regular_expression_fails_with_invalid_pattern() {
     let mut world = World::new(eager());
     let pattern = Subscription::Pattern("t(".into());
     let result = world.run(|machine, now, effects| machine.subscribe(now, pattern, effects));
@@ -282,7 +285,7 @@ fn an_invalid_pattern_is_rejected() {
 }
 
 #[test]
-fn b154_repeated_not_coordinator_errors_back_off() {
+fn b154_repeated_not_coordinator_errors_delay_the_next_find_coordinator_by_a_backoff() {
     for code in [
         ErrorCode::NOT_COORDINATOR,
         ErrorCode::COORDINATOR_NOT_AVAILABLE,
@@ -301,7 +304,8 @@ fn b154_repeated_not_coordinator_errors_back_off() {
 }
 
 #[test]
-fn f021_a_removed_member_rejoins_within_one_backoff() {
+fn f021_a_member_removed_from_the_group_loses_its_partitions_and_rejoins_within_the_retry_backoff()
+{
     for (code, member_id) in [
         (ErrorCode::UNKNOWN_MEMBER_ID, ""),
         (ErrorCode::ILLEGAL_GENERATION, MEMBER),
@@ -332,7 +336,7 @@ fn f021_a_removed_member_rejoins_within_one_backoff() {
 }
 
 #[test]
-fn f022_the_leader_tolerates_malformed_subscriptions() {
+fn f022_the_group_leader_assigns_no_partitions_to_members_with_malformed_subscriptions() {
     let mut world = World::new(eager());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -386,7 +390,8 @@ fn leader(config: GroupConfig, skip_assignment: bool) -> World {
 }
 
 #[test]
-fn f025_the_leader_waits_for_metadata_and_rejoins_only_when_partitions_change() {
+fn f025_the_group_leader_assigns_once_it_has_topic_metadata_and_rejoins_only_if_partitions_change()
+{
     let mut world = leader(cooperative(), false);
     assert!(world.watched.names.contains("w"));
     assert!(!world.is_in_flight("SyncGroup"), "w is not known yet");
@@ -401,10 +406,10 @@ fn f025_the_leader_waits_for_metadata_and_rejoins_only_when_partitions_change() 
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
-/// A static group leader that restarts does not compute an assignment (KIP-814), but still tracks the metadata of all
-/// members' topics.
+/// A static group leader that restarts does not compute an assignment (KIP-814), but still requests the metadata of all
+/// members' topics. It must not mistake the arrival of that metadata for a change of partitions.
 #[test]
-fn b152_a_returning_static_leader_does_not_rebalance_on_its_first_metadata() {
+fn b152_a_restarted_static_group_leader_does_not_rejoin_when_it_first_receives_topic_metadata() {
     let mut world = leader(static_member(cooperative()), true);
     world.cluster(&["t", "w"]);
     world.respond("SyncGroup", synced(&["t-0"]));
@@ -446,7 +451,7 @@ fn broker_rack_changes_do_not_rebalance_members_without_racks() {
 }
 
 #[test]
-fn the_leader_waits_a_limited_time_for_metadata() {
+fn without_topic_metadata_the_group_leader_sends_sync_group_after_half_the_session_timeout() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
@@ -467,7 +472,7 @@ fn the_leader_waits_a_limited_time_for_metadata() {
 }
 
 #[test]
-fn a_commit_error_from_an_old_generation_does_not_affect_the_membership() {
+fn illegal_generation_for_a_commit_sent_before_a_rebalance_causes_no_partition_loss_or_rejoin() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.commit(&[("t-0", 1)]);
     let (commit, request) = world.take("OffsetCommit");
@@ -492,7 +497,7 @@ fn a_negative_generation_causes_a_rejoin_and_negative_assigned_partitions_are_ig
 }
 
 #[test]
-fn an_undecodable_assignment_is_reported() {
+fn an_undecodable_assignment_in_sync_group_is_reported_as_an_error_and_the_member_rejoins() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
@@ -534,7 +539,7 @@ fn a_panic_in_an_assignors_user_data_method_is_reported_with_the_assignors_name(
 }
 
 #[test]
-fn a_commit_after_leaving_has_no_member_id() {
+fn a_commit_made_while_leaving_the_group_is_sent_afterwards_without_a_member_id() {
     for (config, leave) in [(eager(), "LeaveGroup"), (consumer(), "ConsumerHeartbeat")] {
         let mut world = World::member(config, &["t-0"]);
         world.unsubscribe();
@@ -556,7 +561,7 @@ fn a_commit_after_leaving_has_no_member_id() {
 }
 
 #[test]
-fn subscribing_while_leaving_joins_as_a_new_member() {
+fn subscribing_while_leave_group_is_in_flight_joins_with_an_empty_member_id() {
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     world.confirm();

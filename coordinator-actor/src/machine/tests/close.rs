@@ -42,7 +42,7 @@ fn b198_close_commits_the_offsets_of_manually_assigned_partitions_and_sends_no_l
 }
 
 #[test]
-fn b198_b200_close_ends_within_its_timeout_in_every_state() {
+fn b198_b200_close_ends_within_its_timeout_in_every_membership_state_if_no_broker_responds() {
     for config in [
         eager(),
         rare_auto_commit(cooperative()),
@@ -91,7 +91,7 @@ fn b199_close_with_a_zero_timeout_does_not_wait() {
 }
 
 #[test]
-fn b199_close_waits_for_pending_commits() {
+fn b199_close_sends_leave_group_only_after_pending_commits_have_finished() {
     let mut world = World::member(without_listener(eager()), &["t-0"]);
     let first = world.commit(&[("t-0", 1)]);
     let second = world.commit(&[("t-0", 2)]);
@@ -132,7 +132,7 @@ fn committer(world: &World) -> i32 {
 }
 
 #[test]
-fn b136_b198_close_during_join_commits_in_the_new_generation() {
+fn b136_b198_close_during_a_join_waits_for_the_join_and_commits_in_the_new_generation() {
     for state in ["joining", "syncing"] {
         let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
         world.rebalance();
@@ -163,7 +163,8 @@ fn b136_b198_close_during_join_commits_in_the_new_generation() {
 }
 
 #[test]
-fn b136_b200_close_abandons_a_stalled_join() {
+fn b136_b200_close_abandons_a_join_after_two_heartbeat_intervals_and_commits_in_the_old_generation()
+{
     let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.processed = offsets(&[("t-0", 5)]);
@@ -171,7 +172,8 @@ fn b136_b200_close_abandons_a_stalled_join() {
     world.pass(2 * HEARTBEAT);
     assert_eq!(world.disconnects, 1);
     world.find();
-    // The commit carries the old generation, which the broker accepts until all members have joined.
+    // The member has abandoned the join, so its commit carries the old generation. The broker accepts that generation
+    // until all members have joined.
     assert_eq!(committer(&world), 1);
     world.commit_ok();
     world.respond_code("LeaveGroup", ErrorCode::NONE);
@@ -205,7 +207,7 @@ fn unsubscribing_and_subscribing_during_a_join_restarts_the_join() {
 /// A removed member must not fall back to committing without a member id. The coordinator accepts such a commit if the
 /// group is empty, and it could overwrite newer offsets.
 #[test]
-fn f018_a_removed_member_does_not_commit_its_former_partitions() {
+fn f018_after_removal_from_the_group_a_commit_of_former_partitions_fails_without_a_request() {
     for config in [eager(), cooperative(), consumer()] {
         let heartbeat = match config.protocol {
             GroupProtocol::Classic { .. } => "Heartbeat",

@@ -43,7 +43,8 @@ fn recreating_a_topic_fails_the_queued_commit_only_for_that_topics_partitions() 
 }
 
 #[test]
-fn a_commit_rejected_with_unknown_topic_id_refreshes_metadata_and_is_retried_only_briefly() {
+fn a_commit_rejected_with_unknown_topic_id_refreshes_metadata_and_fails_after_2_seconds_of_retries()
+{
     let mut world = World::member(eager(), &["t-0", "u-0"]);
     let first = world.commit_bound(of_both_topics());
     for _ in 0..2 {

@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn b123_a_commit_waits_for_the_coordinator_until_its_timeout() {
+fn b123_a_commit_waits_until_the_coordinator_is_found_and_times_out_if_it_is_not() {
     let mut world = World::new(eager());
     let first = world.commit(&[("t-0", 1)]);
     assert_eq!(world.count("OffsetCommit"), 0);
@@ -18,7 +18,8 @@ fn b123_a_commit_waits_for_the_coordinator_until_its_timeout() {
 }
 
 #[test]
-fn b124_an_overdue_automatic_commit_is_sent_as_soon_as_the_previous_commit_ends() {
+fn b124_an_automatic_commit_that_becomes_due_while_another_is_in_flight_is_sent_when_that_one_ends()
+{
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -31,7 +32,7 @@ fn b124_an_overdue_automatic_commit_is_sent_as_soon_as_the_previous_commit_ends(
 }
 
 #[test]
-fn b125_an_automatic_commit_is_retried_with_the_newest_offsets() {
+fn b125_after_a_retriable_error_an_automatic_commit_is_retried_with_the_newest_offsets() {
     let mut world = World::member(auto_commit(eager()), &["t-0"]);
     world.processed = offsets(&[("t-0", 100)]);
     world.pass(Duration::from_secs(5));
@@ -52,7 +53,7 @@ fn b126_no_automatic_commit_is_sent_without_processed_records() {
 }
 
 #[test]
-fn b127_b128_retriable_commit_errors_are_retried_and_others_fail() {
+fn b127_b128_a_manual_commit_is_retried_after_a_retriable_error_code_and_fails_on_other_codes() {
     use ErrorCode as E;
     let retried = [
         E::COORDINATOR_LOAD_IN_PROGRESS,
@@ -112,7 +113,7 @@ fn b127_b128_retriable_commit_errors_are_retried_and_others_fail() {
 }
 
 #[test]
-fn b129_b130_all_commits_are_retried_after_the_coordinator_is_lost() {
+fn b129_b130_after_a_coordinator_disconnect_all_pending_commits_are_retried_in_one_request() {
     let mut world = World::member(eager(), &["t-0"]);
     let calls: Vec<CallId> = (0..1000).map(|at| world.commit(&[("t-0", at)])).collect();
     assert_eq!(
@@ -146,7 +147,8 @@ fn b131_b167_a_commit_with_a_stale_member_epoch_is_retried_with_the_new_epoch() 
 }
 
 #[test]
-fn b131_an_automatic_commit_with_a_stale_epoch_is_dropped() {
+fn b131_an_automatic_commit_rejected_with_stale_member_epoch_is_not_resent_until_the_next_interval()
+{
     let mut world = World::member(auto_commit(consumer()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -159,7 +161,7 @@ fn b131_an_automatic_commit_with_a_stale_epoch_is_dropped() {
 }
 
 #[test]
-fn f018_a_commit_of_lost_partitions_is_not_retried() {
+fn f018_a_failed_commit_is_not_retried_if_the_member_lost_its_partitions_while_it_was_in_flight() {
     let mut world = World::member(cooperative(), &["t-0", "t-1"]);
     let call = world.commit(&[("t-0", 100)]);
     let (commit, _) = world.take("OffsetCommit");
@@ -167,8 +169,8 @@ fn f018_a_commit_of_lost_partitions_is_not_retried() {
     world.respond_code("Heartbeat", ErrorCode::UNKNOWN_MEMBER_ID);
     world.confirm();
     world.join(3, &["t-0", "t-1"]);
-    // The commit from before the partitions were lost now fails. It must not be retried, because another owner may have
-    // committed a later offset meanwhile.
+    // The OffsetCommit request that was sent before the member lost its partitions now fails. It must not be retried,
+    // because it could overwrite what another member committed for the partition in the meantime.
     world.complete(commit, Err(lost()));
     world.find();
     world.pass(Duration::from_secs(1));
@@ -177,7 +179,7 @@ fn f018_a_commit_of_lost_partitions_is_not_retried() {
 }
 
 #[test]
-fn during_a_rebalance_a_commit_waits_for_the_new_generation_unless_it_is_empty() {
+fn during_a_rebalance_a_commit_waits_for_the_new_generation_unless_it_has_no_offsets() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     let call = world.commit(&[]);
@@ -190,7 +192,7 @@ fn during_a_rebalance_a_commit_waits_for_the_new_generation_unless_it_is_empty()
 }
 
 #[test]
-fn a_partition_missing_from_the_response_fails_the_commit() {
+fn a_commit_fails_if_the_offset_commit_response_omits_its_partition() {
     let mut world = World::new(eager());
     let call = world.commit(&[("t-0", 1)]);
     world.find();
@@ -214,7 +216,7 @@ fn a_retried_commit_does_not_overwrite_a_newer_offset() {
 }
 
 #[test]
-fn a_commit_is_not_retried_on_a_recreated_topic() {
+fn a_commit_waiting_for_a_retry_fails_when_metadata_shows_that_its_topic_was_recreated() {
     let mut world = World::member(eager(), &["t-0"]);
     let call = world.commit(&[("t-0", 10)]);
     world.respond_code("OffsetCommit", ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);

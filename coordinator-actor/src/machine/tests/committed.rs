@@ -6,7 +6,7 @@ fn found(pairs: &[(&str, i64)]) -> Response {
 }
 
 #[test]
-fn b107_b133_concurrent_offset_lookups_share_one_request() {
+fn b107_b133_concurrent_lookups_of_committed_offsets_share_one_offset_fetch_request() {
     let mut world = World::new(eager());
     let first = world.fetch(&["t-0"]);
     let second = world.fetch(&["t-0", "t-1"]);
@@ -69,7 +69,7 @@ fn offset_fetch_is_retried_after_an_unstable_offset_commit_error() {
 }
 
 #[test]
-fn every_offset_fetch_error_fails_the_call_or_is_retried() {
+fn a_call_for_committed_offsets_ends_within_the_api_timeout_after_any_offset_fetch_error_code() {
     for code in -1..=120 {
         let code = ErrorCode(code);
         if code.is_ok() {
@@ -89,7 +89,7 @@ fn every_offset_fetch_error_fails_the_call_or_is_retried() {
 }
 
 #[test]
-fn the_committed_offset_lookup_of_a_revoked_partition_is_not_retried() {
+fn a_failed_offset_fetch_is_not_retried_once_its_partition_has_been_revoked() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.look_up("t-0", 1);
     world.lose("OffsetFetch");
@@ -127,7 +127,8 @@ fn a_failing_offset_fetch_for_one_partition_does_not_block_fetching_all_committe
         world.fetched[&call].as_ref().unwrap(),
         &offsets(&[("u-0", 7)])
     );
-    // The failing lookup of the starting offset of `t-0` is still retried after the call for all offsets has finished.
+    // The lookup of the committed offset of `t-0`, which has been failing, is still retried after the application's
+    // request for all committed offsets has finished.
     world.pass(Duration::from_secs(2));
     world.respond("OffsetFetch", found(&[("t-0", 3)]));
     assert_eq!(world.positions.len(), 1);

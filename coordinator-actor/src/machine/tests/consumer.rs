@@ -51,7 +51,8 @@ fn b156_the_first_heartbeat_carries_all_fields_and_the_second_is_sent_after_the_
 }
 
 #[test]
-fn b157_b176_an_empty_assignment_calls_the_listener_once() {
+fn b157_b176_receiving_the_same_empty_assignment_repeatedly_calls_the_assigned_callback_only_once()
+{
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -84,7 +85,8 @@ fn b158_partitions_assigned_by_topic_id_are_applied_when_the_topics_metadata_arr
     world.confirm();
     assert_eq!(world.assigned, parts(&["t-0", "u-0"]).into_iter().collect());
     assert_eq!(beat(&world).owned, Some(target(&["t-0", "u-0"])));
-    // A deleted topic's partition is still revoked by its topic id.
+    // Topic `u` is deleted and disappears from the metadata. The member must still revoke `u-0` when the coordinator
+    // removes it from the assignment.
     world.respond("ConsumerHeartbeat", heartbeat_response(1, None));
     world.cluster(&["t"]);
     next(&mut world, heartbeat_response(2, Some(&["t-0"])));
@@ -104,8 +106,8 @@ fn b159_a_fenced_member_loses_its_partitions_and_rejoins() {
             Some(&RebalanceEvent::Lost(parts(&["t-0"])))
         );
         assert!(world.assigned.is_empty());
-        // The rejoin waits for the listener, so that a commit made in its `lost` callback is not sent under the new
-        // membership.
+        // The member rejoins only after the listener has handled the lost partitions, so that a commit made in the
+        // `lost` callback is not sent with the new member epoch.
         assert!(!world.is_in_flight("ConsumerHeartbeat"), "{code}");
         world.confirm();
         assert_eq!(
@@ -133,7 +135,7 @@ fn b159_a_member_fenced_while_leaving_does_not_rejoin() {
 }
 
 #[test]
-fn b160_fencing_discards_the_reconciliation_in_progress() {
+fn b160_a_member_fenced_while_applying_a_new_assignment_discards_it_and_rejoins_with_epoch_0() {
     let mut world = World::member(consumer(), &["t-0"]);
     next(&mut world, heartbeat_response(2, Some(&["t-1"])));
     world.pass(Duration::from_secs(5));
@@ -144,7 +146,7 @@ fn b160_fencing_discards_the_reconciliation_in_progress() {
 }
 
 #[test]
-fn b162_b170_the_epoch_of_the_leave_heartbeat_depends_on_the_leave_option_and_static_membership() {
+fn b162_b170_close_sends_epoch_minus_1_to_leave_the_group_and_minus_2_if_a_static_member_stays() {
     let cases = [
         (false, LeaveOption::Default, Some(-1)),
         (false, LeaveOption::LeaveGroup, Some(-1)),
@@ -244,7 +246,7 @@ fn b164_a_failed_heartbeat_that_acknowledges_an_assignment_is_sent_again() {
 }
 
 #[test]
-fn b165_b166_each_heartbeat_error_code_is_fatal_or_reported_or_retried_in_every_membership_state() {
+fn b165_b166_a_subscribed_member_keeps_sending_heartbeats_after_any_error_but_fenced_instance_id() {
     let fatal = [ErrorCode::FENCED_INSTANCE_ID];
     let reported = [
         ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -320,7 +322,7 @@ fn b165_b166_each_heartbeat_error_code_is_fatal_or_reported_or_retried_in_every_
 }
 
 #[test]
-fn b166_a_zero_heartbeat_interval_is_raised_to_the_minimum() {
+fn b166_a_heartbeat_interval_of_zero_from_the_coordinator_is_raised_to_100_ms() {
     let mut world = World::new(consumer());
     world.subscribe(&["t"]);
     world.find();
@@ -388,7 +390,8 @@ fn b169_heartbeats_report_revoked_partitions_as_owned_until_the_commit_and_liste
     next(&mut world, heartbeat_response(2, Some(&["t-0"])));
     assert_eq!(world.last_event(), Some(&RebalanceEvent::Checkpoint));
     for _ in 0..3 {
-        // Heartbeats report no change of the owned partitions during the revocation.
+        // While `t-1` is being revoked, heartbeats omit the owned partitions as unchanged, so the coordinator still
+        // counts `t-1` as owned by this member.
         next(&mut world, heartbeat_response(2, None));
         assert_eq!(beat(&world).owned, None);
     }
@@ -403,7 +406,8 @@ fn b169_heartbeats_report_revoked_partitions_as_owned_until_the_commit_and_liste
 }
 
 #[test]
-fn b170_subscribing_again_before_leaving_restores_the_partitions() {
+fn b170_a_member_that_unsubscribes_and_resubscribes_before_leaving_regains_its_revoked_partitions()
+{
     let mut world = World::member(consumer(), &["t-0"]);
     world.unsubscribe();
     world.subscribe(&["t", "u"]);
@@ -437,8 +441,8 @@ fn every_target_assignment_change_is_acknowledged_by_a_heartbeat_with_the_owned_
     next(&mut world, heartbeat_response(1, Some(&["t-0"])));
     let revoked = world.unconfirmed.pop().unwrap();
     world.run(|machine, now, effects| machine.confirmed(now, revoked, effects));
-    // The listener has not yet handled the empty `Assigned` event that follows the revocation, so the reconciliation is
-    // still in progress.
+    // The listener has handled the revocation of `t-1`, but not the `Assigned` event that follows it. The member
+    // therefore has not finished applying the target assignment when the next target arrives.
     assert!(!world.unconfirmed.is_empty());
     next(&mut world, heartbeat_response(2, Some(&["t-0", "t-1"])));
     world.confirm();

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn no_error_code_makes_a_member_hang() {
+fn after_any_error_code_a_classic_member_ends_up_in_the_group_or_reports_a_fatal_error() {
     for code in (-1..=120).chain([999]).map(ErrorCode) {
         for request in [
             "FindCoordinator",
@@ -75,7 +75,7 @@ fn after(world: &mut World, request: &str, code: ErrorCode) {
 
 /// An unauthorized or invalid topic will never be assigned, so its error is reported once per call of `subscribe`.
 #[test]
-fn an_unreadable_subscribed_topic_is_reported_by_name() {
+fn subscribing_to_an_unauthorized_or_invalid_topic_reports_one_error_that_names_the_topic() {
     let rejected = [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, 1),
         (ErrorCode::INVALID_TOPIC_EXCEPTION, 1),
@@ -110,7 +110,7 @@ fn an_unreadable_subscribed_topic_is_reported_by_name() {
 /// The error must name the subscription, because the broker's error message may be empty and metadata may not show yet
 /// which topic is affected.
 #[test]
-fn a_subscription_error_without_a_broker_message_names_the_topics_or_the_pattern() {
+fn if_the_broker_rejects_a_subscription_without_a_message_the_error_names_the_topics_or_pattern() {
     let topics = Subscription::Topics(["t", "hidden"].map(Arc::from).into());
     let pattern = Subscription::Pattern("t(".into());
     let cases = [

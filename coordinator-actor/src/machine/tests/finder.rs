@@ -1,7 +1,7 @@
 use super::*;
 
 #[test]
-fn find_coordinator_is_not_sent_until_it_is_needed() {
+fn find_coordinator_is_not_sent_without_a_subscription_or_offsets_to_commit() {
     let mut world = World::new(auto_commit(eager()));
     world.cluster(&["t"]);
     world.pass(Duration::from_secs(60));
@@ -53,7 +53,8 @@ fn a_rejected_find_coordinator_fails_pending_calls_and_is_retried_after_a_backof
 }
 
 #[test]
-fn without_a_subscription_a_rejected_find_coordinator_fails_only_the_pending_commit() {
+fn without_a_subscription_a_rejected_find_coordinator_fails_the_pending_commit_but_not_later_ones()
+{
     let mut world = World::new(eager());
     let call = world.commit(&[("t-0", 1)]);
     world.respond_code("FindCoordinator", ErrorCode::GROUP_AUTHORIZATION_FAILED);
@@ -74,8 +75,8 @@ fn a_leaving_member_stops_looking_for_the_coordinator_after_the_session_timeout(
     let mut world = World::member(eager(), &["t-0"]);
     world.commit(&[("t-0", 1)]);
     world.lose("OffsetCommit");
-    // Time passes without a heartbeat before the unsubscribe, so the session timer expires earlier than the member's
-    // deadline for finding the coordinator and leaving.
+    // Five seconds pass without a heartbeat before the unsubscribe. The test thus also covers a session that expires
+    // while the leaving member is still looking for the coordinator.
     world.pass(Duration::from_secs(5));
     world.unsubscribe();
     world.confirm();

@@ -1,7 +1,8 @@
 use super::*;
 
 #[test]
-fn f019_processed_records_are_committed_before_partitions_move() {
+fn f019_with_auto_commit_the_offsets_of_revoked_partitions_are_committed_before_the_member_rejoins()
+{
     for has_no_listener in [false, true] {
         let config = rare_auto_commit(cooperative());
         let config = if has_no_listener {
@@ -15,8 +16,8 @@ fn f019_processed_records_are_committed_before_partitions_move() {
         world.join(2, &["t-1"]);
         assert_eq!(world.last_event(), Some(&RebalanceEvent::Checkpoint));
         assert_eq!(world.count("OffsetCommit"), 0);
-        // The application processes more records before the poll that handles the `Checkpoint` event, and the automatic
-        // commit must include them.
+        // The application processes more records between the revocation and its next poll. The automatic commit of the
+        // revoked partition must include those records.
         world.processed = offsets(&[("t-0", 9), ("t-1", 9)]);
         world.confirm();
         assert_eq!(world.count("JoinGroup"), 2);
@@ -56,7 +57,7 @@ fn without_a_listener_or_uncommitted_records_a_revocation_does_not_delay_the_rej
 }
 
 #[test]
-fn b174_unsubscribe_reports_partitions_as_revoked_and_removal_from_the_group_as_lost() {
+fn b174_the_listener_gets_revoked_after_an_unsubscribe_and_lost_after_a_removal_from_the_group() {
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     assert_eq!(
@@ -122,7 +123,8 @@ fn b177_a_commit_in_the_revoked_callback_succeeds() {
 }
 
 #[test]
-fn unsubscribing_twice_during_a_revocation_commits_without_a_poll() {
+fn unsubscribing_twice_during_a_revocation_starts_the_automatic_commit_without_waiting_for_a_poll()
+{
     let mut world = World::member(rare_auto_commit(cooperative()), &["t-0", "u-0"]);
     world.processed = offsets(&[("t-0", 1), ("u-0", 2)]);
     world.subscribe(&["t"]);

@@ -158,7 +158,8 @@ impl Walk {
         }
     }
 
-    /// Delivers an error response to a request that is no longer in flight.
+    /// Delivers an error response to a request that has already completed, to check that the machine ignores such a
+    /// response.
     fn stale(&mut self) {
         if self.world.sent.is_empty() {
             return;
@@ -316,21 +317,21 @@ fn walk(config: &GroupConfig) {
 }
 
 #[test]
-fn eager_members_recover_from_random_faults() {
+fn after_random_faults_an_eager_member_rejoins_the_group_and_every_call_gets_a_result() {
     walk(&eager());
     walk(&without_listener(eager()));
     walk(&without_listener(auto_commit(eager())));
 }
 
 #[test]
-fn cooperative_members_recover_from_random_faults() {
+fn after_random_faults_a_cooperative_member_rejoins_the_group_and_every_call_gets_a_result() {
     walk(&cooperative());
     walk(&auto_commit(cooperative()));
     walk(&without_listener(cooperative()));
 }
 
 #[test]
-fn kip_848_members_recover_from_random_faults() {
+fn after_random_faults_a_kip_848_member_rejoins_the_group_and_every_call_gets_a_result() {
     walk(&consumer());
     walk(&without_listener(consumer()));
     walk(&auto_commit(consumer()));
@@ -338,7 +339,7 @@ fn kip_848_members_recover_from_random_faults() {
 }
 
 #[test]
-fn static_members_recover_from_random_faults() {
+fn after_random_faults_a_static_member_rejoins_the_group_and_every_call_gets_a_result() {
     walk(&static_member(auto_commit(cooperative())));
     walk(&static_member(consumer()));
 }

@@ -212,7 +212,8 @@ impl World {
         }
     }
 
-    /// Checks the owned partitions that a JoinGroup or ConsumerGroupHeartbeat request reports.
+    /// Asserts that a JoinGroup or ConsumerGroupHeartbeat request reports the right owned partitions: JoinGroup lists
+    /// no revoked partition, and the heartbeat omits none that is owned or still being revoked.
     pub(super) fn check(&self, request: &Request) {
         match request {
             Request::JoinGroup(join) => {
