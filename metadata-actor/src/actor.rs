@@ -63,29 +63,33 @@ pub struct Options {
 pub struct Neighbours {
     /// The actors that receive each new cluster snapshot.
     pub snapshot: Vec<Recipient<SnapshotChanged>>,
-    /// The buffer's address for the offsets that ListOffsets found for fetch positions.
+    /// The buffer's address, to which this actor sends the offsets that ListOffsets returned for partitions whose fetch
+    /// position is being reset.
     pub found: Recipient<PositionsFound>,
-    /// The buffer's address for the end offsets of leader epochs (KIP-320).
+    /// The buffer's address, to which this actor sends the results of OffsetForLeaderEpoch requests, for truncation
+    /// checks (KIP-320).
     pub epochs_end: Recipient<EpochsEnd>,
     /// The buffer's address for notifications that a topic's id has changed.
     pub recreated: Recipient<TopicIdChanged>,
     /// The buffer's address for partition errors that `poll` returns.
     pub report: Recipient<ReportError>,
-    /// The buffer, which wakes a waiting `poll` after a failure was passed to [`Status`].
+    /// The buffer's address for waking a waiting `poll`, so that it returns a failure that this actor has just stored
+    /// in [`Status`].
     pub wake_reader: Recipient<WakeReader>,
 }
 
-/// Receives the failures that the next poll returns. The actor calls this trait before it wakes the reader.
+/// Stores the failures that the application's next `poll` returns. The metadata actor calls these methods first, and
+/// then wakes any waiting `poll`.
 pub trait Status {
     /// No broker has responded for `default.api.timeout.ms`.
     fn unreachable(&self, source: WireError);
-    /// A broker responds again.
+    /// A broker responds again, so an earlier `unreachable` report no longer applies.
     fn reachable(&self);
     /// Requests to one broker keep failing.
     fn unusable(&self, source: WireError);
     /// A request has succeeded at `peer`, so an earlier `unusable` report about that broker no longer applies.
     fn usable(&self, peer: &Peer);
-    /// Metadata for a subscribed topic keeps failing.
+    /// Metadata responses keep returning `error` for a subscribed topic, so its partitions cannot be assigned.
     fn topic_failed(&self, topic: Arc<str>, error: ErrorCode);
 }
 
@@ -142,7 +146,8 @@ impl MetadataActor {
         }
     }
 
-    /// Makes the actor report its own panic to the facade, through the `vital` handle.
+    /// Makes the actor notify the facade if it panics. `vital` is the guard that sends this notification when the actor
+    /// is dropped unexpectedly.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -247,7 +252,8 @@ impl MetadataActor {
         self.neighbours.wake_reader.do_send(WakeReader);
     }
 
-    /// Logs a failure. Only the first of each kind per address is a warning, until that address responds again.
+    /// Logs a failed request. The first error of each kind from a broker address is a warning. Repetitions are logged
+    /// at debug level, until that broker responds again.
     fn log_failure(&mut self, error: &WireError) {
         let address = error.peer().map(|peer| peer.address.clone());
         let key = (address, discriminant(error));

@@ -38,8 +38,9 @@ const METADATA_BY_ID: i16 = 12;
 /// The first version of Metadata that can name a topic without creating it.
 const METADATA_WITHOUT_CREATION: i16 = 4;
 
-/// Builds a Metadata request for `topics`. It lists all topics instead if the version cannot select by id, or would create a
-/// topic although `auto_create` is false.
+/// Builds a Metadata request for `topics`. It requests all topics of the cluster instead in two cases: `topics` are ids
+/// and `version` supports only names, or `auto_create` is false and `version` always auto-creates the topics that it
+/// names.
 pub(super) fn metadata_request(
     topics: &Topics,
     auto_create: bool,
@@ -114,7 +115,7 @@ pub(super) fn view(
                 .collect();
             let name = match topic.name {
                 Some(name) => name.0.to_string(),
-                // An error for a topic that was requested by id has no topic name.
+                // A broker returns no name for a topic id that it cannot resolve, so the id stands in for the name.
                 None if topic.error_code != 0 => topic.topic_id.to_string(),
                 None => return None,
             };
@@ -138,7 +139,8 @@ pub(super) fn view(
     })
 }
 
-/// Keeps exactly the named topics. A topic that the response omits counts as unknown.
+/// Returns one entry of a Metadata response for each of `names`, and discards the other topics. A name that the
+/// response omits gets `UNKNOWN_TOPIC_OR_PARTITION`.
 fn select(topics: Vec<TopicView>, names: &[Arc<str>]) -> Vec<TopicView> {
     let mut by_name: BTreeMap<_, _> = topics
         .into_iter()
@@ -168,7 +170,7 @@ const fn first_version(wanted: Wanted) -> i16 {
         Wanted::Offset(OffsetSpec::MaxTimestamp) => 7,
         Wanted::Offset(OffsetSpec::EarliestLocal) => 8,
         Wanted::Offset(OffsetSpec::LatestTiered) => 9,
-        // No version of ListOffsets supports this lookup, which uses OffsetForLeaderEpoch.
+        // The end of a leader epoch is looked up with OffsetForLeaderEpoch, so no ListOffsets version supports it.
         Wanted::EpochEnd(_) => i16::MAX,
     }
 }

@@ -1,16 +1,16 @@
-//! Why a request failed, and when `poll` reports a failure that lasts.
+//! The cause of a failed offset lookup, and how long requests may keep failing before `poll` returns an error.
 
 use std::time::Duration;
 
 use kafka_types::ErrorCode;
 use kafka_wire::WireError;
 
-/// Why the last request for a partition failed.
+/// Why the last offset lookup for a partition failed.
 #[derive(Debug, Clone)]
 pub(super) enum Failure {
     /// The response has an error code.
     Code(ErrorCode),
-    /// There was no usable response.
+    /// The request got no usable response, for example because of a disconnect or a timeout.
     Wire(WireError),
 }
 

@@ -41,13 +41,13 @@ impl Listings {
         std::mem::take(&mut self.in_flight).into_keys().collect()
     }
 
-    /// Removes and returns all calls.
+    /// Removes and returns all pending `list_topics` calls.
     pub(super) fn take_all(&mut self) -> Vec<QueryId> {
         self.request_sent();
         self.take_completed()
     }
 
-    /// Removes and returns the calls whose deadline has passed.
+    /// Removes and returns the `list_topics` calls whose deadline has passed.
     pub(super) fn overdue(&mut self, now: Instant) -> Vec<QueryId> {
         let waiting = [&mut self.due, &mut self.in_flight].into_iter();
         waiting

@@ -1,5 +1,6 @@
-//! Pending ListOffsets and OffsetForLeaderEpoch lookups, for fetch positions and for calls of the application. There is one entry
-//! per partition and requester, and a newer lookup replaces an older one.
+//! The pending ListOffsets and OffsetForLeaderEpoch lookups. A lookup is requested either by the buffer, to reset or
+//! validate a fetch position, or by an application's `list_offsets` call. A new lookup replaces a pending one of the
+//! same requester for the same partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -37,8 +38,8 @@ struct Pending {
     failures: u32,
     phase: Phase,
     last_failure: Option<Failure>,
-    /// The timer for reporting that the lookup still has no result. It is `None` for the lookups of an application
-    /// call, which fails at its own deadline instead.
+    /// The timer that reports an error to the application while this lookup keeps having no result. It is `None` if the
+    /// lookup belongs to a `list_offsets` call, because such a call fails at its own deadline.
     stall: Option<Streak<()>>,
 }
 
@@ -70,10 +71,10 @@ pub(crate) struct PartitionLookup {
 /// The recipient of a lookup's result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Requester {
-    /// The buffer, which needs the result for a partition's fetch position. The result applies only while the partition
-    /// is in this fetch epoch, so it cannot undo a seek.
+    /// The buffer, which needs the result to reset or validate a partition's fetch position. The buffer ignores the
+    /// result if the partition's fetch epoch has changed meanwhile, so a late result cannot undo a seek.
     Position(PartitionId, FetchEpoch),
-    /// A call of the application.
+    /// The application's `list_offsets` call with this id.
     Query(QueryId),
 }
 
@@ -149,8 +150,8 @@ impl Lookups {
 
     /// Starts a lookup. It supersedes one in flight for the same partition and requester.
     pub(super) fn insert(&mut self, now: Instant, requested: PartitionLookup) {
-        // A leader change restarts a lookup. The timer for reporting a stalled lookup is carried over, because repeated
-        // leader changes could otherwise postpone the report indefinitely.
+        // If this lookup replaces a pending one, as after a leader change, it inherits the timer for reporting that
+        // there is still no result. Otherwise repeated leader changes could postpone that error indefinitely.
         let (stall, last_failure) =
             match (self.pending.remove(&requested.key()), requested.requester) {
                 (Some(former), _) => (former.stall, former.last_failure),
@@ -175,14 +176,14 @@ impl Lookups {
         self.pending.remove(&Key::Position(partition));
     }
 
-    /// Cancels the remaining offset lookups of an application call that has ended.
+    /// Cancels the remaining offset lookups of a `list_offsets` call that has ended.
     pub(super) fn remove_query(&mut self, query: QueryId) {
         self.pending
             .retain(|_, pending| pending.requested.requester != Requester::Query(query));
     }
 
-    /// Marks the due lookups as in flight and returns them, grouped by leader and API. The returned `bool` is true if
-    /// the partition of a due lookup has no known leader.
+    /// Returns the offset lookups that are ready to be sent, grouped by leader and API, and marks them as in flight.
+    /// The returned `bool` is true if some lookup could not be sent because its partition has no known leader.
     pub(super) fn dispatch(
         &mut self,
         now: Instant,
@@ -227,7 +228,8 @@ impl Lookups {
         due.any(|pending| leader(snapshot, &pending.requested.name).is_none())
     }
 
-    /// Removes a lookup that succeeded. Returns false if it was superseded or cancelled.
+    /// Removes a lookup that succeeded. Returns false, and removes nothing, if the lookup was cancelled or replaced by
+    /// a newer one while it was in flight.
     pub(super) fn finish(&mut self, requested: &PartitionLookup) -> bool {
         let key = requested.key();
         let is_current = self.is_current(&key, requested);
@@ -258,9 +260,9 @@ impl Lookups {
         true
     }
 
-    /// Whether to retry an OffsetForLeaderEpoch lookup for an epoch that is newer than the leader's own epoch. The
-    /// consumer has read records of the newer epoch, so the leader may have been replaced without knowing it. The
-    /// leader's failure to find the epoch therefore resets the position only after [`DEPOSED_RETRIES`] retries.
+    /// Whether to retry an OffsetForLeaderEpoch lookup after the leader did not find the requested epoch. If the
+    /// consumer has read records of a newer epoch than the leader's own, that broker may have lost its leadership
+    /// without knowing it. The lookup is then retried up to [`DEPOSED_RETRIES`] times before the position is reset.
     pub(super) fn awaits_a_newer_leader(&self, requested: &PartitionLookup) -> bool {
         let Wanted::EpochEnd(sought) = requested.wanted else {
             return false;
@@ -275,8 +277,9 @@ impl Lookups {
         pending.is_some_and(|pending| pending.requested.requester == requested.requester)
     }
 
-    /// Returns the lookups for fetch positions that have had no result for so long that an error is due, each with its
-    /// last failure. Partitions without a leader are omitted, because they are reported separately.
+    /// Returns the lookups for fetch positions that have had no result for 90 % of `default.api.timeout.ms`, each with
+    /// its last failure, so that `poll` can report them. Partitions without a leader are omitted, because a missing
+    /// leader has its own error.
     pub(super) fn stalled(
         &mut self,
         now: Instant,

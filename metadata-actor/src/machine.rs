@@ -58,9 +58,9 @@ use crate::model::{ListedOffset, OffsetSpec};
 pub struct MetadataConfig {
     /// `bootstrap.servers`.
     pub bootstrap: Vec<Address>,
-    /// `metadata.recovery.strategy` and `metadata.recovery.rebootstrap.trigger.ms`. The client returns to the bootstrap servers
-    /// after all known brokers have failed (KIP-899), and tries them first once no broker has responded for this long (KIP-1102).
-    /// `None` disables both.
+    /// The time `metadata.recovery.rebootstrap.trigger.ms`, or `None` for `metadata.recovery.strategy=none`, which
+    /// disables rebootstrapping. If it is set, the client tries the bootstrap servers after all known brokers have
+    /// failed (KIP-899). Once no broker has responded for this long, it tries them before the known brokers (KIP-1102).
     pub rebootstrap: Option<Duration>,
     /// `retry.backoff.ms` and `retry.backoff.max.ms`.
     pub retry: Backoff,
@@ -111,8 +111,9 @@ pub(super) enum Effect {
     Recreated(Arc<str>, Vec<PartitionId>, IdChange),
     /// Send the buffer a partition error for `poll` to return.
     Report(TopicPartition, PartitionError),
-    /// Report to the application that no broker was reachable for `default.api.timeout.ms`, or that a round of attempts ended
-    /// with an error that is not retriable, such as a server that is not a Kafka broker.
+    /// Report to the application that the cluster is unreachable. Either no broker has responded for
+    /// `default.api.timeout.ms`, or every address was tried and the last one failed with a non-retriable error, such as
+    /// a server that is not a Kafka broker.
     Unreachable(WireError),
     /// A broker responds again. Withdraw the `Unreachable` error if no poll has returned it yet.
     Reachable,
@@ -152,13 +153,15 @@ pub(super) struct MetadataMachine {
     queries: Queries,
     listings: Listings,
     refreshed: Option<Instant>,
-    /// When the wait for a Metadata response began. It is reset to the current time whenever the application is
-    /// notified that the cluster is unreachable.
+    /// The start of the current wait for a Metadata response, or `None` if there is no such wait. After
+    /// `default.api.timeout.ms` the cluster is reported as unreachable and this time restarts, so that the report
+    /// repeats at that interval.
     silent_since: Option<Instant>,
     last_error: Option<WireError>,
-    /// The number of consecutive lookup requests that got no usable response.
+    /// The number of consecutive ListOffsets and OffsetForLeaderEpoch requests that got no usable response.
     failed_lookups: u32,
-    /// The earliest time for the next [`Effect::Unusable`].
+    /// The earliest time at which a failing broker may be reported to the application again. It limits the rate of
+    /// [`Effect::Unusable`].
     next_unusable_report: Option<Instant>,
     /// Whether the cluster was reported to the application as unreachable, and has not recovered since.
     reported_unreachable: bool,
@@ -199,8 +202,8 @@ impl MetadataMachine {
         &self.config
     }
 
-    /// Applies a change of the assignment. It triggers a refresh if a new partition has no known leader, or its cached topic id
-    /// may be stale.
+    /// Applies a change of the assignment. It triggers a metadata refresh if an added partition has no known leader, or
+    /// if its topic may have been recreated since the topic's id was cached.
     pub(super) fn assignment(
         &mut self,
         now: Instant,
@@ -266,13 +269,14 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Requests a refresh, because leaders, addresses or topic ids may have changed.
+    /// Requests a metadata refresh, because leaders, broker addresses or topic ids may have changed.
     pub(super) fn stale(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.requests.want(Kind::Names);
         self.send_requests(now, effects);
     }
 
-    /// Like [`stale`](Self::stale), but tries `node` last because it may be down.
+    /// Requests a metadata refresh, like [`stale`](Self::stale). The Metadata request goes to the broker `node` only
+    /// after all others have failed, because `node` may be down.
     pub(super) fn stale_at(&mut self, now: Instant, node: NodeId, effects: &mut Vec<Effect>) {
         if let Some(address) = self.snapshot.brokers.get(&node) {
             self.refresh.suspect(address.clone());
@@ -295,8 +299,8 @@ impl MetadataMachine {
                 return;
             }
         } else {
-            // Metadata is not refreshed for a topic that is neither assigned nor subscribed, so the cached partition
-            // count may be stale.
+            // The topic is neither assigned nor subscribed, so refreshes have not kept its cached partition count
+            // current. The cached entry is removed, so that the count comes from a new Metadata response.
             self.forget(&[Arc::clone(&topic)], effects);
         }
         let until = now + self.config.api_timeout;
@@ -305,7 +309,8 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Starts the buffer's lookups, which reset or validate fetch positions.
+    /// Starts the ListOffsets and OffsetForLeaderEpoch lookups that the buffer needs to reset or validate fetch
+    /// positions.
     pub(super) fn look_up(
         &mut self,
         now: Instant,
@@ -388,8 +393,9 @@ impl MetadataMachine {
                 let rounds = self.refresh.failed_rounds();
                 let bootstrap = self.bootstrap();
                 self.refresh.failed(now, &self.snapshot, &bootstrap);
-                // The server is not a Kafka broker, or is incompatible. Retries will not help, so the application's
-                // pending calls fail once every address has been tried.
+                // The error is not retriable, as when the server is not a Kafka broker. Once every address has been
+                // tried, the application's pending offset and topic queries therefore fail without waiting for their
+                // deadlines.
                 if is_fatal && self.refresh.failed_rounds() > rounds {
                     self.fail_calls(&error, effects);
                     if rounds == 0 {
@@ -443,8 +449,9 @@ impl MetadataMachine {
             });
         }
         let mut gone = self.watch.gone(now);
-        // An assigned topic is not dropped from the snapshot by the subscription's timer. `unavailable.report` below
-        // decides that, at the time when it reports the errors of the topic's partitions.
+        // `gone` lists the subscribed topics to remove from the snapshot because Metadata keeps returning an error for
+        // them. Assigned topics are excluded: `unavailable.report` below decides on their removal, together with the
+        // error for the application.
         gone.retain(|topic| !self.is_assigned(topic));
         let watched = self.watch.clone();
         let is_named = |topic: &str| watched.is_named(topic);
@@ -459,7 +466,7 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Sends the lookups and the Metadata request that are due.
+    /// Sends the offset lookups and the Metadata request that are ready to be sent.
     fn send_requests(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let (by_leader, leaderless) = self.lookups.dispatch(now, &self.snapshot);
         if leaderless {
@@ -493,7 +500,8 @@ impl MetadataMachine {
         }
     }
 
-    /// Returns the bootstrap addresses to try. Without rebootstrap, there are none once a broker is known.
+    /// Returns the bootstrap addresses that a Metadata request may be sent to. With `metadata.recovery.strategy=none`,
+    /// the list is empty once any broker is known.
     fn bootstrap(&self) -> Vec<Address> {
         if self.config.rebootstrap.is_some() || self.snapshot.brokers.is_empty() {
             self.config.bootstrap.clone()
@@ -514,9 +522,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Whether a Metadata request may auto-create `topics`, which requires that the application named all of them. If a
-    /// topic that a pattern had matched is missing, it was deleted, and a request for its metadata must not recreate
-    /// it.
+    /// Whether a Metadata request may auto-create `topics`. It may only if the application subscribed to or assigned
+    /// all of them by name. A missing topic that a pattern had matched was deleted, and a request for its metadata must
+    /// not recreate it.
     fn may_create(&self, topics: &Topics) -> bool {
         match topics {
             Topics::Names(names) => names.iter().all(|name| self.watch.is_named(name)),
@@ -524,8 +532,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Returns the sorted names of all topics that are assigned, subscribed or needed by a pending call. A topic that
-    /// the group knows only by id is included once its name is known.
+    /// Returns the sorted names of the topics to request metadata for: those that are assigned or subscribed, and those
+    /// of pending offset lookups and `partitions_for` calls. A topic that a KIP-848 assignment identifies by id is
+    /// included once its name is known.
     fn names(&self) -> Vec<Arc<str>> {
         let watched = self.watch.topics();
         let with_id = self.snapshot.topics.iter();

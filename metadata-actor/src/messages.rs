@@ -29,24 +29,26 @@ pub struct SnapshotChanged(pub Arc<ClusterSnapshot>);
 /// Coordinator -> Metadata: the topics that a group needs metadata for, even if none of their partitions is assigned. The message
 /// replaces the previous set.
 ///
-/// Every later refresh includes these topics. Missing ones are requested again, with exponential backoff up to
-/// `retry.backoff.max.ms`. A missing topic causes no error for the application: each topic is in the [`ClusterSnapshot`], is
-/// listed in its [`missing`](ClusterSnapshot::missing), or has not been requested yet.
+/// Every later metadata refresh includes these topics. Topics that brokers do not return are requested again, with
+/// exponential backoff up to `retry.backoff.max.ms`. A nonexistent topic causes no error for the application. It is
+/// listed in the [`missing`](ClusterSnapshot::missing) field of the [`ClusterSnapshot`] instead.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Message)]
 #[rtype(result = "()")]
 pub struct WatchTopics {
     /// The names of the topics whose metadata the group needs.
     pub names: BTreeSet<Arc<str>>,
-    /// The topics known only by id, as in a KIP-848 assignment. Each is requested by name once its name is known. An id that
-    /// belongs to no topic is absent from the snapshot, and is requested for as long as it is watched.
+    /// The ids of topics whose names the group does not know, as in a KIP-848 assignment. Once a Metadata response has
+    /// revealed a topic's name, the topic is requested by name. An id that brokers do not know is requested repeatedly,
+    /// until a later message omits it.
     pub ids: BTreeSet<Uuid>,
-    /// Whether to request all topics of the cluster, for subscription patterns that the client matches. The list is
-    /// requested at once and every `metadata.max.age.ms`, as in the Java client. A topic that the list omits is dropped
-    /// from the snapshot immediately, unless it is in `names` or assigned.
+    /// Whether to request all topics of the cluster, so that the client can match a subscription pattern against them.
+    /// They are requested at once and then every `metadata.max.age.ms`, as in the Java client. A cached topic that such
+    /// a response omits is removed from the snapshot immediately, unless it is in `names` or assigned.
     pub all: bool,
 }
 
-/// Session -> Metadata: leaders, addresses or topic ids may have changed.
+/// A session actor sends this to request a metadata refresh, because leaders, broker addresses or topic ids may have
+/// changed.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct RefreshMetadata {
@@ -55,14 +57,16 @@ pub struct RefreshMetadata {
     pub node: NodeId,
 }
 
-/// Session -> Metadata: a broker rejected partitions and reported their new leaders (KIP-951).
+/// A session actor sends this when a Fetch response has leader errors for partitions and names their new leaders
+/// (KIP-951).
 #[doc(alias = "NewLeaders")]
 #[doc(alias = "CurrentLeader")]
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct LeadersTold(pub Vec<NewLeader>);
 
-/// Session -> Metadata: a node responded, was unreachable, or sent an invalid response.
+/// A session actor sends this to the metadata actor when it has connected to its broker, or when a connection or
+/// request has failed.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct NodeReached {
@@ -74,7 +78,8 @@ pub struct NodeReached {
     pub failures: u32,
 }
 
-/// Session -> Metadata: Fetch requests keep failing. The lane continues to retry.
+/// A session actor sends this to the metadata actor when its Fetch requests keep failing, so that the application is
+/// notified, and when they recover. The lane continues to retry meanwhile.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -83,7 +88,7 @@ pub enum FetchStalled {
     Broker(kafka_wire::WireError),
     /// A request to this broker succeeded after failures, so an earlier `Broker` report about it no longer applies.
     Recovered(kafka_wire::Peer),
-    /// These partitions fail, each with its last error code.
+    /// Fetch responses keep returning an error for these partitions. Each is listed with its last error code.
     Partitions(Vec<(buffer_actor::PartitionId, kafka_wire::ErrorCode)>),
 }
 

@@ -26,8 +26,9 @@ pub(super) struct PartitionCounts(BTreeMap<QueryId, Call>);
 struct Call {
     topic: Arc<str>,
     until: Instant,
-    /// A deadline that ends the call before `default.api.timeout.ms`. It is set while brokers report that the topic
-    /// does not exist, or return an error that is not retriable.
+    /// An earlier deadline for this `partitions_for` call than `default.api.timeout.ms`. It is set while Metadata
+    /// responses say that the topic does not exist or have a non-retriable error for it, so that the call fails within
+    /// seconds.
     rejected_until: Option<Instant>,
     error: ErrorCode,
 }
@@ -83,7 +84,8 @@ impl PartitionCounts {
         });
     }
 
-    /// Fails the calls whose deadline has passed. `outage` is the cause if no broker responds.
+    /// Fails the `partitions_for` calls whose deadline has passed. Each fails with its topic's last Metadata error or,
+    /// if there was none, with the connection error `outage`.
     pub(super) fn expire(
         &mut self,
         now: Instant,

@@ -10,18 +10,20 @@ use kafka_wire::WireError;
 use super::failure::Failure;
 use crate::model::ListedOffset;
 
-/// Identifies one call of the application.
+/// Identifies one `list_offsets`, `list_topics` or `partitions_for` call of the application.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct QueryId(pub(crate) u64);
 
-/// The result of a call: the offset of each partition, or `None` if it has no such offset.
+/// The result of a `list_offsets` call: the offset of each partition, or `None` if no offset matches, as for a
+/// timestamp after the last record.
 pub(crate) type Listed = BTreeMap<TopicPartition, Option<ListedOffset>>;
 
 /// Why an offset lookup failed.
 #[doc(alias = "ListOffsetsError")]
 #[derive(Debug, Clone)]
 pub enum OffsetsUnknown {
-    /// These partitions last failed with this error code. Others may have failed for another reason.
+    /// The lookups of the listed partitions last failed with this error code. Partitions of the same call that failed
+    /// with another error are not listed.
     Refused(Vec<TopicPartition>, ErrorCode),
     /// A broker that the lookup needed could not be reached.
     Unreachable(WireError),
@@ -37,15 +39,15 @@ struct Query {
     found: Listed,
 }
 
-/// A partition whose offset is not known yet.
+/// The state of one partition of a `list_offsets` call whose offset has not been found yet.
 #[derive(Debug, Default)]
 struct Missing {
     /// The error for this partition in the last Metadata response, which explains why its leader is unknown.
     metadata: Option<ErrorCode>,
     /// Why the last ListOffsets request failed.
     lookup: Option<Failure>,
-    /// A deadline that ends the `list_offsets` call before `default.api.timeout.ms`. It is set while brokers report
-    /// that the partition does not exist.
+    /// An earlier deadline for the `list_offsets` call than `default.api.timeout.ms`. It is set while brokers report
+    /// that this partition does not exist, so that the call fails within seconds.
     unknown_until: Option<Instant>,
 }
 
@@ -61,8 +63,9 @@ impl Missing {
             .map_or(Some(ErrorCode::REQUEST_TIMED_OUT), |failure| failure.code())
     }
 
-    /// Starts the shorter deadline `unknown_until` if the partition's latest error says that it does not exist, and
-    /// otherwise clears that deadline. Returns the error code if it is not retriable.
+    /// Evaluates the partition's latest error, and returns its code if it is not retriable.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` gives the `list_offsets` call the early deadline `unknown_until`, unless it already
+    /// has one. Any other error removes that early deadline.
     fn review(&mut self, unknown_until: Instant) -> Option<ErrorCode> {
         let code = self.code();
         let is_unknown = code == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -71,7 +74,7 @@ impl Missing {
     }
 }
 
-/// A finished call and its result.
+/// The id and the result of a finished `list_offsets` call.
 pub(super) type Ended = (QueryId, Result<Listed, OffsetsUnknown>);
 
 impl Queries {
@@ -108,7 +111,8 @@ impl Queries {
         Some((id, Ok(query.found)))
     }
 
-    /// Records a ListOffsets failure for one partition. Ends the call if the error code is not retriable.
+    /// Records a ListOffsets failure for one partition. If the error code is not retriable, the whole `list_offsets`
+    /// call fails, and its result is returned.
     pub(super) fn failed(
         &mut self,
         id: QueryId,
@@ -122,8 +126,8 @@ impl Queries {
         Some((id, Err(self.0.remove(&id)?.rejected(fatal))))
     }
 
-    /// Records the error that a Metadata response has for each partition of the pending calls. Fails and returns the
-    /// calls that have a partition whose error is not retriable.
+    /// Records the error that a Metadata response has for each partition of the pending `list_offsets` calls. A call
+    /// fails if one of its partitions has a non-retriable error. Returns the calls that failed.
     pub(super) fn refreshed(
         &mut self,
         unknown_until: Instant,
@@ -142,14 +146,15 @@ impl Queries {
         ended
     }
 
-    /// Fails every call, because no broker can be reached.
+    /// Fails every pending `list_offsets` call, because no broker can be reached.
     pub(super) fn unreachable(&mut self, error: &WireError) -> Vec<Ended> {
         let open = std::mem::take(&mut self.0).into_keys();
         open.map(|id| (id, Err(OffsetsUnknown::Unreachable(error.clone()))))
             .collect()
     }
 
-    /// Ends the calls whose deadline has passed. `outage` is the cause if no broker responds.
+    /// Fails and returns the `list_offsets` calls whose deadline has passed. A call whose partitions have no error of
+    /// their own fails with the connection error `outage`, if there is one.
     pub(super) fn overdue(&mut self, now: Instant, outage: Option<&WireError>) -> Vec<Ended> {
         let is_over = |query: &Query| query.deadline() <= now;
         let over = self.0.extract_if(.., |_, query| is_over(query));

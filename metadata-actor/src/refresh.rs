@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 use actor_kit::{Backoff, Jitter};
 use kafka_types::{Address, ClusterSnapshot, Peer};
 
-/// How long the first Metadata request waits before another broker is tried, so that a frozen broker does not delay a
-/// refresh for `request.timeout.ms`. This timeout doubles with each further attempt of a round (one pass over all
-/// addresses) and with each failed round, since all brokers may be slow. It is at least twice the recent response time,
-/// and does not apply when there is no other address to try.
+/// How long the first Metadata request waits before another broker is tried, so that a hung broker does not delay a
+/// refresh for `request.timeout.ms`.
+///
+/// All brokers may be slow, so this timeout grows: it is at least twice the recent response time, and doubles for each
+/// address already tried in the current pass over the addresses and for each failed pass. If there is only one address,
+/// `request.timeout.ms` applies instead.
 const FIRST_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +31,8 @@ pub(super) struct Refresh {
     suspects: HashSet<Address>,
     /// The number of consecutive rounds (passes over all addresses) in which no broker responded.
     failed_rounds: u32,
-    /// The send time of the first Metadata request after the last response, which is when the wait for a broker began.
+    /// When the oldest Metadata request since the last successful response was sent.
+    /// `metadata.recovery.rebootstrap.trigger.ms` is measured from this time.
     waiting_since: Option<Instant>,
     /// The number of consecutive responses that lacked a needed topic or leader. It sets the retry backoff.
     incomplete_responses: u32,
@@ -38,7 +41,8 @@ pub(super) struct Refresh {
     turn: usize,
     /// Where the latest request went, and when.
     last_sent: Option<(Peer, Instant)>,
-    /// The longest recent response time of a Metadata request. The value decays by a quarter with each response.
+    /// The longest recent response time of a Metadata request. Each response lowers the value by a quarter, or replaces
+    /// it with its own response time if that is higher.
     latency: Duration,
 }
 
@@ -90,9 +94,9 @@ impl Refresh {
         self.failed_rounds
     }
 
-    /// Returns the destination and timeout of the next Metadata request, if one is due. Known brokers are normally
-    /// tried before the bootstrap servers. After `trigger` without a response, the bootstrap servers come first
-    /// (KIP-1102), because waiting for many brokers to time out takes long.
+    /// Returns the destination and timeout of the next Metadata request, or `None` if none should be sent now. Known
+    /// brokers are normally tried before the bootstrap servers. Once no broker has responded for the duration
+    /// `trigger`, the bootstrap servers come first (KIP-1102), because waiting for many brokers to time out takes long.
     pub(super) fn next(
         &mut self,
         now: Instant,

@@ -28,7 +28,8 @@ pub(crate) enum Topics {
     All,
 }
 
-/// The kinds of request that are due, and the kind that is in flight.
+/// The queue of Metadata requests to send, and the one in flight. Each is represented by how it selects its topics: by
+/// name, by id or all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RequestQueue {
     due: VecDeque<Kind>,
@@ -49,7 +50,7 @@ impl RequestQueue {
         self.due.retain(|due| *due != kind);
     }
 
-    /// Whether no request is due.
+    /// Whether no Metadata request is waiting to be sent.
     pub(super) fn is_empty(&self) -> bool {
         self.due.is_empty()
     }

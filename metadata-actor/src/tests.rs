@@ -56,7 +56,8 @@ fn lost(port: u16) -> WireError {
     }
 }
 
-/// Builds a response with nodes 1 and 2 at ports 1 and 2. `leaders[i]` is the leader (0 for none) and epoch of partition `i`.
+/// Builds a Metadata response with brokers 1 and 2, at ports 1 and 2, and one topic `t`. `leaders[i]` is the leader (0
+/// for none) and the leader epoch of partition `i`.
 fn view(leaders: &[(i32, i32)]) -> View {
     let partitions = leaders
         .iter()
@@ -247,7 +248,7 @@ fn b031_new_leader_without_a_leader_epoch_replaces_the_cached_leader() {
 }
 
 #[test]
-fn f025_transient_topic_error_keeps_the_cached_metadata() {
+fn f025_leader_not_available_for_a_topic_keeps_its_cached_metadata_and_is_retried() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -262,7 +263,7 @@ fn f025_transient_topic_error_keeps_the_cached_metadata() {
 }
 
 #[test]
-fn f012_b120_topic_recreation_is_reported_before_the_new_snapshot_is_published() {
+fn f012_b120_buffer_is_notified_of_a_recreated_topic_before_the_new_snapshot_is_published() {
     let mut world = World::assigned(2);
     world.respond(view(&[(1, 5), (1, 5)]));
     let refresh = |world: &mut World, id| {
@@ -289,7 +290,7 @@ fn f012_b120_topic_recreation_is_reported_before_the_new_snapshot_is_published()
 }
 
 #[test]
-fn b120_topic_that_stays_unknown_is_removed_from_the_snapshot() {
+fn b120_topic_that_brokers_report_as_unknown_for_four_seconds_is_removed_from_the_snapshot() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -309,7 +310,8 @@ fn b120_topic_that_stays_unknown_is_removed_from_the_snapshot() {
             }
         }
     }
-    // The topic is removed only after four seconds, so that a briefly unknown topic stays cached (F025).
+    // The topic is removed from the snapshot only after four seconds, so that a topic that brokers report as unknown
+    // only briefly stays cached.
     assert!(gone >= Some(Duration::from_secs(4)), "{gone:?}");
     world.wait(Duration::from_secs(2));
     let effects = world.respond(view(&[(2, 0)]));
@@ -318,7 +320,7 @@ fn b120_topic_that_stays_unknown_is_removed_from_the_snapshot() {
 }
 
 #[test]
-fn a_missing_topic_is_reported_after_four_seconds_and_again_while_it_lasts() {
+fn assigned_topic_that_does_not_exist_is_reported_to_poll_every_four_seconds() {
     let mut world = World::assigned(1);
     let missing = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     let effects = world.respond(failed_view(missing));
@@ -384,12 +386,12 @@ fn unreachable_cluster_is_reported_every_default_api_timeout_ms() {
         }
     }
     assert_eq!(reported, [60, 120]);
-    // The backoff limits the request rate (F041).
+    // The reconnect backoff limits the rate of Metadata requests while the cluster is unreachable.
     assert!(tries < 200, "{tries}");
 }
 
 #[test]
-fn b193_server_that_is_not_a_broker_is_reported_once_every_address_was_tried() {
+fn b193_non_kafka_server_is_reported_as_an_error_after_all_bootstrap_addresses_were_tried() {
     let mut world = World::assigned(1);
     let http = |port| WireError::HttpServer {
         peer: Peer {
@@ -425,7 +427,7 @@ fn huge_partition_index_in_metadata_does_not_cause_a_huge_allocation() {
 }
 
 #[test]
-fn partition_count_call_returns_the_count_or_the_topic_error() {
+fn partitions_for_returns_the_count_of_an_existing_topic_and_fails_for_an_unknown_topic() {
     let mut world = World::new();
     let count = |world: &mut World| {
         world.run(|machine, now, effects| {
@@ -507,7 +509,7 @@ fn f077_partition_count_call_fails_when_no_broker_is_reachable() {
         .collect();
     assert_eq!(reported, [1, 2]);
 
-    // A retriable error fails the call only after `default.api.timeout.ms`.
+    // A retriable error fails the partition count call only after `default.api.timeout.ms`.
     let mut world = World::new();
     world.run(|machine, now, effects| {
         machine.count_partitions(now, QueryId(1), "t".into(), effects)

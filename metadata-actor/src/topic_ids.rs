@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 use buffer_actor::messages::IdChange;
 use uuid::Uuid;
 
-/// After a topic's id has changed, its previous id is accepted again only if this many consecutive Metadata responses
-/// carry it. Requests rotate among the brokers, so a single broker with stale metadata does not reach the count.
+/// After a topic's id has changed, the client returns to the previous id only if this many consecutive Metadata
+/// responses carry it. Requests rotate among the brokers, so one broker with stale metadata cannot cause that alone.
 const RETURN_RESPONSES: u32 = 3;
-/// A topic's previous id is accepted again only if Metadata responses have carried it for this long, which gives a
-/// topic's recreation time to propagate to all brokers.
+/// After a topic's id has changed, the client returns to the previous id only if Metadata responses keep carrying it
+/// for this long. Until then, the responses may come from brokers that have not yet learned that the topic was
+/// recreated.
 const RETURN_AFTER: Duration = Duration::from_secs(1);
-/// How long a topic's id is remembered after the consumer last used the topic. The time covers a rebalance with the
-/// default `max.poll.interval.ms`.
+/// How long a topic's id is remembered after the consumer last used the topic. This is long enough to detect a topic
+/// that is recreated during a rebalance, which can take the default `max.poll.interval.ms`.
 const RETENTION: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Default)]
@@ -51,9 +52,10 @@ pub(super) enum TopicId {
 /// The action that is needed when a topic becomes assigned, depending on whether its cached id can be trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Assigned {
-    /// The assignment needs no further action.
+    /// No action is needed: the topic has no cached id, or the id is the same as when the group recently revoked the
+    /// topic's partitions.
     Ready,
-    /// A refresh is needed, because the cached id may be stale.
+    /// A metadata refresh is needed, because the topic may have been recreated since its id was cached.
     Unconfirmed,
     /// The topic's id changed between the revocation and the new assignment, so the offsets that this member committed
     /// may belong to the deleted topic.
@@ -94,8 +96,9 @@ impl TopicIds {
         }
     }
 
-    /// Records that a topic goes from no assigned partitions to at least one. If a group assigns the topic again soon
-    /// after revoking it, an id change in between is treated as if the topic had stayed assigned.
+    /// Records that a topic with no assigned partitions gets its first one, and returns whether its cached id can be
+    /// trusted. If the group revoked the topic's partitions recently and the id has changed since, the topic counts as
+    /// recreated while it was assigned.
     pub(super) fn assign(&mut self, now: Instant, name: &str, by_group: bool) -> Assigned {
         let Some(ids) = self.0.get_mut(name).filter(|ids| !ids.current.is_nil()) else {
             return Assigned::Ready;
@@ -113,7 +116,8 @@ impl TopicIds {
         }
     }
 
-    /// Removes and returns the topics that have not been used for [`RETENTION`].
+    /// Forgets the ids of the topics that the consumer has not needed for [`RETENTION`], and returns the names of those
+    /// topics.
     pub(super) fn expire(
         &mut self,
         now: Instant,
@@ -134,7 +138,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn f012_new_topic_id_is_accepted_at_once_and_previous_id_only_if_it_persists() {
+    fn f012_new_topic_id_is_adopted_at_once_but_the_previous_id_only_after_3_responses_over_a_second()
+     {
         let (mut ids, start) = (TopicIds::default(), start());
         let changed = TopicId::Changed(IdChange::WhileAssigned);
         for (second, id, expected) in [
@@ -142,11 +147,13 @@ mod tests {
             (0, 7, TopicId::Current),
             (0, 0, TopicId::Current),
             (0, 8, changed),
-            // Two responses with the previous topic id are too few for that id to be accepted again.
+            // The id has changed from 7 to 8. Two responses with the previous id 7 are too few for the client to return
+            // to it.
             (0, 7, TopicId::Previous),
             (5, 7, TopicId::Previous),
             (5, 8, TopicId::Current),
-            // Three responses with the previous topic id are not enough either, until they span one second.
+            // Three responses with the previous id 7 in the same instant are not enough either. The client returns to
+            // that id only when the responses span one second.
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
             (6, 7, TopicId::Previous),
@@ -161,7 +168,8 @@ mod tests {
     }
 
     #[test]
-    fn topic_id_change_while_unassigned_is_reported_only_if_the_group_soon_reassigns_the_topic() {
+    fn topic_id_change_while_unassigned_is_reported_only_if_the_group_reassigns_it_within_5_minutes()
+     {
         let (mut ids, now) = (TopicIds::default(), start());
         ids.classify(now, &"t".into(), Uuid::from_u128(7));
         ids.release(now, "t");
@@ -175,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn cached_ids_of_unused_topics_expire() {
+    fn cached_id_of_a_topic_is_forgotten_after_five_minutes_without_use() {
         let (mut ids, now) = (TopicIds::default(), start());
         for name in ["used", "unused"] {
             ids.classify(now, &name.into(), Uuid::nil());

@@ -25,12 +25,13 @@ pub(super) struct ReportDelays {
 
 #[derive(Debug, Clone, Copy)]
 struct Entry {
-    /// The partition's latest error code, and the timer for reporting errors that usually resolve by themselves, such
-    /// as a missing leader. This timer is slower than `next_report`.
+    /// The partition's latest Metadata error code, with the timer for reporting errors that usually resolve by
+    /// themselves, such as a missing leader. These are reported after 90 % of `default.api.timeout.ms`.
     streak: Streak<ErrorCode>,
     /// Whether the error concerns the whole topic rather than this partition alone.
     of_topic: bool,
-    /// When a missing partition is reported next.
+    /// When the error is next reported to the application, if it says that the partition or its topic is unknown,
+    /// unauthorized or invalid.
     next_report: Instant,
 }
 
@@ -53,7 +54,7 @@ impl UnavailablePartitions {
         self.0.remove(name);
     }
 
-    /// Returns when the next report is due.
+    /// Returns the earliest time at which a partition's metadata error may have to be reported to the application.
     pub(super) fn next_report(&self) -> Option<Instant> {
         self.0
             .values()
@@ -100,8 +101,9 @@ impl UnavailablePartitions {
         }
     }
 
-    /// Reports the partition errors that have lasted long enough, and returns the topics that are still unknown to the
-    /// brokers. The deletion of a topic that was only matched by a pattern is not reported.
+    /// Reports to the application the metadata errors of assigned partitions that have persisted past their delay.
+    /// Returns the topics that brokers still report as nonexistent, so that the caller removes them from the snapshot.
+    /// A nonexistent topic causes no error if the application subscribed to it only through a pattern.
     pub(super) fn report(
         &mut self,
         now: Instant,

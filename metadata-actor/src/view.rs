@@ -61,8 +61,8 @@ pub(super) fn merge_topic(
         .filter_map(|partition| usize::try_from(partition.index).ok())
         .max()
         .map_or(0, |highest| highest + 1)
-        // A partition index beyond the number of listed partitions is invalid. The cap keeps such an index from causing
-        // a huge allocation.
+        // The partition count is capped at the number of partitions that the response lists, so that an invalid, huge
+        // partition index cannot cause a huge allocation.
         .min(view.partitions.len());
     let leaderless = PartitionLeader {
         node: None,
@@ -113,7 +113,8 @@ pub(super) fn merge_topic(
     }
 }
 
-/// Returns the application's error for a partition that is missing from metadata, or `None` if the cause may be transient.
+/// Converts a Metadata error code to the application's error, if the code says that the topic or partition is unknown,
+/// unauthorized or invalid. Returns `None` for other codes, which may be transient.
 pub(super) fn missing_error(name: &TopicPartition, code: ErrorCode) -> Option<PartitionError> {
     let partition = name.clone();
     match code {
@@ -128,7 +129,8 @@ pub(super) fn missing_error(name: &TopicPartition, code: ErrorCode) -> Option<Pa
     }
 }
 
-/// Returns the application's error for a failed lookup, or `None` if a retry may succeed.
+/// Converts the error code of a ListOffsets or OffsetForLeaderEpoch response to an error for `poll`. Returns `None` if
+/// a retry may succeed.
 pub(super) fn lookup_error(name: &TopicPartition, code: ErrorCode) -> Option<PartitionError> {
     let partition = name.clone();
     match code {

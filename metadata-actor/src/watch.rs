@@ -1,5 +1,5 @@
-//! Tracks the watched topics, which a consumer group needs metadata for even if they are not assigned, and the errors
-//! that brokers return for them.
+//! Tracks the topics that the consumer's group needs metadata for, whether or not they are assigned, and the Metadata
+//! errors that brokers return for them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,8 @@ pub(super) struct Watch {
 #[derive(Debug, Clone, Copy)]
 struct TopicFailure {
     error: ErrorCode,
-    /// When the topic's cached metadata is dropped, if the error lasts.
+    /// When the topic is removed from the snapshot if brokers keep reporting it as unknown, unauthorized or invalid. It
+    /// is `None` for other errors.
     gone_at: Option<Instant>,
 }
 
@@ -48,8 +49,9 @@ impl Watch {
         self.failing.remove(name);
     }
 
-    /// Records a Metadata error for a topic that the group needs. The topic's cached metadata, `known`, is kept until
-    /// `gone_at`, or indefinitely if the error is transient (F025). Returns true if the topic had no error before.
+    /// Records a Metadata error for a topic that the group needs, and returns true if the topic had no error before. If
+    /// the error says that the topic is unknown, unauthorized or invalid, its cached metadata `known` is scheduled for
+    /// removal at `gone_at`. After other errors it stays cached.
     pub(super) fn record_error(
         &mut self,
         name: &Arc<str>,
@@ -90,8 +92,8 @@ impl Watch {
             .collect()
     }
 
-    /// Whether a topic that the group needs has an error that justifies another Metadata request before the regular
-    /// refresh. Errors for unauthorized and invalid topics do not.
+    /// Whether the Metadata request should be retried before `metadata.max.age.ms` has passed, because a topic that the
+    /// group needs has an error. Unauthorized and invalid topics cause no such retry.
     pub(super) fn is_waiting_for_names(&self) -> bool {
         self.failing
             .values()
@@ -105,7 +107,8 @@ impl Watch {
         known.count() < self.topics.ids.len()
     }
 
-    /// Returns the earliest time at which the cached metadata of a topic with a lasting error must be dropped.
+    /// Returns the earliest time at which a topic must be removed from the snapshot because brokers keep reporting it
+    /// as unknown, unauthorized or invalid.
     pub(super) fn next_gone(&self) -> Option<Instant> {
         self.failing
             .values()
@@ -113,7 +116,8 @@ impl Watch {
             .min()
     }
 
-    /// Returns the topics whose error has lasted so long that their cached metadata must be dropped.
+    /// Returns the topics that brokers have reported as unknown, unauthorized or invalid for so long that they must now
+    /// be removed from the snapshot.
     pub(super) fn gone(&mut self, now: Instant) -> Vec<Arc<str>> {
         let failing = self.failing.iter_mut();
         let gone: Vec<Arc<str>> = failing
@@ -122,8 +126,8 @@ impl Watch {
                 due.map(|_| Arc::clone(name))
             })
             .collect();
-        // If the group needs a topic only by id, the cached metadata is the only link from that id to the name. The
-        // error recorded under the name is therefore dropped together with the metadata.
+        // Errors are recorded by topic name. If the group knows a topic only by id, removing the topic from the
+        // snapshot loses the link between that id and the name, so the recorded error is removed too.
         let names = &self.topics.names;
         self.failing
             .retain(|name, _| names.contains(name) || !gone.contains(name));
@@ -131,8 +135,8 @@ impl Watch {
     }
 }
 
-/// Whether a topic error is likely to last: the topic is unknown, unauthorized or invalid. Other errors, such as those
-/// during a leader election, are transient.
+/// Whether a Metadata error says that the topic is unknown, unauthorized or invalid. Such an error is unlikely to
+/// resolve by itself, unlike one during a leader election.
 pub(super) const fn is_lasting(error: ErrorCode) -> bool {
     matches!(
         error,

@@ -21,7 +21,7 @@ impl MetadataActor {
     }
 }
 
-/// Handle -> Metadata: requests the partition count of a topic.
+/// The message with which a `ConsumerHandle` requests a topic's partition count from the metadata actor.
 #[doc(alias = "partitions_for")]
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<usize, PartitionsUnknown>")]
@@ -37,14 +37,13 @@ impl Handler<AskPartitions> for MetadataActor {
         self.run(ctx, |machine, now, effects| {
             machine.count_partitions(now, query, message.0, effects);
         });
-        // The machine completes every application call by its deadline, so the reply channel closes without a result
-        // only if the actor stops. The call then fails with this error.
+        // The application receives this fallback error only if the actor stops before it has sent a result.
         let stopped = PartitionsUnknown::Refused(ErrorCode::REQUEST_TIMED_OUT);
         Box::pin(async move { receiver.await.unwrap_or(Err(stopped)) })
     }
 }
 
-/// Handle -> Metadata: requests the offsets of one or more partitions.
+/// The message with which a `ConsumerHandle` requests the offsets of one or more partitions from the metadata actor.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<Listed, OffsetsUnknown>")]
 pub struct ListOffsets(pub BTreeMap<TopicPartition, OffsetSpec>);
@@ -56,8 +55,7 @@ impl Handler<ListOffsets> for MetadataActor {
         let (sender, receiver) = oneshot::channel();
         let query = self.new_query();
         self.queries.insert(query, sender);
-        // The machine completes every application call by its deadline, so the reply channel closes without a result
-        // only if the actor stops. The call then fails with this error.
+        // The application receives the fallback error `stopped` only if the actor stops before it has sent a result.
         let partitions = message.0.keys().cloned().collect();
         let stopped = OffsetsUnknown::Refused(partitions, ErrorCode::REQUEST_TIMED_OUT);
         self.run(ctx, |machine, now, effects| {
@@ -67,7 +65,7 @@ impl Handler<ListOffsets> for MetadataActor {
     }
 }
 
-/// Handle -> Metadata: requests the list of all topics.
+/// The message with which a `ConsumerHandle` requests the list of all topics from the metadata actor.
 #[derive(Debug, actix::Message)]
 #[rtype(result = "Result<TopicList, Option<WireError>>")]
 pub struct ListTopics;

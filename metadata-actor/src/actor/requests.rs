@@ -20,8 +20,8 @@ use crate::lookups::PartitionLookup;
 use crate::request_queue::Topics;
 use crate::view::View;
 
-/// A warning is logged if a Metadata request that may use the whole `request.timeout.ms` has no response after this
-/// time.
+/// How long a Metadata request may go without a response before a warning is logged. This applies only to requests
+/// whose timeout is the full `request.timeout.ms`, so that the long wait is not silent.
 const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 
 impl MetadataActor {
@@ -46,8 +46,8 @@ impl MetadataActor {
                 warn!(target: LOG, %peer, "no Metadata response yet; waiting for request.timeout.ms");
                 return request.await;
             }
-            // `limit` is the short timeout after which another broker is tried. It is applied here and not by the
-            // connection, because a timeout in the connection would also abort the offset lookups that share the
+            // After `limit`, the Metadata request is abandoned and another broker is tried. A separate timer enforces
+            // this, because the connection's own request timeout would also abort the offset lookups that share the
             // connection.
             let response = tokio::time::timeout(limit, request).await;
             response.map_err(|_| WireError::NoResponse {
@@ -149,8 +149,8 @@ impl MetadataActor {
         );
     }
 
-    /// Returns a connection to the pool after a response. The next failure at the connection's address is logged as a
-    /// warning again.
+    /// Returns a connection to the pool after a successful request. It also forgets which failures were logged for that
+    /// broker, so that the next failure is a warning again.
     fn keep_connection(&mut self, link: Link) {
         let logged = self.logged.len();
         let address = Some(&link.peer().address);

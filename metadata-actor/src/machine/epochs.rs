@@ -66,8 +66,8 @@ impl MetadataMachine {
         self.send_requests(now, effects);
     }
 
-    /// Applies the leaders that a former leader reported (KIP-951). Each is used only if its epoch is newer than the known one
-    /// and its address is known.
+    /// Updates the snapshot with the new partition leaders that a Fetch response named (KIP-951). A leader is used only
+    /// if its epoch is newer than the cached one and its address is known.
     pub(crate) fn apply_new_leaders(
         &mut self,
         now: Instant,

@@ -1,4 +1,5 @@
-//! Decides when a failure reaches the application, either through `poll` or as the result of a pending call.
+//! Decides when a failure reaches the application, either through `poll` or as the result of a pending `list_offsets`,
+//! `list_topics` or `partitions_for` call.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,12 +19,13 @@ use super::super::watch::is_lasting;
 use super::{Effect, MetadataMachine};
 use crate::messages::FetchStalled;
 
-/// A broker is reported only after this many consecutive failures, so that one damaged response does not fail a poll.
+/// A broker's non-retriable error is reported to the application only after this many consecutive failures, so that a
+/// single corrupt response does not fail a poll.
 const FAILURES_BEFORE_REPORT: u32 = 3;
 
 impl MetadataMachine {
-    /// Handles a session actor's report about its broker: a success if `failure` is `None`, and otherwise the latest of
-    /// `failures` consecutive failures.
+    /// Handles a lane's report on its connection to a broker. `failure` is `None` if the lane has connected. Otherwise
+    /// it is the latest error, and `failures` counts the lane's consecutive errors.
     pub(crate) fn node_reached(
         &mut self,
         now: Instant,
@@ -64,8 +66,9 @@ impl MetadataMachine {
         }
     }
 
-    /// Records that a broker responded to a request other than Metadata. The cluster then counts as reachable again,
-    /// unless a Metadata response is outstanding and a subscribed or assigned topic cannot be read without it.
+    /// Records that a broker responded to a request other than Metadata, which normally shows that the cluster is
+    /// reachable. The exception is when a Metadata response is still awaited and the snapshot lacks a subscribed topic
+    /// or an assigned partition's leader: consuming is still blocked then, so the outage continues.
     pub(super) fn broker_responded(&mut self, effects: &mut Vec<Effect>) {
         if self.silent_since.is_none() || !self.lacks_metadata() {
             self.reachable(effects);
@@ -99,8 +102,8 @@ impl MetadataMachine {
         })
     }
 
-    /// Reports the cluster as unreachable each time that `default.api.timeout.ms` passes without a Metadata response.
-    /// The application's pending calls are not failed here, because they have their own deadlines.
+    /// Reports the cluster to `poll` as unreachable each time that `default.api.timeout.ms` passes without a Metadata
+    /// response. It does not fail pending calls such as `list_offsets`, which have their own deadlines.
     pub(super) fn report_outage(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         if self
             .silent_since
@@ -164,9 +167,12 @@ impl MetadataMachine {
         }
     }
 
-    /// Queues the Metadata request again if its response had an error that may keep a subscribed topic from being
-    /// assigned, and reports the error if it lasts. Returns whether there is such an error. A topic that does not exist
-    /// is not a failure, and the coordinator actor reports an unauthorized topic itself.
+    /// Retries a Metadata request whose response had a topic error that may keep a subscribed topic from being
+    /// assigned, such as `LEADER_NOT_AVAILABLE`. Returns whether there was such an error. If it persists for 90 % of
+    /// `default.api.timeout.ms`, it is reported to the application.
+    ///
+    /// This function ignores nonexistent topics, which are not a failure, and unauthorized topic names, which the
+    /// coordinator actor reports.
     pub(super) fn retry_subscription(
         &mut self,
         now: Instant,
@@ -194,15 +200,15 @@ impl MetadataMachine {
         let stall = self.subscription_stalls.entry(kind);
         let period = report_interval(self.config.api_timeout);
         let stall = stall.or_insert_with(|| Streak::new((), now, period));
-        // An error in the list of all topics may concern a topic that the subscription pattern does not match. Such an
-        // error is therefore reported only if the consumer has no partitions.
+        // In a response that lists all topics, the failing topic may not match the subscription pattern at all. Its
+        // error is therefore reported only if the consumer has no assigned partitions.
         if stall.take_due(now) && (kind != Kind::All || self.assigned.is_empty()) {
             effects.push(Effect::SubscriptionStalled(Arc::clone(name), error));
         }
         true
     }
 
-    /// Fails the calls whose deadline has passed.
+    /// Fails the application's `partitions_for`, `list_offsets` and `list_topics` calls whose deadline has passed.
     pub(super) fn expire_calls(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let cause = self.outage_cause();
         self.partition_counts.expire(now, cause.as_ref(), effects);
@@ -213,7 +219,7 @@ impl MetadataMachine {
         end_listings(self.listings.overdue(now), cause, effects);
     }
 
-    /// Fails every pending call with an error that retries cannot resolve.
+    /// Fails all pending `partitions_for`, `list_offsets` and `list_topics` calls with `error`, which is not retriable.
     pub(super) fn fail_calls(&mut self, error: &WireError, effects: &mut Vec<Effect>) {
         self.partition_counts.fail_all(error, effects);
         let ended = self.queries.unreachable(error);

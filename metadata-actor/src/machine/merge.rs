@@ -1,4 +1,5 @@
-//! Merges a Metadata response into the cluster snapshot, and completes the calls that waited for it.
+//! Merges a Metadata response into the cluster snapshot, and completes the application's calls that waited for it, such
+//! as `list_topics`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,8 +22,8 @@ impl MetadataMachine {
     /// missing. Returns true if nothing is missing.
     pub(super) fn merge(&mut self, now: Instant, view: View, effects: &mut Vec<Effect>) -> bool {
         let kind = self.requests.succeeded();
-        // A pattern subscription discovers new topics only through requests for all topics. A response for selected
-        // topics must therefore not restart its `metadata.max.age.ms` timer.
+        // A pattern subscription discovers new topics only when all topics are requested, every `metadata.max.age.ms`.
+        // While there is such a subscription, a response for only some topics must not restart that timer.
         if kind == Kind::All || !self.watch.topics().all {
             self.refreshed = Some(now);
         }
@@ -40,8 +41,8 @@ impl MetadataMachine {
             topics: self.snapshot.topics.clone(),
             missing: BTreeMap::new(),
         };
-        // A broker that is starting, or that rejects the request, lists no brokers. The previously known brokers are
-        // then kept.
+        // A broker that is starting, or that rejects the request, returns an empty broker list. The snapshot then keeps
+        // the brokers that it already had.
         if next.brokers.is_empty() {
             next.brokers.clone_from(&self.snapshot.brokers);
             next.racks.clone_from(&self.snapshot.racks);
@@ -71,13 +72,14 @@ impl MetadataMachine {
                 let merged = merge_topic(&name, topic, known);
                 next.topics.insert(name, merged);
             } else {
-                // The cached entry stays, because a transient error must not make the topic's partitions vanish.
+                // The topic's error is recorded, but its cached metadata is kept, because the error may be transient.
                 errors.insert(name, topic.error);
             }
         }
         if kind == Kind::All {
-            // A response for all topics omits both nonexistent and unauthorized topics. A needed topic that is omitted
-            // counts as unknown until a request by name returns the actual error.
+            // A response for all topics omits both nonexistent and unauthorized topics. An omitted topic that the
+            // consumer uses gets `UNKNOWN_TOPIC_OR_PARTITION` for now; a later request by name returns its actual
+            // error.
             for name in &wanted {
                 if !described.contains(name) {
                     let unknown = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
@@ -111,7 +113,8 @@ impl MetadataMachine {
         }
         self.publish(next, effects);
         let retries_subscription = self.retry_subscription(now, kind, &errors, effects);
-        // A response to a request by id does not cover the topics that are needed by name.
+        // A request by topic id covers only the ids of a KIP-848 assignment. The remaining steps concern topics that
+        // are requested by name, so they are skipped.
         if kind == Kind::Ids {
             return !self.watch.is_waiting_for_ids(&self.snapshot.topics);
         }
@@ -157,9 +160,8 @@ impl MetadataMachine {
         }
     }
 
-    /// Whether the topic belongs in the snapshot. A response for all topics can contain unneeded ones: the pattern
-    /// subscription may have ended since the request, or all topics were requested because the broker does not support
-    /// requests by id.
+    /// Whether a topic of a Metadata response is one that the consumer uses, and so belongs in the snapshot. A response
+    /// for all topics can contain others, for example if the pattern subscription has ended since the request was sent.
     fn is_needed(&self, kind: Kind, wanted: &[Arc<str>], topic: &TopicView) -> bool {
         let watched = self.watch.topics();
         kind == Kind::Names
@@ -174,8 +176,8 @@ impl MetadataMachine {
         self.assigned.values().any(|name| name.topic() == topic)
     }
 
-    /// Publishes the snapshot if it changed. Queues a Metadata request by id if the snapshot lacks a topic id that the
-    /// group needs.
+    /// Sends the snapshot to the other actors if it has changed. If the group's assignment has a topic id that the
+    /// snapshot lacks, it also queues a Metadata request by topic id.
     pub(super) fn publish(&mut self, mut next: ClusterSnapshot, effects: &mut Vec<Effect>) {
         next.missing = self.watch.missing(&next.topics);
         if next != *self.snapshot {

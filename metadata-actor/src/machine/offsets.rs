@@ -1,4 +1,4 @@
-//! Passes the results of ListOffsets requests to the buffer and to pending calls.
+//! Passes the results of ListOffsets requests to the buffer and to the application's pending `list_offsets` calls.
 
 use std::time::Instant;
 
@@ -76,8 +76,8 @@ impl MetadataMachine {
                         found.push((id, epoch, listed.offset));
                     }
                 }
-                // The reset by duration found no record that is recent enough, so the end offset of the log is looked
-                // up instead.
+                // With `auto.offset.reset=by_duration`, no record was recent enough, so the end offset of the log is
+                // looked up instead.
                 (Requester::Position(..), Ok(None))
                     if matches!(requested.wanted, Wanted::Since(_)) =>
                 {

@@ -14,14 +14,15 @@ use super::MetadataMachine;
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct MetadataReport {
-    /// Brokers and leaders.
+    /// The current cluster snapshot, with the brokers and the partition leaders.
     pub cluster: Arc<ClusterSnapshot>,
-    /// If a Metadata response is outstanding: the cause, and how long the wait has lasted. The duration is
-    /// `Duration::MAX` once the cluster was reported to `poll` as unreachable.
+    /// Set while the actor waits for a Metadata response: the last error, or a no-response error if there was none, and
+    /// the time waited so far. The time is `Duration::MAX` once `poll` has been notified that the cluster is
+    /// unreachable.
     pub outage: Option<(WireError, Duration)>,
     /// The errors of assigned partitions in the last Metadata response.
     pub partition_errors: BTreeMap<TopicPartition, ErrorCode>,
-    /// The last error of each partition whose fetch position lookup keeps failing.
+    /// The last error of each partition whose offset reset or position validation keeps failing.
     pub lookup_errors: BTreeMap<TopicPartition, WireError>,
 }
 
@@ -37,8 +38,8 @@ impl MetadataMachine {
 
     fn outage(&self, now: Instant) -> Option<(WireError, Duration)> {
         let silence = now.saturating_duration_since(self.silent_since?);
-        // `silent_since` is reset whenever the outage is reported to the application, so it understates the duration of
-        // a reported outage. `Duration::MAX` stands in for that duration.
+        // The start time of the outage (`silent_since`) restarts whenever the outage is reported to the application.
+        // The true duration is unknown after that, so `Duration::MAX` is returned.
         let lasted = if self.reported_unreachable {
             Duration::MAX
         } else {

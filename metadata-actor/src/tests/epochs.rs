@@ -57,7 +57,7 @@ const fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
 }
 
 #[test]
-fn b118_epoch_lookups_are_batched_per_leader_and_separate_from_list_offsets() {
+fn b118_offset_for_leader_epoch_lookups_share_one_request_per_leader_apart_from_list_offsets() {
     let mut world = World::assigned(4);
     for partition in [0, 1, 2] {
         validate(&mut world, partition, 1, 3);
@@ -81,10 +81,10 @@ fn b118_epoch_lookups_are_batched_per_leader_and_separate_from_list_offsets() {
     assert!(matches!(&effects[..], [Effect::EpochsEnd(found)] if *found == expected));
 }
 
-/// An OffsetForLeaderEpoch error, even a permanent one, never ends the validation of a position: the position is
-/// neither confirmed nor reset, and the lookup is retried.
+/// After any OffsetForLeaderEpoch error, even a non-retriable one, the fetch position is neither confirmed nor reset.
+/// The lookup is retried instead.
 #[test]
-fn b117_epoch_lookup_errors_are_retried_and_authorization_errors_are_reported() {
+fn b117_offset_for_leader_epoch_errors_are_retried_and_an_authorization_error_also_reaches_poll() {
     for (code, is_reported) in [
         (ErrorCode::FENCED_LEADER_EPOCH, false),
         (ErrorCode::UNKNOWN_LEADER_EPOCH, false),
@@ -165,10 +165,11 @@ fn new_leader(partition: i32, node: i32, epoch: i32, port: Option<u16>) -> NewLe
 
 #[test]
 fn b029_leader_from_a_fetch_response_is_used_if_its_epoch_is_newer_and_its_address_is_known() {
-    // Each row has the reported node, epoch and port, and whether that leader is used.
+    // Each row has the broker id, leader epoch and port of a new leader from a Fetch response, and whether the machine
+    // should adopt that leader.
     let table = [
         (999, 104, Some(999), true),
-        // The address of node 2 is already known.
+        // This new leader has no port, but is adopted because the snapshot already has the address of broker 2.
         (2, 104, None, true),
         (2, 104, Some(77), true),
         (999, 104, None, false),

@@ -5,7 +5,7 @@ use super::*;
 use crate::model::OffsetSpec;
 
 #[test]
-fn b097_position_lookups_are_batched_per_leader_and_retried_after_a_disconnect() {
+fn b097_offset_resets_share_one_list_offsets_request_per_leader_and_retry_after_a_disconnect() {
     let mut world = World::assigned(3);
     world.look_up(0, 1);
     world.look_up(1, 2);
@@ -41,7 +41,7 @@ fn b097_position_lookups_are_batched_per_leader_and_retried_after_a_disconnect()
 }
 
 #[test]
-fn b098_newer_offset_lookup_for_a_partition_supersedes_the_lookup_in_flight() {
+fn b098_list_offsets_response_is_ignored_if_a_newer_reset_of_the_partition_has_started() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);
@@ -56,7 +56,8 @@ fn b098_newer_offset_lookup_for_a_partition_supersedes_the_lookup_in_flight() {
 }
 
 #[test]
-fn b099_b100_lookup_reports_authorization_errors_and_stops_on_unassignment() {
+fn b099_b100_unauthorized_offset_reset_is_reported_and_not_retried_once_the_partition_is_unassigned()
+ {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);

@@ -26,7 +26,8 @@ impl World {
         self.run(|machine, now, effects| machine.offsets(now, requested, Ok(results), effects))
     }
 
-    /// Passes each effect to `handle` and advances the clock until the call ends. Returns the elapsed time and the result.
+    /// Passes each effect to `handle` and advances the clock until the `list_offsets` call ends. Returns the elapsed
+    /// time and the result.
     fn until_listed(
         &mut self,
         mut effects: Vec<Effect>,
@@ -68,7 +69,7 @@ fn offsets(listed: Listed) -> Vec<(i32, Option<i64>)> {
 }
 
 #[test]
-fn list_offsets_queries_leaders_in_parallel_and_returns_one_result() {
+fn list_offsets_for_partitions_on_two_leaders_queries_both_in_parallel_and_merges_the_results() {
     let mut world = World::new();
     // The topic is not assigned, so its metadata is requested first.
     assert_eq!(metadata_requests(&world.list(&[0, 1, 2])), [91]);
@@ -79,7 +80,7 @@ fn list_offsets_queries_leaders_in_parallel_and_returns_one_result() {
     let whole = listed(world.respond_with_offsets(&requests[1], vec![at(6)]));
     let whole = whole.unwrap().unwrap();
     assert_eq!(offsets(whole), [(0, Some(5)), (1, Some(6)), (2, None)]);
-    // The completed call leaves no timer behind.
+    // The `list_offsets` call has completed, so the machine has no deadline left to wait for.
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
@@ -101,7 +102,7 @@ fn list_offsets_calls_and_an_offset_reset_for_one_partition_complete_independent
 }
 
 #[test]
-fn list_offsets_follows_a_leader_change() {
+fn list_offsets_is_retried_at_the_new_leader_after_not_leader_or_follower() {
     let mut world = World::new();
     world.list(&[0]);
     let effects = world.respond(view(&[(1, 0)]));
@@ -125,16 +126,18 @@ fn list_offsets_follows_a_leader_change() {
         Effect::RequestMetadata { .. } => world.respond(view(&[(2, 1)])),
         _ => Vec::new(),
     });
-    // The former leader may receive the request again before the metadata refresh completes, so repeated requests to
-    // one broker are ignored.
+    // The former leader may receive the ListOffsets request again before the metadata refresh completes. The assertion
+    // therefore counts consecutive requests to the same broker as one.
     requested.dedup();
     assert_eq!(requested, [1, 2]);
     assert_eq!(offsets(result.unwrap()), [(0, Some(3))]);
 }
 
-/// A permanent error ends the call at once, an unknown topic after a short wait, and a transient error at the deadline.
+/// A non-retriable error fails `list_offsets` at once. `UNKNOWN_TOPIC_OR_PARTITION` fails it after four seconds, and
+/// any other retriable error after `default.api.timeout.ms`.
 #[test]
-fn b102_error_code_determines_when_list_offsets_fails() {
+fn b102_list_offsets_fails_at_once_if_non_retriable_after_4_s_if_topic_unknown_else_at_the_api_timeout()
+ {
     let (at_once, soon, deadline) = (0, REPORT_AFTER.as_secs(), 60);
     for (error, seconds) in [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, at_once),
@@ -156,7 +159,7 @@ fn b102_error_code_determines_when_list_offsets_fails() {
             _ => Vec::new(),
         });
         assert_eq!(waited, Duration::from_secs(seconds), "{error}");
-        // The backoff limits the number of retries.
+        // The retry backoff keeps the ListOffsets requests to about two per second.
         assert!(requests <= 2 * seconds + 1, "{error}: {requests}");
         let Err(OffsetsUnknown::Refused(partitions, code)) = result else {
             panic!("{result:?}");
@@ -166,7 +169,7 @@ fn b102_error_code_determines_when_list_offsets_fails() {
 }
 
 #[test]
-fn list_offsets_fails_early_for_an_unknown_topic_or_partition() {
+fn list_offsets_fails_after_four_seconds_if_metadata_lacks_the_topic_or_partition() {
     for partition in [0, 3, -1] {
         let response = move || match partition {
             0 => failed_view(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
@@ -183,7 +186,8 @@ fn list_offsets_fails_early_for_an_unknown_topic_or_partition() {
             Vec::new()
         });
         assert_eq!(waited, REPORT_AFTER);
-        // The backoff, not the broker's response time, sets the rate of retries.
+        // The Metadata request is retried, but the backoff keeps the number of retries low although the test responds
+        // instantly.
         assert!((2..20).contains(&requests), "{requests} requests");
         let Err(OffsetsUnknown::Refused(partitions, error)) = result else {
             panic!("{result:?}");
@@ -194,7 +198,7 @@ fn list_offsets_fails_early_for_an_unknown_topic_or_partition() {
 }
 
 #[test]
-fn b102_list_offsets_fails_at_the_deadline_when_all_brokers_are_down() {
+fn b102_list_offsets_fails_after_default_api_timeout_ms_when_all_brokers_are_down() {
     let mut world = World::new();
     let effects = world.list(&[0]);
     let (waited, result) = world.until_listed(effects, |world, effect| match effect {
@@ -240,7 +244,7 @@ fn list_topics_is_completed_only_by_a_metadata_request_sent_after_the_call() {
 }
 
 #[test]
-fn list_topics_fails_at_the_deadline() {
+fn list_topics_fails_after_default_api_timeout_ms_when_all_brokers_are_down() {
     let mut world = World::new();
     let mut effects =
         world.run(|machine, now, effects| machine.list_topics(now, QueryId(1), effects));

@@ -14,7 +14,7 @@ fn rebootstrap_required() -> WireError {
 }
 
 #[test]
-fn without_rebootstrap_bootstrap_servers_are_unused_once_brokers_are_known() {
+fn with_rebootstrap_disabled_bootstrap_servers_are_not_tried_even_if_all_known_brokers_fail() {
     let mut world = World::new();
     world.machine = MetadataMachine::new(
         MetadataConfig {
@@ -33,7 +33,7 @@ fn without_rebootstrap_bootstrap_servers_are_unused_once_brokers_are_known() {
 }
 
 #[test]
-fn rebootstrap_required_sends_the_next_request_to_a_bootstrap_server() {
+fn after_a_rebootstrap_required_error_the_next_metadata_request_goes_to_a_bootstrap_server() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -42,9 +42,10 @@ fn rebootstrap_required_sends_the_next_request_to_a_bootstrap_server() {
     assert_eq!(metadata_requests(&effects), [91]);
 }
 
-/// Without rebootstrap only the known brokers remain, so the refresh must keep retrying them.
+/// With `metadata.recovery.strategy=none`, the client cannot return to the bootstrap servers. After
+/// `REBOOTSTRAP_REQUIRED` it must therefore keep retrying the known brokers.
 #[test]
-fn without_rebootstrap_known_brokers_are_retried_after_rebootstrap_required() {
+fn with_rebootstrap_disabled_known_brokers_are_retried_after_a_rebootstrap_required_error() {
     let mut world = World::new();
     let config = MetadataConfig {
         rebootstrap: None,
@@ -71,9 +72,10 @@ fn without_rebootstrap_known_brokers_are_retried_after_rebootstrap_required() {
     assert!(ports.iter().all(|&port| port <= 2), "{ports:?}");
 }
 
-/// The client does not wait for every unresponsive broker to time out (KIP-1102).
+/// Once the trigger time has passed without a response, the client goes to the bootstrap servers without waiting for
+/// each remaining known broker to time out (KIP-1102).
 #[test]
-fn bootstrap_servers_are_tried_first_once_rebootstrap_trigger_ms_has_passed() {
+fn bootstrap_servers_are_tried_first_after_rebootstrap_trigger_ms_without_a_response() {
     let mut world = World::new();
     let config = MetadataConfig {
         rebootstrap: Some(Duration::from_secs(10)),
@@ -89,7 +91,8 @@ fn bootstrap_servers_are_tried_first_once_rebootstrap_trigger_ms_has_passed() {
     world.stale();
     let first = metadata_requests(&world.wait(Duration::from_millis(120)));
     assert!(first[0] < 50);
-    // Each attempt fails after four seconds.
+    // Each Metadata request to a known broker fails after four seconds, so the trigger time of ten seconds passes
+    // during the third.
     let mut known = 1;
     loop {
         world.now += Duration::from_secs(4);

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn bootstrap_servers_are_tried_in_turn_with_a_backoff_between_rounds() {
+fn failing_bootstrap_servers_are_tried_in_turn_with_a_backoff_after_all_have_failed() {
     let mut world = World::new();
     assert_eq!(metadata_requests(&world.assign(1)), [91]);
     assert_eq!(metadata_requests(&world.fail(lost(91))), [92]);
@@ -17,7 +17,7 @@ fn bootstrap_servers_are_tried_in_turn_with_a_backoff_between_rounds() {
 }
 
 #[test]
-fn f043_refresh_fails_over_through_known_brokers_to_the_bootstrap_servers() {
+fn f043_failed_metadata_request_is_retried_at_each_known_broker_and_then_at_a_bootstrap_server() {
     let mut world = World::assigned(1);
     let effects = world.respond(view(&[(1, 5)]));
     assert_eq!(
@@ -36,7 +36,7 @@ fn f043_refresh_fails_over_through_known_brokers_to_the_bootstrap_servers() {
 }
 
 #[test]
-fn f043_node_that_may_be_down_is_tried_last() {
+fn f043_metadata_request_goes_to_another_broker_than_the_one_a_lane_reported_as_possibly_down() {
     for suspect in [1, 2] {
         let mut world = World::assigned(1);
         world.respond(view(&[(1, 5)]));
@@ -49,7 +49,7 @@ fn f043_node_that_may_be_down_is_tried_last() {
             );
             world.respond(view(&[(1, 5)]));
         }
-        // A broker that is no longer reported as possibly down takes its turn for Metadata requests again.
+        // No lane reports the broker as possibly down now, so Metadata requests alternate between both brokers again.
         world.stale();
         let next = metadata_requests(&world.wait(Duration::from_millis(120)));
         world.respond(view(&[(1, 5)]));

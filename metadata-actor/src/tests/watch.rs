@@ -1,4 +1,4 @@
-//! Tests of watched topics, which a group needs metadata for even if they are not assigned.
+//! Tests of the metadata for a group's subscription, which is needed even for topics without assigned partitions.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    /// Applies a response and returns the resulting snapshot.
+    /// Passes a Metadata response to the machine and returns the resulting snapshot.
     fn after(&mut self, view: View) -> Arc<ClusterSnapshot> {
         self.respond(view);
         self.machine.snapshot()
@@ -99,7 +99,7 @@ const SOON: Duration = Duration::from_millis(1200);
 const MAX_AGE: Duration = Duration::from_secs(300);
 
 #[test]
-fn subscribed_topics_are_requested_at_once_and_with_every_refresh() {
+fn metadata_of_subscribed_topics_is_requested_on_subscription_and_with_every_later_refresh() {
     let mut world = World::new();
     assert_eq!(
         requested_topics(&world.watch(names(["t", "u"]))),
@@ -124,8 +124,9 @@ fn subscribed_topics_are_requested_at_once_and_with_every_refresh() {
 }
 
 #[test]
-fn b041_missing_subscribed_topic_is_requested_again_without_an_application_error() {
-    // Each row has the topic's error, and whether the request is retried before the regular refresh.
+fn b041_subscribed_topic_with_a_metadata_error_is_requested_again_without_failing_poll() {
+    // Each row has the topic's error code, and whether the Metadata request is retried without waiting for
+    // `metadata.max.age.ms`.
     let table = [
         (UNKNOWN, true),
         (ErrorCode::LEADER_NOT_AVAILABLE, true),
@@ -174,7 +175,7 @@ fn b041_missing_subscribed_topic_is_requested_again_without_an_application_error
 }
 
 #[test]
-fn f025_cached_subscribed_topic_is_marked_missing_only_after_a_lasting_error() {
+fn f025_subscribed_topic_leaves_the_snapshot_after_4_s_as_unknown_but_stays_if_only_leaderless() {
     for (error, is_lasting) in [(UNKNOWN, true), (ErrorCode::LEADER_NOT_AVAILABLE, false)] {
         let mut world = World::new();
         world.watch(names(["t"]));
@@ -225,7 +226,7 @@ fn b158_topic_is_requested_by_id_until_its_name_is_known() {
 }
 
 #[test]
-fn requests_by_name_and_by_id_are_separate_and_alternate() {
+fn metadata_requests_by_name_and_by_id_alternate_while_topics_of_both_kinds_are_missing() {
     let mut world = World::new();
     let both = WatchTopics {
         ids: ids([8]).ids,
@@ -250,7 +251,7 @@ fn requests_by_name_and_by_id_are_separate_and_alternate() {
 }
 
 #[test]
-fn f012_recreated_topic_is_detected_by_name_and_by_id() {
+fn f012_snapshot_gets_the_new_id_of_a_recreated_topic_from_a_request_by_name_or_by_id() {
     let mut world = World::new();
     let watch = |id| WatchTopics {
         ids: ids([id]).ids,
@@ -258,15 +259,15 @@ fn f012_recreated_topic_is_detected_by_name_and_by_id() {
     };
     world.watch(watch(7));
     world.respond(response([("t", Ok(7))]));
-    // The topic is recreated with id 8, which the response to a request by name reveals.
+    // The topic is recreated with id 8. The machine learns the new id from a Metadata request by topic name.
     world.stale();
     world.next_request(SOON);
     let snapshot = world.after(response([("t", Ok(8))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(8));
     assert!(snapshot.topic_with_id(Uuid::from_u128(7)).is_none());
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_some());
-    // The topic is recreated again, with id 9. This time the group's assignment has the new id before a request by name
-    // reveals it.
+    // The topic is recreated again, with id 9. This time the group's assignment contains the new id first, so the
+    // machine learns of the change from a Metadata request by topic id.
     assert_eq!(world.next_request(SOON), with_id(7));
     world.respond(response([]));
     world.watch(watch(9));
@@ -274,7 +275,8 @@ fn f012_recreated_topic_is_detected_by_name_and_by_id() {
     let snapshot = world.after(response([("t", Ok(9))]));
     assert_eq!(snapshot.topics["t"].topic.id, Uuid::from_u128(9));
     assert!(snapshot.topic_with_id(Uuid::from_u128(8)).is_none());
-    // Nothing is missing, so the next request is the regular refresh.
+    // The snapshot has every topic that the group needs, so no Metadata request is sent until `metadata.max.age.ms` has
+    // passed.
     assert_eq!(world.next_request(MAX_AGE), named(["t"]));
     // A stale response with the previous id changes nothing.
     let snapshot = world.after(response([("t", Ok(8))]));
@@ -282,7 +284,7 @@ fn f012_recreated_topic_is_detected_by_name_and_by_id() {
 }
 
 #[test]
-fn b153_all_topics_are_listed_at_once_and_every_metadata_max_age_ms() {
+fn b153_pattern_subscription_requests_all_topics_immediately_and_every_metadata_max_age_ms() {
     let mut world = World::assigned(1);
     world.respond(response([("t", Ok(7))]));
     world.watch(everything());
@@ -290,8 +292,8 @@ fn b153_all_topics_are_listed_at_once_and_every_metadata_max_age_ms() {
     let snapshot = world.after(response([("t", Ok(7)), ("u", Ok(8)), ("v", Ok(9))]));
     assert_eq!(topics(&snapshot), ["t", "u", "v"]);
     let begin = world.now;
-    // A refresh that is triggered by stale metadata requests only the assigned topic, and does not postpone the
-    // periodic request for all topics.
+    // An extra refresh, as after a leader error, requests only the assigned topic. It does not postpone the request for
+    // all topics that is due after `metadata.max.age.ms`.
     world.stale();
     assert_eq!(world.next_request(SOON), named(["t"]));
     let snapshot = world.after(response([("t", Ok(7))]));
@@ -325,7 +327,8 @@ fn subscribed_topic_missing_from_the_list_of_all_topics_is_requested_by_name() {
 }
 
 #[test]
-fn list_of_all_topics_that_arrives_after_a_pattern_subscription_ends_caches_no_unneeded_topic() {
+fn only_subscribed_topics_are_cached_from_a_full_topic_list_that_arrives_after_a_pattern_is_removed()
+ {
     let mut world = World::new();
     assert_eq!(
         requested_topics(&world.watch(everything())),
@@ -350,10 +353,11 @@ fn b120_assigned_topic_missing_from_the_list_of_all_topics_stays_cached_and_is_r
 /// A topic that was matched by a pattern was not named by the application, so its deletion is not an error, and no
 /// Metadata request may recreate it.
 #[test]
-fn b153_deleted_topic_matched_by_a_pattern_is_dropped_without_an_error() {
+fn b153_deleted_topic_matched_by_a_pattern_is_removed_from_the_snapshot_without_an_error() {
     for (watched, may_create, reports) in [
         (everything(), false, 0),
-        // The coordinator assigned this id through a broker-side pattern (KIP-848).
+        // In this case the group knows the topic only by id, as when the broker matches the subscription pattern
+        // (KIP-848).
         (ids([7]), false, 0),
         (names(["t"]), true, 1),
     ] {
@@ -392,7 +396,7 @@ fn b153_deleted_topic_matched_by_a_pattern_is_dropped_without_an_error() {
 }
 
 #[test]
-fn racks_and_replicas_are_published_when_they_change() {
+fn snapshot_includes_racks_and_replicas_and_is_published_again_when_replicas_change() {
     let mut world = World::new();
     world.watch(names(["t"]));
     let described = |replicas: [&[i32]; 2], leader_epoch| {
