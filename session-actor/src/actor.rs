@@ -47,8 +47,8 @@ pub struct LaneOptions {
     pub fetch_min_bytes: i32,
     /// `isolation.level`.
     pub isolation_level: IsolationLevel,
-    /// `socket.connection.setup.timeout.ms`: the time limit for opening a connection, including its first request and
-    /// response.
+    /// `socket.connection.setup.timeout.ms`: the time limit for opening a connection, including the initial ApiVersions
+    /// exchange.
     pub setup_timeout: Duration,
     /// Opens the connections to brokers, including TLS and SASL if they are configured.
     pub connector: Arc<dyn Connect>,
@@ -97,12 +97,13 @@ pub struct SessionActor {
     ticket: Option<Ticket>,
     link: Option<Link>,
     effects: Vec<Effect<FetchedRecords>>,
-    /// A response body that arrived together with its length prefix. The body is handled only after the machine's
-    /// current effects have been performed, so that the machine is not re-entered.
+    /// A response body that was read together with its length prefix and has not been decoded yet. It is stored until
+    /// the state machine's current effects have been performed, because passing it on at once would re-enter the
+    /// machine.
     ready_body: Option<Bytes>,
     alarm: Alarm,
-    /// The connection error that the machine is currently handling. It is kept here for the log and for the report to
-    /// the metadata actor.
+    /// The connection error that the state machine is currently handling. The machine receives only a reason text, so
+    /// the actor keeps the error for the log and for its report to the metadata actor.
     error: Option<WireError>,
     /// Whether a failure was logged since the last successful connection.
     warned: bool,
@@ -187,8 +188,9 @@ impl SessionActor {
         self
     }
 
-    /// Reports to `recipient` when Fetch requests have failed for `interval`, and again after each further interval.
-    /// `max_backoff` is the longest backoff before a retry, without jitter.
+    /// Makes the lane notify `recipient` once its Fetch requests have kept failing for `interval`, and again after each
+    /// further `interval`. `max_backoff` is the longest backoff between two retries. The lane uses it to recognize when
+    /// a failed request is no longer being retried.
     #[must_use]
     pub fn reporting_stalls(
         mut self,
@@ -201,8 +203,8 @@ impl SessionActor {
         self
     }
 
-    /// Runs `event` on the stall detector, which tracks how long Fetch requests have been failing, and sends the
-    /// resulting report, if any.
+    /// Calls `event` on `Stalls`, which tracks how long Fetch requests have been failing. If `event` returns a report
+    /// of a failure or a recovery, the report is sent to the metadata actor.
     fn detect_stall(&mut self, event: impl FnOnce(&mut Stalls, Instant) -> Option<FetchStalled>) {
         if let Some((stalls, recipient)) = &mut self.stalls
             && let Some(report) = event(stalls, actor_kit::now())
@@ -211,8 +213,8 @@ impl SessionActor {
         }
     }
 
-    /// Derives the progress of the current request from an effect of the machine, and passes it to the stall detector,
-    /// which reports Fetch requests that keep failing.
+    /// Updates `Stalls`, which tracks how long Fetch requests have been failing, from an effect of the state machine.
+    /// The effect shows whether the lane begins to wait for the broker, stops waiting or has received a response.
     fn track(&mut self, now: Instant, effect: &Effect<FetchedRecords>) {
         let Some((stalls, recipient)) = &mut self.stalls else {
             return;
@@ -327,8 +329,8 @@ impl SessionActor {
         self.error = None;
     }
 
-    /// Reports a failed request to the stall detector and the metadata actor. Only the first failure since the lane
-    /// last connected is logged as a warning.
+    /// Records a failed request in `Stalls`, which tracks how long requests have been failing, and reports it to the
+    /// metadata actor. Only the first failure since the lane last connected is logged as a warning.
     fn report_failure(&mut self) {
         // If no connection error was stored, the failure is a timeout that the state machine detected.
         let error = self.error.take().unwrap_or_else(|| WireError::Timeout {
@@ -338,7 +340,8 @@ impl SessionActor {
         });
         self.detect_stall(|stalls, now| stalls.failed(now, error.clone()));
         let is_first = !std::mem::replace(&mut self.warned, true);
-        // A failure to connect is not logged here. The metadata actor logs it, once for all connections to that broker.
+        // The lane does not log a failure to connect, because the metadata actor logs it once for all connections to
+        // that broker.
         if is_first && !matches!(error, WireError::Connect { .. }) {
             warn!(lane = %self.lane, %error, "Fetch failed; retrying with backoff");
         }

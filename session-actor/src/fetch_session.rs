@@ -1,8 +1,9 @@
 //! The client side of an incremental fetch session (KIP-227), as a state machine without clock or I/O. It computes what each
 //! request must list so that the broker's cached partitions equal the granted ones.
 //!
-//! The broker fetches a partition that an incremental request omits *at the offset last sent* (measured on Kafka 4.4). A request
-//! therefore forgets every partition that the grant lacks, and lists every partition whose values changed.
+//! When an incremental request omits a partition of the session, the broker still fetches it, *at the offset last sent*
+//! (measured on Kafka 4.4). A request therefore removes from the session every partition that the grant lacks, and
+//! lists every partition whose offset, leader epoch or byte limit has changed.
 //!
 //! # Inputs and outputs
 //!
@@ -52,7 +53,8 @@ const REFUSED: Backoff = Backoff {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Next {
-    /// A full request, which lists every partition. It also closes session `closes`, unless that is 0.
+    /// The next request is a full Fetch request, which lists every partition. If `closes` is not 0, the request also
+    /// closes the earlier session with that id.
     Full { closes: i32 },
     /// An incremental request, which lists only the changes.
     Incremental { id: i32, epoch: i32 },
@@ -62,8 +64,8 @@ enum Next {
 struct Entry {
     located: Located,
     sent: Sent,
-    /// The fetch offset that the buffer granted. For a parked partition, the request may carry a different offset; see
-    /// [`Entry::parking`].
+    /// The fetch offset that the buffer granted. For a parked partition, the request may carry the high watermark or
+    /// last stable offset instead; see [`Entry::parking`].
     granted: i64,
     /// The fetch epoch under which the current request fetches the partition.
     epoch: FetchEpoch,
@@ -71,9 +73,8 @@ struct Entry {
     parked: bool,
     watermarks: Watermarks,
     isolation: IsolationLevel,
-    /// The sequence number of the last request whose grant included this partition. After all partitions of a grant
-    /// have been compared with the session, an older number means that the grant omits this partition, which must then
-    /// be forgotten.
+    /// The sequence number of the last request whose grant included this partition. It identifies the partitions that a
+    /// new grant omits: they keep an older number, and are then removed from the session.
     request: Derived<u64>,
     /// The sequence number of the last response that included the partition.
     response: u64,
@@ -99,41 +100,42 @@ pub struct FetchSession {
     names: BTreeMap<Box<[u8]>, BTreeMap<i32, PartitionId>>,
     refusals: u32,
     retry_session_at: Option<Instant>,
-    /// Whether the response to a touch was discarded unread, so that the next request for records must be a full one.
-    /// The broker would not repeat the watermarks of that response, and has moved the partitions whose records it
-    /// contained to the end of its serving order.
+    /// Whether the response to a touch was discarded unread. The next request for records must then be a full one, for
+    /// two reasons. An incremental response would not repeat the watermarks that were discarded. The broker has also
+    /// moved the partitions whose records were discarded to the end of the order in which it serves the session.
     has_missed_response: bool,
-    /// The partitions whose cached watermarks may have to be sent to the buffer again, because the buffer may not have
-    /// received them since the partition's fetch epoch changed or while it was parked.
+    /// The partitions whose cached watermarks the buffer may lack. A partition is added when its fetch epoch changes,
+    /// because the buffer needs the watermarks again under the new epoch. It is also added when it receives watermarks
+    /// while parked, because results for parked partitions are not passed to the buffer.
     renewed: Vec<PartitionId>,
-    /// The parked partitions whose fetch offset must be updated in the next request. That offset follows the
-    /// partition's watermarks, which a response has moved.
+    /// The parked partitions whose fetch offset must be updated in the next request. A parked partition is fetched at
+    /// the end of its log, so that it returns no records, and a response has shown that this end has moved.
     misparked: Derived<Vec<PartitionId>>,
-    /// The grant and the partition table from which the last request was built. If it is `None`, the next request
-    /// compares every partition with the session.
+    /// Identifies the grant from which the last request was built. If the next grant lists its differences from that
+    /// one, only those partitions are compared with the session. If this is `None`, all partitions are compared.
     base: Derived<Option<Base>>,
     requests: u64,
     responses: u64,
-    /// A fault that tests inject: the session does not record the offsets and limits that a touch sent, so the next
-    /// request omits changes that the broker needs (I5).
+    /// Enables a deliberate bug for tests: the session does not record the offsets and byte limits that a touch sent.
+    /// The next request then fails to restore the real ones at the broker, which violates invariant I5.
     #[cfg(feature = "mutants")]
     forgets_touches: bool,
 }
 
 impl FetchSession {
-    /// Injects a fault: the session no longer records the offsets and limits that a touch sent. Only the model checker
-    /// in `fetch-actor/tests/explorer` calls this.
+    /// Enables a deliberate bug: the session no longer records the offsets and byte limits that a touch sent. The model
+    /// checker in `fetch-actor/tests/explorer` calls this to prove that it detects the bug.
     #[cfg(feature = "mutants")]
     pub const fn forget_touches(&mut self) {
         self.forgets_touches = true;
     }
 
-    /// Creates the state for lane 1, which requests a session.
+    /// Creates the state for the session lane, which requests an incremental fetch session.
     pub const fn incremental() -> Self {
         Self::new(true)
     }
 
-    /// Creates the state for lane 2, whose requests never create a fetch session at the broker.
+    /// Creates the state for the quick lane, whose requests never create a fetch session at the broker.
     pub const fn sessionless() -> Self {
         Self::new(false)
     }
@@ -168,7 +170,7 @@ impl FetchSession {
         }
     }
 
-    /// Returns the id of the live session.
+    /// Returns the id of the fetch session, or `None` if no session is established.
     pub const fn id(&self) -> Option<i32> {
         match self.next {
             Next::Incremental { id, .. } => Some(id),
@@ -207,8 +209,8 @@ impl FetchSession {
             return None;
         };
         self.requests += 1;
-        // The touch overwrites the offsets and limits of the last grant, so the next request cannot rely on a list of
-        // changes and must compare every partition.
+        // The touch changes the offsets and byte limits of the whole session. The next request must therefore compare
+        // every partition with its grant, and not only those that changed since the previous grant.
         self.base.0 = None;
         self.misparked.clear();
         let mut named = Vec::new();
@@ -276,7 +278,8 @@ impl FetchSession {
             .map(|entry| entry.epoch)
     }
 
-    /// Returns the offset at which the current request fetches a partition; `None` as for [`asked`](Self::asked).
+    /// Returns the offset at which the current request fetches a partition, or `None` if the partition is parked or not
+    /// in the session.
     #[doc(alias = "fetch_offset")]
     pub fn asked_offset(&self, partition: PartitionId) -> Option<i64> {
         self.entry(partition)
@@ -308,9 +311,9 @@ impl FetchSession {
         }
     }
 
-    /// Returns the cached watermarks that the buffer still needs: those of partitions whose fetch epoch has changed,
-    /// for example by a seek, and that the last response omitted. The buffer needs them under the new fetch epoch, but
-    /// a broker does not repeat unchanged values.
+    /// Returns the cached watermarks to send to the buffer in addition to the last response. After a partition's fetch
+    /// epoch changes, as by a seek, the buffer needs its watermarks again. An incremental response omits a partition
+    /// whose watermarks are unchanged, so the cached values fill that gap.
     #[doc(alias = "unreported_watermarks")]
     pub fn untold(&mut self) -> Vec<(PartitionId, FetchEpoch, Watermarks)> {
         let mut renewed = std::mem::take(&mut self.renewed);
@@ -319,8 +322,9 @@ impl FetchSession {
         let mut unreported = Vec::new();
         for id in renewed {
             match self.entry(id) {
-                // The other lane is fetching this parked partition, but its request may fail. The watermarks therefore
-                // stay queued, to be reported once this lane fetches the partition again.
+                // The partition is parked, so its watermarks are not sent to the buffer now. It stays on the list until
+                // this lane fetches it again, because the other lane's request for it may fail and deliver no
+                // watermarks.
                 Some(entry) if entry.parked => self.renewed.push(id),
                 Some(entry) if entry.response != self.responses && entry.watermarks.high >= 0 => {
                     unreported.push((id, entry.epoch, entry.watermarks));
@@ -388,8 +392,8 @@ impl FetchSession {
                         "the full Fetch response does not match the requested partitions",
                     );
                 }
-                // No session exists if the broker returned session id 0. A nonzero id is ignored too if the request did
-                // not try to create a session, because no broker keeps a session in that case.
+                // Session id 0 means that the broker created no session. If the request did not try to create one, any
+                // returned id is ignored, because brokers keep no session for such a request.
                 if head.session_id == 0 || !self.creates_session {
                     self.refused(now);
                 } else {
@@ -429,8 +433,8 @@ impl FetchSession {
     }
 
     /// Records that the response to a touch was too large and was discarded unread. A response with a session error is
-    /// small, so the session is still valid and further touches can use it. The next request for records is a full one,
-    /// which replaces the session.
+    /// small, so a large one implies that the session is still valid, and further touches can use it. The next request
+    /// for records is a full one, because the broker would not repeat the discarded watermarks.
     pub fn skipped(&mut self) {
         self.has_missed_response = true;
         match self.next {
@@ -506,8 +510,9 @@ impl FetchSession {
         self.base.0 = None;
     }
 
-    /// Removes the unassigned partition whose index in `entries` is now reused by `partition`, and returns it for the
-    /// request's list of forgotten partitions.
+    /// Frees the index in `entries` that the newly assigned `partition` needs. If a partition that is no longer
+    /// assigned still occupies it, that partition is removed and returned, so that the request can remove it from the
+    /// broker's session too.
     fn evict_from_slot(&mut self, partition: PartitionId) -> Option<Forgotten> {
         let former = self.entries.get(partition.slot())?.as_ref()?;
         let former = former.located.partition;

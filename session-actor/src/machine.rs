@@ -91,7 +91,8 @@ enum State {
         late_at: Instant,
         kept: bool,
     },
-    /// The lane waits out a throttle time, or the backoff after a failure or after rejected responses.
+    /// The lane sends nothing until `until`. It waits either for a broker's throttle time, or for the backoff after a
+    /// connection failure or repeated unusable responses.
     Resting { until: Instant },
     /// The lane is closed permanently.
     Closed,
@@ -114,9 +115,9 @@ pub struct SessionMachine {
     jitter: Jitter,
 }
 
-/// The `max_wait_ms` of a Fetch request that the buffer granted with `MaxWait::Short`. The value bounds the delay for a
-/// partition that becomes fetchable while both lanes are busy, and limits such requests to 20 per second when there is
-/// no data.
+/// The `max_wait_ms` of a Fetch request for which the buffer chose a short long poll (`MaxWait::Short`). A partition
+/// that becomes fetchable while both lanes are busy waits at most this long for a lane. When there is no data, at most
+/// 20 such requests are sent per second.
 const SHORT_WAIT: Duration = Duration::from_millis(50);
 
 /// A response counts as late, and triggers a metadata refresh, once it has taken this much longer than the request's
@@ -127,10 +128,9 @@ const GRACE: Duration = Duration::from_secs(1);
 /// needs some seconds on a slow network.
 const BODY_GRACE: Duration = Duration::from_secs(5);
 
-/// The upper limit of the extended `max_wait_ms` that is used when a broker has refused a fetch session and the buffer
-/// permits a longer wait. Without a session every request lists all partitions, so fewer requests are preferable: this
-/// limit cuts idle requests to a twentieth at the default `fetch.max.wait.ms`, and a hung broker is still noticed well
-/// within `request.timeout.ms`.
+/// The upper limit of `max_wait_ms` while a broker refuses to create a fetch session. Every request then lists all
+/// partitions, so the lane may poll for longer than `fetch.max.wait.ms` to send fewer of them. This limit cuts idle
+/// requests to a twentieth of the default rate, and still reveals a hung broker well within `request.timeout.ms`.
 const MAX_SESSIONLESS_WAIT: Duration = Duration::from_secs(10);
 
 /// The size in bytes above which the response to a touch is discarded unread.
@@ -161,7 +161,7 @@ impl SessionMachine {
         self.failures
     }
 
-    /// Returns the end of the throttle time or backoff.
+    /// Returns when the lane's current throttle time or backoff ends, or `None` if it is waiting for neither.
     pub(crate) const fn resting_until(&self) -> Option<Instant> {
         match self.state {
             State::Resting { until } => Some(until),
@@ -169,7 +169,7 @@ impl SessionMachine {
         }
     }
 
-    /// Starts a job from the planner. The lane must be idle.
+    /// Starts the Fetch request or touch that the planner sent. The lane must be idle.
     pub fn start<D>(
         &mut self,
         now: Instant,
@@ -268,15 +268,16 @@ impl SessionMachine {
         self.used = Some(now);
     }
 
-    /// Returns the `max_wait_ms` for the Fetch request that was just built, given the kind of wait that the buffer
-    /// granted.
+    /// Returns the `max_wait_ms` for the Fetch request that was just built. `granted` is the buffer's choice between no
+    /// wait, a short wait, `fetch.max.wait.ms` and an extended wait.
     fn max_wait(&self, now: Instant, granted: MaxWait) -> Duration {
         let usual = self.config.fetch_max_wait;
         match (granted, self.session.asks_again_at()) {
             (MaxWait::Zero, _) => Duration::ZERO,
             (MaxWait::Short, _) => usual.min(SHORT_WAIT),
-            // The broker has refused a fetch session, so the long poll is extended to save full requests. It lasts only
-            // until the next attempt to create a session is due, so that it does not delay that attempt.
+            // The broker has refused to create a fetch session, so every request lists all partitions. A longer poll
+            // means fewer of these large requests. The poll ends when the next attempt to create a session is due, so
+            // that it does not delay that attempt.
             (MaxWait::Patient, Some(next_attempt)) => next_attempt
                 .saturating_duration_since(now)
                 .min(MAX_SESSIONLESS_WAIT)
@@ -317,7 +318,8 @@ impl SessionMachine {
         };
     }
 
-    /// Handles the buffer's decision on a response that waits for memory: it is read if `kept` is true, and discarded otherwise.
+    /// Handles the buffer's decision on a response that is larger than the memory reserved for it. The body is read if
+    /// `kept` is true, and discarded otherwise.
     pub fn memory<D>(
         &mut self,
         now: Instant,
@@ -330,13 +332,13 @@ impl SessionMachine {
             {
                 self.read(now, work, kept, effects);
             }
-            // The decision is ignored, because the connection was lost while the response waited for memory. That
-            // failure was already reported to the buffer.
+            // The buffer's decision on memory is ignored, because its request has already ended, as when the connection
+            // was lost meanwhile.
             other => self.state = other,
         }
     }
 
-    /// Handles the end of a response body that was discarded.
+    /// Handles the shell's notice that it has finished discarding a response body without decoding it.
     pub fn skipped<D>(&mut self, now: Instant, effects: &mut Vec<Effect<D>>) {
         match std::mem::replace(&mut self.state, State::Idle) {
             State::Reading { work, .. } => {
@@ -385,13 +387,14 @@ impl SessionMachine {
         let outcome = match verdict {
             Verdict::Accepted => {
                 self.rejections = 0;
-                // The new leaders are sent to the metadata actor before the response is sent to the buffer, because the
-                // buffer requests a metadata refresh when it sees the partitions' leader errors.
+                // The metadata actor gets the new leaders before the buffer gets the response. The buffer reacts to
+                // leader errors by requesting a metadata refresh, and the new leaders should be known by then.
                 if !response.leaders.is_empty() {
                     effects.push(Effect::LeadersTold(response.leaders));
                 }
-                // A throttled broker responds without partitions (KIP-219). That does not mean that the watermarks are
-                // unchanged, so no cached watermarks are reported to the buffer.
+                // A throttled response has no partitions (KIP-219). Normally an omitted partition has unchanged
+                // watermarks, and the cached ones may be sent to the buffer. That does not hold for a throttled
+                // response, so the buffer gets an empty result.
                 if response.partitions.is_empty() && !response.throttle.is_zero() {
                     Outcome::Reply(Vec::new())
                 } else {
@@ -402,8 +405,8 @@ impl SessionMachine {
                 reason,
                 refresh_metadata,
             } => {
-                // After the first rejected response, typically for an evicted session, the lane retries at once.
-                // Consecutive rejections cause a backoff, to avoid a tight loop.
+                // After the first unusable response, typically for a session that the broker evicted, the lane retries
+                // at once. Further unusable responses in a row cause a backoff, to avoid a tight loop.
                 if let Some(before) = self.rejections.checked_sub(1) {
                     let random = self.jitter.next();
                     delay = delay.max(self.config.reconnect.delay(before, random));
@@ -581,8 +584,9 @@ impl SessionMachine {
             State::Idle | State::Resting { .. } | State::Closed => {}
         }
         let plan = self.session.close();
-        // The request that closes the fetch session may be sent while another request is in flight. It is not sent
-        // during a response body or a re-authentication, which would have to finish first.
+        // The request that closes the fetch session can be sent while a Fetch request awaits its response. It is
+        // omitted if a response is partly read or a re-authentication is in progress, because those would have to
+        // finish first.
         self.connection.take().filter(|_| !mid_exchange)?;
         plan
     }

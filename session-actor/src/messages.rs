@@ -44,9 +44,9 @@ pub struct LaneIdle {
     pub node: NodeId,
     /// Which of the broker's two lanes is idle.
     pub lane: Lane,
-    /// The state of the lane's fetch session. If the session is live, the planner schedules touches so that the broker
-    /// does not evict it. If the broker refused a session, the planner reports that to the buffer in its next
-    /// reservation.
+    /// The state of the lane's fetch session. If a session exists, the planner schedules touches so that the broker
+    /// does not evict it. If the broker refused to create one, the planner passes that on to the buffer, which may then
+    /// allow longer polls.
     pub session: SessionState,
 }
 

@@ -14,8 +14,8 @@ use kafka_types::{ErrorCode, Peer};
 use kafka_wire::WireError;
 use metadata_actor::messages::FetchStalled;
 
-/// The time that a healthy broker may need to accept a connection, or to respond once a request's `max_wait_ms` has
-/// passed.
+/// A connection attempt counts as overdue after this time. A response counts as overdue this long after its request's
+/// `max_wait_ms` has passed.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// A connection or response that the lane is waiting for.
@@ -31,8 +31,8 @@ pub(crate) struct Stalls {
     peer: Peer,
     lane: Lane,
     interval: Duration,
-    /// If a failed request is not retried for this long, its series of failures counts as ended, because the partitions
-    /// were paused or have moved to another broker.
+    /// If the lane does not retry a failed request for this long, the earlier failures are forgotten. The partitions
+    /// have then presumably been paused or moved to another broker, so there is nothing to report.
     max_gap: Duration,
     attempt: Option<Attempt>,
     last_attempt: Option<Instant>,
@@ -67,8 +67,9 @@ impl Stalls {
         let max_gap = self.max_gap;
         self.last_attempt = Some(now);
         if !self.partitions.is_empty() {
-            // A partition's failures are remembered for at least one report interval, because its retry may be delayed
-            // by a lack of memory or by a broker quota.
+            // A partition's failures are forgotten if it is not fetched again. They are kept for at least `interval`,
+            // the time after which failures are reported, because a lack of memory or a broker quota may delay the
+            // retry.
             let max_gap = max_gap.max(self.interval);
             self.partitions
                 .retain(|_, streak| now - streak.last_failure() <= max_gap);
@@ -101,7 +102,8 @@ impl Stalls {
         }
         let began = match (attempt, &cause) {
             (Some(attempt), _) if attempt.late_at <= now => attempt.began,
-            // The response body timed out, so the failure is dated back to the start of that timeout.
+            // The timeout occurred while the response body was being read. The broker counts as failing since the start
+            // of that wait, and not only from now.
             (None, WireError::Timeout { after, .. }) => now.checked_sub(*after).unwrap_or(now),
             _ => now,
         };
@@ -114,8 +116,8 @@ impl Stalls {
             .then(|| FetchStalled::Broker(streak.cause().clone()))
     }
 
-    /// Records an accepted response, which ends the broker's series of failures. Returns a `Recovered` report if there
-    /// was such a series.
+    /// Records a usable response, after which the broker no longer counts as failing. Returns a `Recovered` report if
+    /// its requests had been failing.
     pub(crate) fn succeeded(&mut self) -> Option<FetchStalled> {
         self.broker
             .take()
@@ -141,8 +143,9 @@ impl Stalls {
             if !is_retried_silently(code) {
                 continue;
             }
-            // A single `OFFSET_OUT_OF_RANGE` is resolved by an offset reset. The error continues a series of failures
-            // only if it recurs after a reset, which shows as a new fetch epoch.
+            // An offset reset normally resolves `OFFSET_OUT_OF_RANGE`, so repetitions under the same fetch epoch do not
+            // count as a persistent failure. They count only if the error recurs after a reset, which gives the
+            // partition a new fetch epoch.
             let earlier = before.remove(&reply.partition).filter(|streak| {
                 if streak.cause().0 == reply.epoch {
                     code != ErrorCode::OFFSET_OUT_OF_RANGE
@@ -181,8 +184,8 @@ impl Stalls {
         Some((cause, now - attempt.late_at + GRACE))
     }
 
-    /// Returns the time and code of the last error of each partition that the buffer is retrying without an immediate
-    /// report to the application.
+    /// Returns the time and code of the last error of each failing partition. Only errors that the buffer retries
+    /// silently are included, because `poll` returns the others at once.
     pub(crate) fn partition_errors(&self) -> BTreeMap<PartitionId, (Instant, ErrorCode)> {
         let streaks = self.partitions.iter();
         streaks
@@ -190,8 +193,9 @@ impl Stalls {
             .collect()
     }
 
-    /// Returns when `timeout` must be called next. If a report of failing requests becomes due while a connection or
-    /// response is overdue, it is sent without waiting for that attempt to time out.
+    /// Returns when `timeout` must be called next. While the lane waits for the broker, this is when a failure report
+    /// is due, so that the report need not wait for `request.timeout.ms`. Otherwise it is when earlier failures are
+    /// forgotten because no retry has followed.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         let Some(Attempt { began, late_at }) = self.attempt.filter(|_| self.lane == Lane::Session)
         else {

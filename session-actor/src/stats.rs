@@ -33,7 +33,7 @@ struct Recent {
 pub struct FetchSamples {
     /// Milliseconds from request to complete response, including the long poll.
     pub latency: Sampled,
-    /// Record bytes per non-empty response.
+    /// The size in bytes of the records in each response that had any.
     pub size: Sampled,
     /// Broker throttle time in milliseconds, usually 0 (KIP-219).
     pub throttle: Sampled,
@@ -58,14 +58,14 @@ pub struct FetchCounts {
     pub requests: u64,
     /// Requests that only kept a session alive.
     pub touches: u64,
-    /// Responses that were read, those to touches included.
+    /// The number of Fetch responses that were read, including the responses to touches.
     pub responses: u64,
     /// Responses that brought records.
     pub responses_with_data: u64,
     /// Bytes of all fetch responses, their length fields included.
     pub bytes_received: u64,
-    /// The number of times that a fetch session was reset, after a rejected response or a connection failure during a
-    /// request.
+    /// The number of times that a fetch session was reset, because a response had a top-level error or did not match
+    /// its request, or because the connection failed during a request.
     pub sessions_lost: u64,
     /// Connections made for fetching.
     pub connections: u64,

@@ -7,8 +7,9 @@ use tokio::time::Instant;
 use super::SessionActor;
 
 impl SessionActor {
-    /// Begins a re-authentication by sending the first SASL request. The read half of the socket is held by a pending
-    /// read at this point, so the exchange continues in `finish_authentication` when that read sees the response.
+    /// Begins a re-authentication by sending the first SASL request. The lane always has a read pending on the socket,
+    /// so this method cannot read the response itself. `finish_authentication` continues the exchange when that pending
+    /// read completes.
     pub(super) fn authenticate(&mut self, ctx: &mut Context<Self>) {
         if let Some(link) = &mut self.link
             && let (Some(authenticator), Some(writer)) = (&link.authenticator, &mut link.writer)
@@ -23,8 +24,8 @@ impl SessionActor {
         self.link.as_ref().is_some_and(|link| link.authenticating)
     }
 
-    /// Runs the rest of the SASL exchange once the first response has begun to arrive and the read half of the socket
-    /// is available again. The state machine enforces the timeout.
+    /// Runs the rest of a SASL re-authentication, once the length prefix of the broker's first response has been read.
+    /// This method sets no timeout, because the state machine has one.
     pub(super) fn finish_authentication(&mut self, ctx: &mut Context<Self>) {
         let Some(link) = &mut self.link else {
             return;
@@ -34,8 +35,9 @@ impl SessionActor {
             link.reader.take(),
             link.writer.take(),
         ) else {
-            // The broker responded before the SASL request was fully written, so the write half of the socket is still
-            // in use. Nothing more is done, and the state machine's timeout will fail the connection.
+            // The broker responded before the SASL request was fully written, so the pending write still owns the
+            // socket's write half. The exchange cannot continue, and the state machine's timeout will fail the
+            // connection.
             return;
         };
         let finishing = async move {

@@ -28,7 +28,8 @@ use crate::stats::ResponseFacts;
 /// with the bytes that arrive, so that a false length prefix cannot cause a huge allocation.
 const FIRST_CAPACITY: usize = 64 << 20;
 
-/// An open connection. The reader or the writer is `None` while a future uses it.
+/// An open connection to the broker. The `reader` or `writer` half of the socket is `None` while a pending read or
+/// write owns it.
 pub(super) struct Link {
     pub(super) reader: Option<Reader>,
     pub(super) writer: Option<Writer>,
@@ -310,8 +311,8 @@ impl SessionActor {
         drop(body);
         match decoded {
             Ok(response) => {
-                // The response to a touch has no ticket through which its memory would be counted, so its bytes are
-                // charged to the budget here.
+                // The bytes of a Fetch response normally count against the budget through the request's ticket. A touch
+                // has no ticket, so the bytes of its response are charged to the budget directly.
                 if self.ticket.is_none() {
                     self.options.memory.charge(received);
                 }

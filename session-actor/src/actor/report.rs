@@ -33,7 +33,7 @@ pub struct LaneReport {
     pub is_session_refused: bool,
     /// The remaining throttle time.
     pub throttle: Option<Duration>,
-    /// Why the lane's requests are failing, and how long they have been failing.
+    /// The error with which the lane's requests are failing, and how long they have been failing.
     pub failure: Option<(WireError, Duration)>,
     /// The last retriable error of each failing partition, and when it occurred.
     pub partition_errors: BTreeMap<PartitionId, (Instant, ErrorCode)>,

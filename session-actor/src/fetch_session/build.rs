@@ -10,8 +10,9 @@ use super::{
     FINAL_EPOCH, FetchSession, Forgotten, INITIAL_EPOCH, Named, Next, PartitionTable, Plan, sent,
 };
 
-/// The grant and the partition table from which the last request was built. If the next grant lists its changes
-/// relative to this grant, only the changed partitions need to be compared with the session.
+/// Identifies the grant from which the last request was built, and the mapping from `PartitionId` to topic that was
+/// used. A grant can list its differences from the previous grant. If that previous grant is this one, only the listed
+/// partitions need to be compared with the session.
 #[derive(Debug, Clone)]
 pub(super) struct Base {
     grant: TicketId,
@@ -45,8 +46,8 @@ impl FetchSession {
             grant: grant.ticket,
             table: Arc::clone(table),
         });
-        // If the table of topic names and ids was replaced, topics may have been recreated, so every partition must be
-        // compared with the session.
+        // A new `PartitionTable` may have new topic ids. The shortcut of comparing only the partitions that changed
+        // since the previous grant is therefore taken only if the table is the same.
         let base = base.filter(|base| Arc::ptr_eq(&base.table, table));
         if let Next::Incremental { id, epoch } = self.next
             && let Some(changes) = &*grant.changes
@@ -88,8 +89,9 @@ impl FetchSession {
         self.creates_session =
             self.wants_session && self.retry_session_at.is_none_or(|at| at <= now);
         let mut order: Vec<&Ask> = asks.iter().collect();
-        // The least recently served partition is listed first, so that none starves: a broker rotates partitions only
-        // within a session (KAFKA-12330), and returns an oversized batch only for the first partition that has records.
+        // The partition that has gone longest without records is listed first, so that none starves. A broker serves a
+        // full request in the order listed (KAFKA-12330), and only the first partition with records may exceed the byte
+        // limits with an oversized batch.
         order.sort_by_key(|ask| ask.served);
         let mut named = Vec::with_capacity(asks.len());
         for ask in order {
@@ -125,7 +127,8 @@ impl FetchSession {
         difference
     }
 
-    /// Like [`difference`](Self::difference), but compares only the partitions that may have changed.
+    /// Like [`difference`](Self::difference), returns the changes that an incremental request must carry. It compares
+    /// only the partitions that changed since the previous grant, and the parked partitions whose log end has moved.
     fn difference_of(&mut self, changes: &Changes, table: &PartitionTable) -> Difference {
         let mut difference = Difference::default();
         for ask in &changes.asks {
@@ -168,7 +171,8 @@ impl FetchSession {
                 }
             }
             Some(entry) => {
-                // The topic was recreated, and the broker's session has the partition under the old topic id (KIP-516).
+                // The topic was recreated with a new id (KIP-516). The partition is removed from the broker's session
+                // under the old id, and added under the new one.
                 difference.forgotten.push(entry.forgotten());
                 self.remove(ask.partition);
                 difference.added.push(self.enter(ask, located));
@@ -196,9 +200,9 @@ impl FetchSession {
             renewed,
         } = difference;
         self.renewed.extend(renewed);
-        // A partition that was unassigned and assigned again has a new `PartitionId`, so it would be both added and
-        // forgotten. The broker applies additions before removals, so the partition must be taken off the forgotten
-        // list.
+        // A partition that was unassigned and assigned again has a new `PartitionId`, so the request would both add it
+        // to the session and remove it. The broker applies removals last and would lose the partition, so the removal
+        // is omitted.
         forgotten.retain(|gone| {
             let indices = self.names.get(&self.key(&gone.topic));
             indices.is_none_or(|indices| !indices.contains_key(&gone.index))
@@ -213,8 +217,8 @@ impl FetchSession {
         }
     }
 
-    /// Whether the session already matches every partition of the grant. Debug builds use this to verify a request that
-    /// was built from the grant's list of changes.
+    /// Whether the session's partitions, offsets and limits equal those of the grant. Debug builds check this after
+    /// building a request from only the partitions that changed since the previous grant.
     fn matches_grant(&self, asks: &[Ask], table: &Arc<PartitionTable>) -> bool {
         let mut whole = self.clone();
         whole.requests += 1;

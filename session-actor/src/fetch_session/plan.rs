@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use kafka_types::Topic;
 
-/// The fetch session fields of a Fetch request, and the partitions that it lists and forgets.
+/// The contents of a Fetch request that the session determines: the session id and epoch, the partitions to add or
+/// update, and the partitions to remove from the session.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Plan {
     /// The session id, or 0 for none.
@@ -84,7 +85,7 @@ pub enum Verdict {
     Rejected {
         /// Why the response was rejected, as text for the log.
         reason: &'static str,
-        /// Whether metadata may be out of date.
+        /// Whether a metadata refresh is needed, because the error indicates that a topic id has changed.
         refresh_metadata: bool,
     },
 }

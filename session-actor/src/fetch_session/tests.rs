@@ -148,12 +148,12 @@ const fn session(plan: &Plan) -> (i32, i32) {
 }
 
 #[test]
-fn b040_refused_session_is_retried_with_exponential_backoff() {
+fn b040_creating_a_fetch_session_is_retried_with_exponential_backoff_after_the_broker_refuses() {
     let mut world = World::new(FetchSession::incremental());
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, 0));
     assert_eq!(world.respond_in_full(0, 1), Verdict::Accepted);
-    // During the backoff after a refused session, requests are sessionless (epoch -1). The Java client would try to
-    // create a session with each of them.
+    // The broker refused to create a session. Until the backoff ends, requests are sessionless (epoch -1), whereas the
+    // Java client would try to create a session with each of them.
     for _ in 0..3 {
         let plan = world.build(&[ask(0, 5)]);
         assert_eq!((session(&plan), named(&plan)), ((0, -1), vec![(0, 5)]));
@@ -170,7 +170,7 @@ fn b040_refused_session_is_retried_with_exponential_backoff() {
 }
 
 #[test]
-fn b041_b042_b053_incremental_request_lists_added_then_changed_partitions() {
+fn b041_b042_b053_incremental_request_lists_new_partitions_then_changed_ones_and_omits_the_rest() {
     let mut world = World::new(FetchSession::incremental());
     let plan = world.build(&[ask(0, 3), ask(1, 10)]);
     assert_eq!(
@@ -189,7 +189,7 @@ fn b041_b042_b053_incremental_request_lists_added_then_changed_partitions() {
 }
 
 #[test]
-fn b043_f010_each_top_level_error_leads_to_a_full_request() {
+fn b043_f010_top_level_error_in_a_fetch_response_makes_the_next_request_a_full_one() {
     for (code, closes, refresh) in [(70, 0, false), (71, 123, false), (106, 123, true)] {
         let mut world = World::live(1);
         world.build(&[ask(0, 1)]);
@@ -208,7 +208,7 @@ fn b043_f010_each_top_level_error_leads_to_a_full_request() {
 }
 
 #[test]
-fn b044_lost_response_leads_to_a_full_request_that_closes_the_session() {
+fn b044_after_a_lost_response_the_next_request_is_a_full_one_that_replaces_the_fetch_session() {
     let mut world = World::live(1);
     world.build(&[ask(0, 1)]);
     world.session.lost();
@@ -224,7 +224,8 @@ fn b045_f008_partitions_missing_from_the_grant_are_removed_from_the_fetch_sessio
     let plan = world.build(&[ask(1, 0)]);
     assert_eq!((session(&plan), named(&plan)), ((123, 1), vec![]));
     assert_eq!(forgotten(&plan), [0, 2]);
-    // The forgotten partitions are removed from the session's lookup tables, so a response can no longer refer to them.
+    // Partitions 0 and 2 have also left the client's own record of the session, so they would not be recognized in a
+    // response.
     assert_eq!(world.session.asked(id(0)), None);
     let key = TopicKey::Id(Uuid::from_bytes(T));
     assert_eq!(
@@ -257,8 +258,8 @@ fn b047_f009_recreated_topic_joins_the_session_under_its_new_id_and_the_old_id_i
             .is_none()
     );
 
-    // A partition is forgotten under the topic id with which it joined the session, even if the partition table no
-    // longer has that id.
+    // The request that removes a partition from the session must use the topic id under which it was added, even if the
+    // client's current metadata no longer has that id.
     let mut world = World::live(1);
     world.locate(PartitionId::new(0, 2), 0, 0);
     let plan = world.build(&[ask(1, 0)]);
@@ -266,7 +267,7 @@ fn b047_f009_recreated_topic_joins_the_session_under_its_new_id_and_the_old_id_i
 }
 
 #[test]
-fn b048_switch_between_topic_ids_and_names_recreates_the_session() {
+fn b048_fetch_session_is_recreated_when_requests_switch_between_topic_ids_and_topic_names() {
     let mut world = World::live(1);
     world.locate(id(1), 0, 1);
     let plan = world.build(&[ask(0, 0), ask(1, 0)]);
@@ -318,7 +319,7 @@ fn b051_b202_closing_a_fetch_session_twice_sends_only_one_request() {
 }
 
 #[test]
-fn b052_session_epoch_increments_and_wraps_to_one() {
+fn b052_session_epoch_increments_with_each_response_and_wraps_from_i32_max_to_one() {
     let mut world = World::live(1);
     for epoch in 1..=1000 {
         assert_eq!(session(&world.build(&[ask(0, 0)])), (123, epoch));
@@ -343,7 +344,7 @@ fn b054_partition_removed_from_the_session_is_added_again_when_it_is_granted_aga
 }
 
 #[test]
-fn f011_b056_advancing_offsets_keep_every_partition_in_the_session() {
+fn f011_b056_no_partition_leaves_the_fetch_session_while_offsets_advance_over_1000_requests() {
     let mut world = World::live(3);
     for request in 1..=1000 {
         let asks: Vec<Ask> = (0..3)
@@ -373,7 +374,7 @@ fn parked_partition_stays_in_the_session_with_a_byte_limit_of_zero() {
 }
 
 #[test]
-fn fetch_offset_of_a_parked_partition_follows_the_high_watermark() {
+fn fetch_offset_of_a_parked_partition_is_raised_when_its_high_watermark_rises() {
     let mut world = World::live(2);
     let parked = Ask {
         offset: 50,
@@ -395,7 +396,8 @@ fn fetch_offset_of_a_parked_partition_follows_the_high_watermark() {
     assert_eq!(named(&world.build(&[ask(0, 0), later])), [(1, 70)]);
 }
 
-/// With `read_committed`, nothing after the last stable offset is readable, and a broker responds at once to a fetch beyond it.
+/// With `read_committed` and an open transaction, a parked partition is fetched at the last stable offset. A higher
+/// offset would make the broker respond at once, which defeats the long poll.
 #[test]
 fn fetch_offset_of_a_parked_partition_is_the_last_stable_offset_with_read_committed() {
     for (isolation, expected) in [
@@ -441,7 +443,7 @@ fn watermarks(high: i64) -> Watermarks {
 }
 
 #[test]
-fn unchanged_watermarks_are_reported_again_under_a_new_fetch_epoch() {
+fn cached_watermarks_are_reported_again_if_the_response_after_a_seek_omits_the_partition() {
     let mut world = World::live(2);
     world.session.observe(id(0), watermarks(30));
     world.session.observe(id(1), watermarks(60));
@@ -478,8 +480,8 @@ fn session_id_in_the_response_to_a_sessionless_request_is_ignored() {
     assert_eq!(world.session.id(), None);
     assert_eq!(session(&world.build(&[ask(0, 0)])), (0, -1));
 
-    // Lane 1 also ignores a session id in the response to a sessionless request, which it sends during the backoff
-    // after a refused session.
+    // The session lane sends sessionless requests too, for a while after the broker has refused to create a session. It
+    // also ignores a session id in the responses to those.
     let mut world = World::new(FetchSession::incremental());
     world.build(&[ask(0, 0)]);
     world.respond_in_full(0, 1);
@@ -489,7 +491,7 @@ fn session_id_in_the_response_to_a_sessionless_request_is_ignored() {
 }
 
 #[test]
-fn keep_alive_touch_parks_all_partitions_and_the_next_request_restores_them() {
+fn touch_sets_all_byte_limits_to_zero_and_the_next_request_resends_the_granted_offsets() {
     let mut world = World::live(2);
     world.session.observe(id(0), watermarks(30));
     let plan = world.session.touch().unwrap();
@@ -509,7 +511,7 @@ fn keep_alive_touch_parks_all_partitions_and_the_next_request_restores_them() {
 }
 
 #[test]
-fn discarded_response_keeps_the_session_for_touches_but_forces_a_full_request_for_records() {
+fn after_a_response_is_discarded_unread_touches_keep_the_session_but_the_next_fetch_is_full() {
     let mut world = World::live(1);
     world.build(&[ask(0, 0)]);
     world.session.skipped();
@@ -523,10 +525,10 @@ fn discarded_response_keeps_the_session_for_touches_but_forces_a_full_request_fo
 }
 
 #[test]
-fn partition_assigned_again_under_a_new_id_stays_in_the_fetch_session() {
+fn partition_that_is_unassigned_and_reassigned_between_two_requests_stays_in_the_fetch_session() {
     let mut world = World::live(1);
-    // Partition 0 is unassigned, and partition 5 reuses its index in the session's table. Partition 0 is then assigned
-    // again, with a different `PartitionId`.
+    // Partition 0 is unassigned, and the newly assigned partition 5 takes over its position in the session's array of
+    // partitions. Partition 0 is then assigned again, with a different `PartitionId`.
     let (other, back) = (PartitionId::new(0, 2), PartitionId::new(1, 2));
     world.locate(other, T[0], 5);
     world.locate(back, T[0], 0);
@@ -560,10 +562,11 @@ fn sessionless_request_lists_the_least_recently_served_partition_first() {
     assert_eq!(session(&world.build(&[ask(0, 1)])), (0, -1));
 }
 
-/// An idle lane sends repeated touches while producers keep raising the high watermark. The list of parked partitions
-/// whose offset needs an update must not grow with each touch.
+/// A touch parks every partition at its high watermark. When a response shows a higher watermark, the partition is
+/// added to the list `misparked`, so that the next request updates its offset. That list must not grow while an idle
+/// lane sends one touch after another.
 #[test]
-fn repeated_keep_alive_touches_do_not_accumulate_pending_offset_updates_in_the_session() {
+fn repeated_touches_while_the_high_watermark_rises_queue_at_most_one_offset_update_per_partition() {
     let mut world = World::live(1);
     for high in 1..100 {
         world.session.touch().unwrap();

@@ -41,7 +41,7 @@ pub struct Answer<D> {
     pub throttle: Duration,
     /// The result for each partition.
     pub partitions: Vec<AnswerPartition<D>>,
-    /// The new leaders of rejected partitions, if the broker knows them (KIP-951).
+    /// The new leaders of the partitions that have a leader error, if the broker named them (KIP-951).
     pub leaders: Vec<NewLeader>,
 }
 
@@ -81,8 +81,8 @@ pub enum Effect<D> {
     Skip,
     /// Drop the connection.
     Disconnect,
-    /// Request more memory from the buffer, because the response for this ticket is larger than the memory reserved for
-    /// it by this many bytes.
+    /// Request more memory from the buffer, because a response is larger than the memory reserved for it. The values
+    /// are the request's ticket and the number of extra bytes needed.
     NeedMore(TicketId, u64),
     /// Send the buffer the outcome of a granted request and the bytes received. This always precedes [`Effect::Idle`] (I7).
     Done(TicketId, Outcome<D>, u64),

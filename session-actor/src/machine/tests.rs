@@ -81,7 +81,7 @@ impl World {
         world
     }
 
-    /// Completes the request with a response of 100 bytes in session 9.
+    /// Completes the request in flight with a successful response of 100 bytes, whose fetch session id is 9.
     fn respond(&mut self) -> Effects {
         assert_eq!(self.length(100), [Effect::Read]);
         self.run(|machine, now, effects| machine.answer(now, response(9, 0), 100, effects))
@@ -189,7 +189,7 @@ fn unchanged_watermarks_reach_the_buffer_again_after_a_seek() {
 }
 
 #[test]
-fn b002_failed_lane_waits_for_the_reconnect_backoff() {
+fn b002_lane_that_cannot_connect_becomes_idle_only_after_a_doubling_reconnect_backoff() {
     let mut world = World::new();
     world.start(Job::Fetch(grant(1)));
     for (attempt, backoff) in [(1, 50), (2, 100), (3, 200)] {
@@ -286,7 +286,7 @@ fn lane_reauthenticates_before_its_next_request_once_the_sasl_session_is_due_for
 }
 
 #[test]
-fn reauthentication_timeout_fails_the_waiting_request() {
+fn reauthentication_timeout_closes_the_connection_and_fails_the_unsent_fetch_request() {
     let mut world = with_sasl_expiry();
     world.now += Duration::from_secs(3600);
     assert_eq!(world.start(Job::Fetch(grant(2))), [Effect::Authenticate]);
@@ -299,7 +299,8 @@ fn reauthentication_timeout_fails_the_waiting_request() {
             Effect::Unavailable
         ]
     );
-    // No Fetch request was sent, so the broker's session is unchanged.
+    // The re-authentication failed before the Fetch request was sent, so the fetch session is still valid and keeps its
+    // id.
     assert_eq!(world.machine.session().id(), Some(9));
 }
 
@@ -335,7 +336,7 @@ fn b044_connection_lost_in_flight_fails_the_request_and_recreates_the_session() 
 }
 
 #[test]
-fn f038_response_timeout_fails_the_request() {
+fn f038_fetch_fails_if_the_response_or_its_body_takes_longer_than_request_timeout_ms() {
     let mut world = World::busy();
     let begin = world.now;
     // While the response is overdue, the lane requests a metadata refresh every second, because the leader may change
@@ -364,7 +365,7 @@ fn f038_response_timeout_fails_the_request() {
 }
 
 #[test]
-fn consecutive_rejected_responses_cause_a_backoff() {
+fn first_fetch_session_error_is_retried_at_once_and_consecutive_ones_after_a_backoff() {
     let mut world = World::busy();
     let reject = |world: &mut World, ticket| {
         if world.machine.state == State::Idle {
@@ -431,7 +432,7 @@ fn b196_throttled_lane_becomes_idle_only_after_the_throttle_time() {
 }
 
 #[test]
-fn keep_alive_touch_has_no_wait_and_fetches_no_records() {
+fn touch_is_sent_with_a_max_wait_of_zero_and_a_partition_byte_limit_of_zero() {
     let mut world = World::busy();
     world.respond();
     let effects = world.start(Job::Touch);
@@ -454,14 +455,14 @@ fn keep_alive_touch_has_no_wait_and_fetches_no_records() {
 }
 
 #[test]
-fn keep_alive_touch_without_a_session_sends_nothing() {
+fn touch_sends_no_request_if_the_lane_has_no_fetch_session() {
     let mut world = World::new();
     world.machine.connection = Some(OPENED);
     assert_eq!(world.start(Job::Touch), [Effect::Idle(SessionState::None)]);
 }
 
 #[test]
-fn b202_close_ends_the_session_unless_a_response_is_partly_read() {
+fn b202_closing_lane_sends_a_request_to_end_the_fetch_session_unless_a_response_is_partly_read() {
     let mut world = World::busy();
     world.respond();
     let mut effects = Effects::new();
@@ -501,7 +502,8 @@ fn patient(ticket: u64) -> Grant {
 }
 
 #[test]
-fn long_polls_after_a_refused_session_last_until_the_next_attempt_to_create_one() {
+fn after_the_broker_refuses_a_fetch_session_long_polls_extend_until_the_next_attempt_to_create_one()
+{
     let mut world = World::busy();
     let mut waits = Vec::new();
     for ticket in 2..40 {
@@ -514,8 +516,9 @@ fn long_polls_after_a_refused_session_last_until_the_next_attempt_to_create_one(
         waits.push(wait.as_millis());
         world.now += wait;
     }
-    // A request that tries to create a session waits the normal 500 ms. The sessionless requests in between wait until
-    // the next attempt, whose backoff grows, but for at most 10 s each.
+    // The list has the maximum wait of each Fetch request, in milliseconds. A request that tries to create a session
+    // waits the normal 500 ms. The sessionless requests in between wait until the next such attempt, whose backoff
+    // doubles, but at most 10 s each.
     let expected = [
         1000, 500, 2000, 500, 4000, 500, 8000, 500, 10_000, 6000, 500,
     ];

@@ -12,7 +12,8 @@ fn stalls(lane: Lane) -> Stalls {
     Stalls::new(peer, lane, 4 * SECOND, SECOND)
 }
 
-/// Plays one event per second, and returns the seconds at which a stall is reported.
+/// Simulates one event of the string `events` per second, and returns the seconds at which failing Fetch requests are
+/// reported.
 ///
 /// The events are `x` for a disconnect, `e` for a retriable partition error, `o` for OFFSET_OUT_OF_RANGE, `r` for that error
 /// after an offset reset, `.` for a success, and a blank for no request.
@@ -56,7 +57,8 @@ fn reports(lane: Lane, events: &str) -> Vec<u32> {
 }
 
 #[test]
-fn fetch_failures_are_reported_only_if_uninterrupted_and_once_per_interval() {
+fn continuous_fetch_failures_are_reported_periodically_but_not_if_a_success_or_gap_interrupts_them()
+{
     for events in ["xxxxxxxxxx", "eeeeeeeeee", "rrrrrrrrrr"] {
         assert_eq!(reports(Lane::Session, events), [4, 8], "{events}");
     }
@@ -75,7 +77,7 @@ fn fetch_failures_are_reported_only_if_uninterrupted_and_once_per_interval() {
 }
 
 #[test]
-fn long_poll_without_a_response_is_reported_as_stalled_only_after_its_maximum_wait() {
+fn missing_fetch_response_is_reported_as_a_failure_only_after_its_max_wait_ms_has_passed() {
     let (mut stalls, start) = (stalls(Lane::Session), actor_kit::now());
     stalls.waiting(start, 10 * SECOND);
     assert!(stalls.timeout(start + 10 * SECOND).is_none());

@@ -1,4 +1,5 @@
-//! A property test: requests built from a grant's list of changes equal those built by comparing every partition.
+//! A property test of a shortcut for building incremental Fetch requests. Comparing only the partitions that changed
+//! since the previous grant must produce the same request as comparing all partitions with the session.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +23,8 @@ enum Step {
     Recreate(i32),
     /// A request is built, and its response reports this high watermark for the partition.
     Fetch(i32, i64),
-    /// The buffer issues a grant that never reaches the session, so the session misses that grant's list of changes.
+    /// The buffer issues a grant from which no request is built. The next grant then lists its differences from a grant
+    /// that the session never saw.
     Abandon,
     /// A touch keeps the session alive between two grants.
     Touch,
@@ -94,7 +96,7 @@ fn contents(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
 
 proptest! {
     #[test]
-    fn requests_built_from_a_list_of_changes_equal_those_built_by_comparing_all_partitions(
+    fn fetch_request_is_the_same_whether_only_changed_or_all_partitions_are_compared_with_the_session(
         steps in proptest::collection::vec(step(), 1..60)
     ) {
         let mut world = World::new(FetchSession::incremental());
