@@ -22,7 +22,8 @@ use tracing::debug;
 use crate::machine::{Effect, PlannerMachine};
 use crate::messages::CloseAll;
 
-/// The addresses at which the planner sends commands to the session actor of an open lane.
+/// The actix addresses of one open lane's session actor. The planner uses them to start requests on the lane and to
+/// close it.
 #[derive(Debug, Clone)]
 pub struct LaneHandle {
     /// The address to which the planner sends each request that the lane is to make.
@@ -34,19 +35,19 @@ pub struct LaneHandle {
 /// The function that the planner calls to open a lane. It starts a session actor, or a stand-in actor in tests.
 pub type OpenLane = Box<dyn FnMut(NodeId, Lane, Address, LaneReports) -> LaneHandle>;
 
-/// The planner's own addresses. The planner passes them to each lane that it opens, and the lane uses them to report
-/// that it is idle, has failed or has stopped.
+/// The planner's own actix addresses. The planner passes them to each lane that it opens, and the lane uses them to
+/// report that it is idle, has failed or has stopped.
 #[derive(Debug, Clone)]
 pub struct LaneReports {
-    /// The lane sends to this address when it can take its next request.
+    /// The address at which the lane reports to the planner that it is ready to send another request.
     pub idle: Recipient<LaneIdle>,
-    /// The lane sends to this address when it begins a backoff after a failure.
+    /// The address at which the lane reports to the planner that a request failed and that the lane is backing off.
     pub unavailable: Recipient<LaneUnavailable>,
-    /// This address is notified when the lane's actor stops unexpectedly.
+    /// The address at which the planner is notified when the lane's session actor stops unexpectedly.
     pub lost: Recipient<LaneLost>,
 }
 
-/// The recipients of the planner's messages.
+/// The addresses of the buffer and of the metadata actor to which the planner sends its messages.
 #[doc(alias = "recipients")]
 #[derive(Debug, Clone)]
 pub struct Neighbours {
@@ -66,12 +67,12 @@ pub struct FetchActor {
     neighbours: Neighbours,
     open: OpenLane,
     lanes: BTreeMap<(NodeId, Lane), LaneHandle>,
-    /// The completion signals of lanes that are closing and may still be ending their fetch sessions. [`CloseAll`]
-    /// waits for these lanes too, because a consumer that leaves its group loses its partitions first, so all its lanes
-    /// are already closing by then.
+    /// One receiver for each lane that the planner has ordered to close; it completes when the lane has closed its
+    /// fetch session. [`CloseAll`] waits for these as well as for the open lanes. That matters when a group member
+    /// shuts down: its partitions are revoked first, so its lanes are already closing when `CloseAll` arrives.
     closing: Vec<oneshot::Receiver<()>>,
-    /// The tickets that the planner has not passed to a lane yet: that of the grant being handled, and those of grants
-    /// whose lane must first finish a touch.
+    /// The tickets that the planner has received from the buffer and not yet passed to a lane. A ticket normally stays
+    /// only while its grant is handled. It stays longer if the lane must first finish a keep-alive touch.
     tickets: Vec<Ticket>,
     effects: Vec<Effect>,
     alarm: Alarm,
@@ -97,7 +98,7 @@ impl FetchActor {
         }
     }
 
-    /// Makes the actor report its own panic to the facade, through the `vital` handle.
+    /// Sets the handle through which the actor notifies the facade if it panics.
     #[must_use]
     pub fn watched(mut self, vital: Vital) -> Self {
         self.vital = vital;
@@ -149,7 +150,8 @@ impl FetchActor {
                     .leaders_changed
                     .do_send(LeadersChanged(moved));
             }
-            // Dropping a ticket returns custody of its partitions to the buffer (I4).
+            // The planner cannot use this grant. Dropping its ticket notifies the buffer, which can then grant the
+            // partitions to another request (I4).
             Effect::Abandon(id) => self.tickets.retain(|ticket| ticket.id() != id),
             Effect::Open(node, lane, address) => {
                 debug!(%node, %lane, %address, "starting a session actor");
@@ -295,8 +297,8 @@ impl Handler<CloseAll> for FetchActor {
             .collect();
         let all = async move {
             for lane in closed {
-                // The wait ends with an error, which is expected: a lane signals that it has closed by dropping the
-                // sender.
+                // A lane signals that it has closed by dropping its oneshot sender, so the receiver's error is expected
+                // and ignored.
                 let _ = lane.await;
             }
             drop(message.done);

@@ -40,7 +40,8 @@ use session_actor::fetch_session::SessionState;
 use session_actor::machine::Job;
 use session_actor::{Located, PartitionTable};
 
-/// A broker may evict a session that has been unused for 120 s (KIP-227), so a session is touched after half that time.
+/// How long a fetch session may go unused before the planner sends a touch (a keep-alive request). It is half of the
+/// 120 s after which a broker may evict an unused session (KIP-227).
 const TOUCH_AFTER: Duration = Duration::from_secs(60);
 
 /// An action that the shell must perform for the machine, in order.
@@ -57,7 +58,8 @@ pub enum Effect {
         plan: u64,
         /// The partitions that are fetched from this broker, as leader or as preferred replica.
         candidates: Candidates,
-        /// Whether the broker has refused a fetch session.
+        /// Whether the broker declined the last attempt to create a fetch session, as it does when its session cache is
+        /// full.
         refused: bool,
     },
     /// Notify the buffer that this lane, which the planner had offered for a Fetch request, is no longer available.
@@ -66,12 +68,12 @@ pub enum Effect {
     LeadersChanged(Vec<PartitionId>),
     /// Drop the ticket of a grant that cannot be used, which returns custody of its partitions to the buffer.
     Abandon(TicketId),
-    /// Open a lane, which starts out idle.
+    /// Start a session actor for this lane, which will connect to the broker at this address. The new lane is idle.
     Open(NodeId, Lane, Address),
     /// Close a lane and its fetch session.
     Close(NodeId, Lane),
-    /// Make the lane send this Fetch request or touch. The table has the topic and partition index of each partition in
-    /// the grant.
+    /// Make the lane send a granted Fetch request or a keep-alive touch. The grant names partitions by internal id, so
+    /// the `PartitionTable` maps each id to its topic and partition number.
     Start(NodeId, Lane, Job, Arc<PartitionTable>),
     /// Request a metadata refresh, because an assigned partition has no leader or the address of its broker is unknown.
     RefreshMetadata,
@@ -83,9 +85,9 @@ struct Assigned {
     leader: Option<(NodeId, i32)>,
     /// The preferred read replica (KIP-392). It is used only while the cluster snapshot has that broker's address.
     replica: Option<NodeId>,
-    /// Whether the planner must offer the lanes of this partition's broker to the buffer again, even if that broker's
-    /// list of partitions is unchanged. After a change of read replica, the buffer does not fetch the partition until
-    /// it receives such an offer.
+    /// Set when the partition is redirected to a preferred read replica or back to its leader (KIP-392). The buffer
+    /// then stops fetching the partition until the planner offers it a lane that lists the partition. This flag forces
+    /// that offer, even if the broker's list of partitions is unchanged.
     needs_offer: bool,
 }
 
@@ -95,7 +97,7 @@ struct Node {
     plan: u64,
     candidates: Candidates,
     lanes: [LaneState; 2],
-    /// When lane 1 was last used.
+    /// When the last Fetch request or touch was started on lane 1. The next keep-alive touch is timed from this moment.
     used: Instant,
     /// The state of lane 1's fetch session.
     session: SessionState,
@@ -105,16 +107,18 @@ struct Node {
 struct LaneState {
     opened: bool,
     phase: Phase,
-    /// If this lane is currently offered to the buffer, the version number of the partition list in that offer.
+    /// `Some` while the planner has offered this lane to the buffer and awaits a grant. The value is the version number
+    /// of the broker's partition list that was sent with the offer.
     offered: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 enum Phase {
     Idle,
-    /// A request is in flight.
+    /// The lane has a Fetch request in flight.
     Busy,
-    /// A touch is in flight. A grant that arrives meanwhile is stored here until the touch ends.
+    /// The lane has a keep-alive touch in flight. If the buffer grants a Fetch request meanwhile, the variant holds
+    /// that grant until the touch ends.
     Touching(Option<Grant>),
     /// The lane is in its reconnect backoff.
     Unavailable,
@@ -146,7 +150,7 @@ impl PlannerMachine {
         }
     }
 
-    /// Applies a change of the assignment.
+    /// Adds and removes assigned partitions, and recomputes which partitions are fetched from each broker.
     pub fn assignment(
         &mut self,
         now: Instant,
@@ -169,9 +173,8 @@ impl PlannerMachine {
         self.replan(now, effects);
     }
 
-    /// Sets the replica from which each of these partitions is fetched, as chosen by the buffer (KIP-392); `None` means
-    /// the leader. The buffer does not fetch these partitions again until the planner has listed them in a new offer of
-    /// a lane.
+    /// Redirects each of these partitions to a preferred read replica (KIP-392), or back to its leader for `None`. The
+    /// buffer has stopped fetching them, and resumes when the planner offers it a lane that lists them.
     ///
     /// One Fetch response may redirect thousands of partitions. They are passed in one call, because every call scans
     /// the whole assignment.
@@ -194,7 +197,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Applies a new cluster snapshot.
+    /// Stores new cluster metadata (brokers, topics and leaders), and recomputes which broker each assigned partition
+    /// is fetched from.
     pub fn snapshot(
         &mut self,
         now: Instant,
@@ -340,7 +344,8 @@ impl PlannerMachine {
         let lane_1_usable = node.lanes[0].phase != Phase::Unavailable && node.address.is_some();
         for lane in Lane::ALL {
             let state = &mut node.lanes[lane as usize];
-            // A node that is unreachable on lane 1 is not tried on lane 2.
+            // While lane 1 is backing off after a failure, the broker is probably unreachable, so lane 2 is not offered
+            // to the buffer either.
             let usable = match lane {
                 Lane::Session => lane_1_usable,
                 Lane::Quick => lane_1_usable && self.uses_quick_lane,
@@ -366,8 +371,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Starts the Fetch request that the buffer granted. If the lane's offer was withdrawn or its list of partitions
-    /// has changed since, the grant is returned to the buffer unused.
+    /// Starts the Fetch request that the buffer granted. The grant is returned to the buffer unused if the planner has
+    /// meanwhile withdrawn its offer of the lane, or if the broker's list of partitions has changed.
     pub fn granted(&mut self, now: Instant, grant: Grant, effects: &mut Vec<Effect>) {
         let (id, lane) = (grant.node, grant.lane);
         let Some(node) = self.nodes.get_mut(&id) else {
@@ -377,8 +382,9 @@ impl PlannerMachine {
         let state = &mut node.lanes[lane as usize];
         let current = state.offered.is_some() && grant.plan == node.plan;
         if !current {
-            // The grant is outdated and is returned unused. If the planner has sent a newer offer for this lane, the
-            // buffer still has that offer, and considers it once this grant's ticket has come back.
+            // The grant responds to an offer of the lane that the planner has since withdrawn or replaced, so it is
+            // returned unused. A replacement offer need not be sent again: the buffer keeps it, and can grant it once
+            // this grant's ticket is returned.
             effects.push(Effect::Abandon(grant.ticket));
             return;
         }
@@ -412,7 +418,8 @@ impl PlannerMachine {
         }
     }
 
-    /// Handles a lane's report that it can take its next request.
+    /// Handles a lane's report that it is ready for another request. The planner starts a grant that was waiting for a
+    /// touch to end, or offers the lane to the buffer.
     pub fn idle(
         &mut self,
         now: Instant,
@@ -424,8 +431,8 @@ impl PlannerMachine {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
         };
-        // This lane is not open, so the report was sent by an earlier session actor of the lane before that actor
-        // received the command to close. The report is ignored.
+        // The planner has no session actor running for this lane, so this idle report is a late message from an actor
+        // that was closed or has stopped. It is ignored.
         if !node.lanes[lane as usize].opened {
             return;
         }
@@ -446,7 +453,8 @@ impl PlannerMachine {
         self.offer(id, effects);
     }
 
-    /// Handles a lane's report that it failed. The lane is not used until it reports that it is idle.
+    /// Handles a lane's report that its request failed and that it is backing off. The planner does not use the lane
+    /// until the lane reports that it is idle.
     pub fn unavailable(&mut self, id: NodeId, lane: Lane, effects: &mut Vec<Effect>) {
         // Only a lane with a request in flight can fail. If the lane is idle, the report comes from an earlier session
         // actor of the lane, which has been closed. Applying the report would block the lane permanently, because the
@@ -466,7 +474,9 @@ impl PlannerMachine {
         self.end_job(id, lane, Phase::Idle, effects);
     }
 
-    /// Records that a lane's request ended in a failure: the lane enters `phase`, and its fetch session counts as lost.
+    /// Records that a lane failed or that its actor stopped, and sets the lane's state to `phase`. For lane 1, the
+    /// planner then assumes that no fetch session exists. A grant that was waiting for the lane is returned to the
+    /// buffer.
     fn end_job(&mut self, id: NodeId, lane: Lane, phase: Phase, effects: &mut Vec<Effect>) {
         let Some(node) = self.nodes.get_mut(&id) else {
             return;
@@ -481,7 +491,8 @@ impl PlannerMachine {
         self.offer(id, effects);
     }
 
-    /// Returns when [`timeout`](Self::timeout) must be called next.
+    /// Returns when the next keep-alive touch is due, if any. The caller must call [`timeout`](Self::timeout) at that
+    /// time.
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.nodes
             .values()
@@ -490,8 +501,8 @@ impl PlannerMachine {
             .min()
     }
 
-    /// Sends a touch for each fetch session that has been unused for too long. The lane's offer to the buffer stays
-    /// valid during the touch.
+    /// Sends a keep-alive touch for each fetch session that has been unused for 60 s. The buffer may still grant a
+    /// Fetch request for the lane during the touch; that request starts when the touch ends.
     pub fn timeout(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         for (&id, node) in &mut self.nodes {
             let state = &mut node.lanes[Lane::Session as usize];

@@ -1,4 +1,5 @@
-//! The messages that the facade sends to the planner. Those from the buffer and the sessions are defined in their own crates.
+//! The messages that the facade sends to the planner. The messages that the buffer and the session actors send to the
+//! planner are defined in `buffer-actor` and `session-actor`.
 
 use actix::Message;
 pub use metadata_actor::messages::LeaderUnknown;

@@ -44,7 +44,8 @@ fn address(port: u16) -> Address {
 }
 
 impl World {
-    /// Creates two nodes and a topic whose partitions have these leaders.
+    /// Creates a planner, and the metadata of a cluster with two brokers and one topic whose partitions have these
+    /// leaders. The planner has not received that metadata yet.
     fn new(leaders: &[NodeId]) -> Self {
         let mut world = Self {
             machine: PlannerMachine::new(true),
@@ -142,7 +143,8 @@ impl World {
         self.run(|machine, now, effects| machine.granted(now, grant, effects))
     }
 
-    /// Starts a request on a lane.
+    /// Makes the lane busy by passing the planner a grant for it, and asserts that the planner starts the Fetch
+    /// request.
     fn busy(&mut self, node: NodeId, lane: Lane) {
         let grant = self.grant(node, lane);
         let effects = self.granted(grant);
@@ -164,7 +166,7 @@ impl World {
         self.run(|machine, _, effects| machine.unavailable(node, lane, effects))
     }
 
-    /// Advances the clock to the next deadline.
+    /// Advances the simulated clock to the planner's next deadline, fires its timer and returns the effects.
     fn wait(&mut self) -> Vec<Effect> {
         self.now = self.machine.poll_timeout().expect("a deadline");
         self.run(|machine, now, effects| machine.timeout(now, effects))

@@ -19,8 +19,8 @@ use crate::{fingerprint::Shared, world::Fault};
 type Effects = Vec<Effect<Data>>;
 
 impl World {
-    /// Passes one input to the buffer's state machine and performs its effects. The memory of dropped records is first
-    /// returned to the budget.
+    /// Passes one input to the buffer's state machine and performs its effects. Before that, it returns the memory of
+    /// Fetch responses that have been freed to the buffer's budget.
     pub(crate) fn buffer<R>(
         &mut self,
         event: impl FnOnce(&mut BufferMachine<Data>, Instant, &mut Effects) -> R,
@@ -28,8 +28,9 @@ impl World {
         let mut effects = Effects::new();
         self.notice_drops();
         self.account(&mut effects);
-        // Released memory may cause grants. They are checked now, before `event` runs, because `event` may remove the
-        // reason that allowed a grant to omit a partition.
+        // Returning freed memory to the budget may have made the buffer grant Fetch requests. The model checks those
+        // grants before it applies the input, because the input could change which partitions a grant may omit (I5),
+        // for example by resuming a paused one.
         for effect in std::mem::take(&mut effects) {
             self.perform(effect);
         }
@@ -59,8 +60,9 @@ impl World {
         }
     }
 
-    /// Updates the model's memory accounting for the records that were dropped. When the last records of a Fetch
-    /// response are dropped, the response's memory is released, and the buffer is woken if it waits for memory.
+    /// Updates the model's memory accounting for the fetched records that were freed (by Rust's `Drop`) since the last
+    /// call. When the last records of a Fetch response are freed, the response's memory is released, and the buffer is
+    /// woken if it waits for memory.
     pub(crate) fn notice_drops(&mut self) {
         for dropped in collect() {
             self.alive[dropped.partition] -= u64::from(dropped.bytes);
@@ -166,8 +168,9 @@ impl World {
         }
     }
 
-    /// Checks that the lane of a new grant has no other live ticket (I2). Also records which partitions the grant may
-    /// omit, for the check of I5 when the request reaches its broker.
+    /// Checks that the lane of a new grant has no other outstanding ticket (I2). It also records which partitions have
+    /// a valid reason, such as a pause, to be left out of the fetch session. That is used to check I5 when the request
+    /// reaches its broker.
     fn note_grant(&mut self, grant: &Grant) {
         let rival = self
             .tickets
@@ -279,8 +282,9 @@ impl World {
                 if matches!(outcome, Outcome::Failed) {
                     self.note_failure(ticket);
                 }
-                // The buffer first accounts for released memory in a separate step. That may cause a grant, which must
-                // be checked against the state before this response.
+                // Before the Fetch result is applied, the buffer gets an empty input so that it returns freed memory to
+                // its budget. That may make it grant a request, and the model must check that grant against the state
+                // from before this result.
                 self.buffer(|_, _, _| ());
                 self.tickets.retain(|live| live.id != ticket);
                 self.note_replies(&outcome);
@@ -308,7 +312,8 @@ impl World {
         }
     }
 
-    /// If the failed request was on lane 2, records that its partitions are now expected to wait for lane 1.
+    /// If the failed Fetch request was on lane 2, marks its partitions as allowed to wait for lane 1's next request.
+    /// The liveness check (I8) then does not require lane 2 to fetch them during lane 1's long poll.
     fn note_failure(&mut self, ticket: buffer_actor::TicketId) {
         let mut live = self.tickets.iter();
         if let Some(live) = live.find(|live| live.id == ticket && live.lane == Lane::Quick) {
@@ -473,7 +478,8 @@ impl World {
         self.to_buffer.push_back(ToBuffer::Take(request));
     }
 
-    /// Replaces the assignment.
+    /// Replaces the consumer's assigned partitions. `starts` has the starting position of each assigned partition, and
+    /// `None` for each unassigned one.
     pub(crate) fn assign(&mut self, starts: [Option<Start>; PARTITIONS]) {
         let wanted: Vec<_> = starts
             .into_iter()
@@ -484,6 +490,6 @@ impl World {
     }
 }
 
-/// The timeout of the application's polls in the model. It is longer than every other deadline, so a poll never times
-/// out first.
+/// The timeout of the application's polls in the model. It is longer than every other timeout and backoff, so those
+/// always expire before a poll times out.
 const LONG: std::time::Duration = std::time::Duration::from_secs(100_000_000);

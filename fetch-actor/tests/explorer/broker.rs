@@ -38,16 +38,16 @@ struct Cached {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Session {
     id: i32,
-    /// The epoch that the next request must have.
+    /// The fetch session epoch that the broker expects in the session's next request.
     epoch: i32,
     parts: Vec<Cached>,
 }
 
-/// A request that has reached its broker and awaits its response.
+/// A Fetch request that the simulated broker has received and not yet responded to.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Pending {
-    /// The session id and epoch after this request was applied. It is `None` for a full request, whose response includes every
-    /// partition.
+    /// For an incremental Fetch request, the session id and the session's epoch after the broker accepted the request.
+    /// It is `None` for a full Fetch request.
     session: Option<(i32, i32)>,
     begins_session: bool,
     parts: Vec<Wanted>,
@@ -117,7 +117,7 @@ pub(crate) struct Broker {
     sessions: Vec<Session>,
     /// Whether the cache is full, so that the next attempt to create a session is refused.
     pub(crate) refuses: bool,
-    /// The number of sessions created so far.
+    /// The number of fetch sessions that this broker has created so far.
     pub(crate) begun: i32,
 }
 
@@ -128,7 +128,8 @@ pub(crate) enum Received {
 }
 
 impl Broker {
-    /// Applies a request to the session cache, and responds if the response is due.
+    /// Handles a Fetch request at the simulated broker: updates the fetch session, and then either responds at once or
+    /// holds the request as a long poll.
     pub(crate) fn receive(
         &mut self,
         node: usize,
@@ -206,10 +207,11 @@ impl Broker {
         }
     }
 
-    /// Whether the broker must respond to a Fetch request now instead of continuing the long poll. Records of a
-    /// partition with a byte limit of 0 cause a response only at the moment when the request arrives, because the first
-    /// batch is then sent regardless of the limit. Records that are produced later do not, because the waiting broker
-    /// counts 0 available bytes.
+    /// Whether the broker must respond to a Fetch request now instead of holding it as a long poll. It must if the
+    /// request allows no wait, or if a partition has an error or records to return.
+    ///
+    /// A partition with a byte limit of 0 counts only when the request arrives (`arrives`), because Kafka then sends
+    /// the first batch regardless of the limit. Records produced to it during the long poll do not end the wait.
     pub(crate) fn is_due(
         &self,
         node: usize,
@@ -269,8 +271,8 @@ impl Broker {
             return 0;
         }
         self.begun += 1;
-        // The session id is made large, because the state fingerprint treats small integers as counters and hashes only
-        // their order.
+        // The session id is made large so that the model checker hashes its exact value. In the hash of a state, small
+        // integers are taken for counters, and only their relative order is hashed.
         let id = 1_000_000 + self.begun;
         let cached = |(&wanted, part): (&Wanted, &ReplyPart)| Cached {
             wanted,
@@ -301,7 +303,8 @@ impl Broker {
         self.sessions.retain(|session| session.id != id);
     }
 
-    /// Returns the partitions that a session currently fetches.
+    /// Returns the partitions in the broker's fetch session with this id, with the offset and byte limit stored for
+    /// each.
     pub(crate) fn parts_of(&self, id: i32) -> impl Iterator<Item = Wanted> {
         let session = self.find(id).map(|index| &self.sessions[index]);
         session
@@ -317,8 +320,9 @@ impl Session {
             .position(|part| part.wanted.partition == partition)
     }
 
-    /// Returns whether an incremental response must include the partition, and caches its high watermark. A partition
-    /// that returned records moves to the end of the session's serving order (KAFKA-12330).
+    /// Returns whether an incremental Fetch response must include the partition: it must if the partition has records,
+    /// an error or a changed high watermark. Also stores the high watermark in the session, and moves a partition that
+    /// returned records to the end of the order in which the session's partitions are read (KAFKA-12330).
     fn update_cached(&mut self, part: &ReplyPart) -> bool {
         let Some(at) = self.position(part.partition) else {
             return true;
@@ -338,8 +342,9 @@ impl Session {
     }
 }
 
-/// Reads the partitions in order. The first batch of the first partition with data is sent whole (KIP-74), and the rest must fit
-/// the limits. A partition with no room for a whole batch returns nothing, as since Fetch v3.
+/// Builds each partition's part of a Fetch response, in the request's order. The first batch of the first partition
+/// with data is sent even if it exceeds the byte limits (KIP-74). Every other batch is sent only if it fits the limits
+/// whole.
 fn read(node: usize, logs: &Logs, pending: &Pending) -> Vec<ReplyPart> {
     let mut left = pending.max_bytes;
     let mut first = true;
@@ -357,7 +362,8 @@ fn read(node: usize, logs: &Logs, pending: &Pending) -> Vec<ReplyPart> {
         if part.error_code == 0 {
             part.high_watermark = logs.end(p);
             let limit = left.min(i64::from(wanted.max_bytes));
-            // A batch is sent from its start, even if the offset is inside it.
+            // As in Kafka, the response begins with the whole batch that contains the fetch offset, including its
+            // records before that offset.
             let begin = wanted.offset / BATCH;
             let mut end = begin;
             while end < logs.batches[p] {

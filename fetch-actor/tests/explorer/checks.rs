@@ -1,4 +1,5 @@
-//! Checks the invariants I1 to I9 of `ARCHITECTURE.md`: some in every state, and the others when the system is at rest.
+//! Checks the invariants I1 to I9 of `ARCHITECTURE.md`. Some are checked in every state of the model, and the others
+//! only when it is at rest, with no message or network step pending.
 
 use buffer_actor::machine::Reason;
 use buffer_actor::{Lane, TakeId, TakeRequest};
@@ -8,8 +9,8 @@ use crate::events::Event;
 use crate::lane::{Body, Wire, lane_index};
 use crate::world::{FETCH_MAX_WAIT, Place, World, node_of};
 
-/// An upper bound on the bytes that the buffer reserves for the non-record fields of a Fetch response with both of the
-/// model's partitions.
+/// An upper bound on the memory that the buffer reserves for the headers of one Fetch response (everything except
+/// records), if the response has both of the model's partitions.
 const FRAMING: u64 = 1_000;
 
 impl World {
@@ -25,8 +26,9 @@ impl World {
         self.check_custody()
     }
 
-    /// Checks part of I8. The buffer can signal that it has nothing to deliver, so that the reader need not send a
-    /// take. This check sends a take to a copy of the buffer in that state, and fails if the take has any effect.
+    /// Checks an optimization for missed wake-ups (I8). When the buffer reports that a take (the reader's request for
+    /// records) would only wait, the reader need not wake the buffer's actor for it. This check sends a take to a copy
+    /// of such a buffer, and fails if that returns records or has any other effect.
     fn check_take(&self) -> Result<(), String> {
         if !self.buffer.is_new() || !self.buffer.get().take_would_wait() {
             return Ok(());
@@ -50,7 +52,8 @@ impl World {
         }
     }
 
-    /// Checks I1 from the network's side: no two requests in flight fetch a partition under the same fetch epoch.
+    /// Checks invariant I1 on the requests that the lanes have in flight, independently of the buffer's own records: no
+    /// two of them fetch the same partition under the same fetch epoch.
     fn check_custody(&self) -> Result<(), String> {
         let lanes = || self.lanes.iter().flatten().map(|actor| actor.get());
         for p in 0..PARTITIONS {
@@ -71,8 +74,9 @@ impl World {
         Ok(())
     }
 
-    /// Whether the system is at rest: only the application, lookups, the clock or the end of a long poll can cause the next
-    /// event.
+    /// Whether the model is at rest: no message or network step is pending, and the planner has been sent the current
+    /// leaders. Only the application, an offset lookup's result, the clock or the end of a long poll can then cause the
+    /// next event.
     pub(crate) fn is_quiescent(&self) -> bool {
         let mut steps = Vec::new();
         self.steps(&mut steps);
@@ -83,7 +87,8 @@ impl World {
             && self.leaders_are_published()
     }
 
-    /// Checks the invariants that hold when the system is at rest.
+    /// Checks the invariants that hold only when no message or network step is pending: no ticket has leaked (I4), and
+    /// no poll or partition waits without a valid reason (I8).
     pub(crate) fn check_at_rest(&self) -> Result<(), String> {
         self.check_tickets()?;
         if self.has_outside_event && self.reader.is_waiting() {
@@ -98,15 +103,16 @@ impl World {
         Ok(())
     }
 
-    /// Checks that no ticket has leaked (I4): every live ticket belongs to a request that a lane is sending, or is
-    /// about to send after a touch.
+    /// Checks that no ticket has leaked (I4): every ticket that has not returned to the buffer belongs to a Fetch
+    /// request that is in flight, or that will be sent when its lane's touch ends.
     fn check_tickets(&self) -> Result<(), String> {
         for live in &self.tickets {
             let actor = self.lane_at(lane_index(node_of(live.node), live.lane));
             let work = actor.and_then(|actor| actor.work.as_ref());
             let worked_on = match live.place {
                 Place::Session => work.is_some_and(|work| work.ticket == Some(live.id)),
-                // The planner may keep a ticket while the lane finishes a touch.
+                // A ticket at the planner has not leaked if its lane is busy with a keep-alive touch, because the
+                // planner holds the Fetch request back until the touch ends.
                 Place::Planner => work.is_some_and(|work| work.ticket.is_none()),
                 Place::ToPlanner | Place::ToBuffer => false,
             };
@@ -153,16 +159,18 @@ impl World {
             }
             Reason::Budget => self.memory_is_short(),
             Reason::NextRequest => busy(session) || busy(quick),
-            // `NoNode` means that no lane was offered for the partition. That is valid if lane 1 is backing off; if
-            // lane 2, which alone retries a partition after an error, is backing off; or if neither lane has been free
-            // since this broker became the leader.
+            // `NoNode` means that the planner has offered the buffer no lane for the partition. That is legitimate in
+            // three cases:
+            // - Lane 1 is backing off after a failure.
+            // - The partition's last response was an error, and lane 2, which retries such partitions, is backing off.
+            // - Lane 1 is busy, and lane 2 is busy or backing off, so the planner has had no idle lane to offer.
             Reason::NoNode => {
                 is_backing_off(session)
                     || (self.last_failed[p] && is_backing_off(quick))
                     || (busy(session) && (busy(quick) || is_backing_off(quick)))
             }
-            // The buffer's remaining reasons for not fetching cannot be true here, because this model has no invalid
-            // batches.
+            // The only other reason for not fetching is an unreadable record batch (`Blocked`). The simulated brokers
+            // never send one, so that reason is always wrong.
             _ => false,
         };
         if !true_reason {
@@ -180,8 +188,8 @@ impl World {
         }
         let work = session.and_then(|lane| lane.work.as_ref());
         let polls = work.is_some_and(|work| work.is_long_poll) && !self.left_to_lane_1[p];
-        // A long poll on lane 1 may take a long time, so a partition that it does not include must be fetched on lane 2
-        // instead of waiting.
+        // Lane 1's long poll may last a long time. A fetchable partition that is not part of that request must
+        // therefore be fetched on lane 2, and must not wait for the long poll to end.
         let has_extended_wait = work.is_some_and(|work| work.has_extended_wait);
         let waits = reason == Reason::NextRequest && (polls || has_extended_wait);
         if waits && !busy(quick) && !is_backing_off(quick) {
@@ -193,8 +201,9 @@ impl World {
         Ok(())
     }
 
-    /// Whether a lack of memory justifies not fetching: too little of the budget is free for a new request or for the
-    /// retry of a discarded response, or a response is waiting for memory.
+    /// Whether the buffer is right to withhold a Fetch request for lack of memory. It is right if a response is waiting
+    /// for memory, if about half of the budget or more is in use, or if the free memory is too small to fetch again a
+    /// response that was discarded unread.
     fn memory_is_short(&self) -> bool {
         let limit = self.frame.scenario.memory;
         let free = limit.saturating_sub(self.buffer.get().memory_used());
@@ -204,23 +213,25 @@ impl World {
         });
         let sizes = self.frame.scenario.sizes.into_iter().flatten();
         let largest = sizes.max().map_or(0, u64::from);
-        // After a response was discarded for lack of memory, its retry needs room for the largest batch plus twice the
-        // non-record bytes: once as part of the discarded response's size, and once for the new request.
+        // A response that did not fit in memory was discarded unread and must be fetched again. The buffer may wait for
+        // room for the largest batch plus twice a response's header bytes. They count twice because the discarded
+        // response's size includes them, and the new request reserves them again.
         let holds_room =
             self.buffer.get().counters().discarded_replies > 0 && free < largest + 2 * FRAMING;
         waits || holds_room || free < limit / 2 + FRAMING
     }
 
-    /// Whether the partition has reached its prefetch limit: the records that the buffer holds for it, not counting
-    /// those leased to the reader, leave no room for another fetch of the full size.
+    /// Whether the partition has used up its credit (its prefetch limit, twice its fetch size). That is so when more
+    /// than one fetch size of its records is buffered, not counting the records that the reader holds.
     fn is_at_credit(&self, p: usize) -> bool {
         let Some(entry) = self.table.entries[p].filter(|entry| !entry.paused) else {
             return false;
         };
         let buffered = self.alive[p].saturating_sub(self.reader.bytes_of(p));
         let buffer = self.buffer.get();
-        // The buffer may fetch less than `max.partition.fetch.bytes` for a partition only after it has dropped a paused
-        // partition's records to free memory.
+        // The buffer may lower a partition's fetch size below `max.partition.fetch.bytes`, which also lowers its
+        // prefetch limit. This check accepts the lower size only if the buffer has evicted a paused partition's records
+        // to free memory.
         let reduced = buffer
             .fetch_bytes(entry.id)
             .filter(|_| buffer.counters().dropped_paused > 0);

@@ -1,9 +1,9 @@
-//! Stand-ins for fetched records. They report when they are dropped, so that the model can release a response's memory
-//! at the same moment as the real consumer.
+//! Stand-ins for fetched records. Their `Drop` implementation reports when they are freed, so that the model can
+//! release a Fetch response's memory at the same moment as the real consumer would.
 //!
-//! A response's memory is released when the last of its partitions' records is dropped, whether in a queue, a lease or
-//! a message. Drops count only while recording is turned on with [`record`], so that the search can discard a copy of
-//! the model's state without releasing anything.
+//! A response's memory is released when the records of all its partitions have been freed, whether they were in a
+//! queue, a lease or a message. Reporting is turned on with [`record`] only while an event runs, so that the search can
+//! discard a copy of the model's state without that counting as a release.
 
 use std::cell::RefCell;
 
@@ -17,8 +17,7 @@ pub(crate) struct Data {
     /// memory.
     pub(crate) reply: u64,
     pub(crate) bytes: u32,
-    /// The fetch epoch of the request that fetched these records. The next field, `requested`, is the fetch offset of
-    /// that request.
+    /// The fetch epoch that the partition had when these records were requested.
     pub(crate) epoch: FetchEpoch,
     pub(crate) requested: i64,
     /// The first offset of the records.
@@ -27,7 +26,8 @@ pub(crate) struct Data {
     pub(crate) next: i64,
 }
 
-/// The notice that one partition's records from one Fetch response were dropped.
+/// A notice that one partition's records from one Fetch response were freed by Rust's `Drop`, whether or not they had
+/// been delivered.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Dropped {
     pub(crate) partition: usize,
@@ -53,17 +53,19 @@ impl Drop for Data {
     }
 }
 
-/// Turns the recording of dropped records on or off. Drops that were recorded but not yet collected are discarded.
+/// Sets whether freeing a `Data` value (a stand-in for fetched records) leaves a notice for the model's memory
+/// accounting. Notices that have not been collected yet are deleted.
 pub(crate) fn record(on: bool) {
     DROPPED.set(on.then(Vec::new));
 }
 
-/// Returns the notices of the records that were dropped since the last call.
+/// Returns a notice for each `Data` value (a stand-in for fetched records) that was freed since the last call.
 pub(crate) fn collect() -> Vec<Dropped> {
     DROPPED.with_borrow_mut(|dropped| dropped.as_mut().map(std::mem::take).unwrap_or_default())
 }
 
-/// The memory of one response, and the number of partitions whose records keep it alive.
+/// A Fetch response that is still in memory: its size, and how many references to its records remain. Its memory is
+/// released when that count reaches zero.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Held {
     pub(crate) reply: u64,

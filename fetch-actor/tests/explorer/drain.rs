@@ -1,15 +1,16 @@
-//! The progress check, which finds lost wake-ups and deadlocks. It *drains* a state: no further faults occur, the enabled events
-//! run in turn, and time passes when nothing else can happen. Every record must then reach the application within a bounded
-//! number of steps, and nothing may be left after the consumer closes.
+//! The progress check, which finds lost wake-ups and deadlocks. It *drains* a state of the model: it keeps polling,
+//! delivering messages and firing timers, and injects no further faults. Every record must then reach the application
+//! within a bounded number of steps, and no memory or ticket may remain in use after all partitions are revoked.
 
 use crate::broker::PARTITIONS;
 use crate::events::{Allowances, Event};
 use crate::world::World;
 
-/// The maximum number of rounds in the progress check, where a round runs each possible event once. A correct system
-/// needs far fewer.
+/// The progress check reports a stall if the records are not all delivered within this many rounds. A round runs each
+/// pending event and a poll once. A correct system needs far fewer rounds.
 const ROUNDS: usize = 400;
-/// How many times the progress check may let simulated time pass, which backoffs, waits for memory and touches need.
+/// How many times the progress check may skip ahead in simulated time, to the end of a long poll or to the next timer,
+/// before it reports that the records are never delivered.
 const WAITS: usize = 60;
 
 impl World {
@@ -58,7 +59,8 @@ impl World {
         self.check()
     }
 
-    /// Runs each event that can currently occur once. Returns whether anything other than an empty poll happened.
+    /// Runs one round of the progress check: each pending internal event and due timer runs once, and the application
+    /// polls. Returns false if nothing happened except a poll that returned no records.
     fn round(&mut self) -> Result<bool, String> {
         let mut events = Vec::new();
         self.steps(&mut events);
@@ -99,9 +101,10 @@ impl World {
         self.table.entries.map(|entry| entry?.next_offset)
     }
 
-    /// Lets simulated time pass: ends the waiting long polls, or advances the clock to the next deadline if there are
-    /// none. Every eighth call advances the clock even if there are long polls, so that timers also fire. Returns false
-    /// if nothing is left to wait for, or the limit of calls is reached.
+    /// Lets simulated time pass when nothing else can happen. It ends the long polls that the brokers hold or, if there
+    /// are none, advances the clock to the next timer. Every eighth call advances the clock in any case, so that
+    /// repeated long polls cannot keep timers from firing. Returns false if there is nothing to wait for, or after
+    /// `WAITS` calls.
     fn let_time_pass(&mut self, waits: &mut usize) -> Result<bool, String> {
         *waits += 1;
         if *waits > WAITS {
@@ -123,7 +126,8 @@ impl World {
         Ok(!polling.is_empty())
     }
 
-    /// Closes the consumer and checks that no memory or ticket is left (I4).
+    /// Revokes all partitions, as closing the consumer does, and checks that no memory and no ticket remains in use
+    /// (I4).
     fn end(&mut self) -> Result<(), String> {
         for p in 0..PARTITIONS {
             if self.table.entries[p].is_some() {
@@ -141,8 +145,8 @@ impl World {
                 }
             }
         }
-        // The buffer accounts for released memory only when it handles an input, so it gets an empty one before its
-        // memory use is checked.
+        // Any waiting poll is cancelled. The buffer returns freed memory to its budget only when it handles an input,
+        // so it is then passed an empty input before its memory use is checked.
         self.go(Event::Cancel)?;
         self.buffer(|_, _, _| ());
         let used = self.buffer.get().memory_used();

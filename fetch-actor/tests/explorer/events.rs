@@ -9,10 +9,11 @@ use crate::lane::{Wire, lane_of};
 use crate::notes::Seen;
 use crate::world::{World, node_id};
 
-/// The number of the only partition for which the group has a committed offset, and that offset.
+/// The simulated group's only committed offset, as `(partition, offset)`. The other partition has none.
 const COMMITTED: (usize, i64) = (0, 1);
 
-/// One step of the model.
+/// One thing that can happen in the model, such as a message delivery, a network step, a call by the application or a
+/// fault. The model checker tries these in every order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub(crate) enum Event {
     /// The buffer handles the first message in its mailbox.
@@ -22,23 +23,24 @@ pub(crate) enum Event {
     /// The connection of the lane with this index advances by one step: it opens, its request reaches the broker, its
     /// response arrives, or the response body is read.
     Wire(usize),
-    /// A long poll ends without data.
+    /// The long poll of the lane with this index reaches its maximum wait, and the broker responds without records.
     Expire(usize),
-    /// A connection is lost.
+    /// The connection of the lane with this index breaks.
     Lose(usize),
     /// The metadata actor returns the result of a ListOffsets or OffsetForLeaderEpoch lookup.
     Found,
-    /// The coordinator returns a committed offset.
+    /// The buffer receives the result of its oldest pending lookup of a committed offset (OffsetFetch).
     Committed,
     /// The application polls.
     Poll,
     /// A waiting poll continues, because the buffer has responded to its take.
     Continue,
-    /// The caller cancels a waiting poll.
+    /// The application cancels a waiting poll, as by dropping its future.
     Cancel,
     /// An event that does not come from the buffer, such as a rebalance or a consumer-wide error, wakes a waiting poll.
     Wake,
-    /// The application drops records that it had kept after an earlier poll, which may release their memory.
+    /// The application frees records that an earlier poll delivered and that it had held on to. This may release the
+    /// memory of their Fetch response.
     DropRecords,
     /// The application seeks the partition to this target.
     Seek(usize, Target),
@@ -47,17 +49,18 @@ pub(crate) enum Event {
     Revoke(usize),
     Assign(usize),
     Produce(usize),
-    /// The other node becomes the partition's leader.
+    /// Leadership of this partition moves to the other of the two brokers.
     Move(usize),
-    /// The planner receives a snapshot with the current leaders.
+    /// The planner is sent cluster metadata with the current leaders.
     Snapshot,
-    /// The planner receives a snapshot in which the partition has no leader.
+    /// The planner is sent cluster metadata in which this partition has no leader, as during an election.
     Elect(usize),
-    /// The node evicts its fetch sessions.
+    /// The broker with this index evicts all its fetch sessions.
     Evict(usize),
-    /// The node will refuse the next attempt to create a session.
+    /// The broker with this index will decline the next attempt to create a fetch session, as if its session cache were
+    /// full.
     Refuse(usize),
-    /// The clock advances to the next deadline.
+    /// The simulated clock advances to the earliest timer deadline of the buffer, the planner and the lanes.
     Time,
     /// A timer of the buffer, the planner or a lane fires.
     Fire(Timer),
@@ -107,7 +110,7 @@ pub(crate) enum Allowance {
 
 const KINDS: usize = 19;
 
-/// How many events of each kind are still allowed.
+/// For each kind of event, such as a seek or a lost connection, how many more times the scenario allows it to occur.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(crate) struct Allowances(pub(crate) [u8; KINDS]);
 
@@ -252,8 +255,8 @@ impl World {
         events
     }
 
-    /// Appends the pending internal events, which need no action of the application, the clock or a fault: message
-    /// deliveries, network steps and lookup results.
+    /// Appends to `events` the steps that the system takes by itself: message deliveries, network steps and lookup
+    /// results. Application calls, timers and faults are not included.
     pub(crate) fn steps(&self, events: &mut Vec<Event>) {
         if !self.to_buffer.is_empty() {
             events.push(Event::Buffer);
@@ -330,7 +333,8 @@ impl World {
         }
     }
 
-    /// Appends the timers that are due.
+    /// Appends to `events` a `Fire` event for each timer of the buffer, the planner or a lane whose deadline has been
+    /// reached.
     pub(crate) fn timers(&self, events: &mut Vec<Event>) {
         let due = |at: Option<std::time::Instant>| at.is_some_and(|at| at <= self.now);
         if due(self.buffer.get().poll_timeout()) {
@@ -399,8 +403,8 @@ impl World {
                 self.buffer(|machine, now, effects| match sought {
                     Sought::End(_) => machine.position_found([(id, epoch, 0)], effects),
                     Sought::EpochEnd(leader_epoch) => {
-                        // The model's logs are never truncated, so the leader epoch is reported to end after every
-                        // possible position.
+                        // The model's logs are never truncated. The simulated OffsetForLeaderEpoch response therefore
+                        // has the highest possible end offset, so that the buffer detects no truncation.
                         let end = EpochAnswer::Ends(EpochEnd {
                             leader_epoch,
                             offset: i64::MAX,
@@ -470,8 +474,8 @@ impl World {
         let (records, keeps) = (scenario.poll_records, scenario.keeps);
         let mut takes = Vec::new();
         let run = self.reader.run(&mut self.table, records, keeps, &mut takes);
-        // A poll always begins by checking for events that do not come from the buffer, such as rebalances, so any such
-        // event has now been seen.
+        // The real `poll` checks for rebalances and consumer-wide errors whenever it runs, so the model counts any such
+        // pending event as handled.
         self.has_outside_event = false;
         for take in takes {
             self.send_take(take);
@@ -519,8 +523,8 @@ impl World {
             Target::Earliest => machine.seek_to(now, &name, ResetTo::Earliest, effects),
         });
         if skipped && let Some((entry, since)) = self.table.entries[p].as_mut().zip(fetched_since) {
-            // The seek stayed within the records already fetched, so fetching is unaffected. The model's fetch state
-            // from before the seek is restored.
+            // The forward seek only skipped records that were already fetched, so the fetch position did not change.
+            // The model treats every seek as a restart of fetching, so those changes to its bookkeeping are undone.
             self.notes.see(Seen::Skipped);
             (self.newly_fetchable[p], self.last_failed[p]) = fetch_state;
             entry.fetched_since = since;

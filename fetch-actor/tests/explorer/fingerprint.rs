@@ -1,8 +1,10 @@
-//! Hashes states so that equivalent ones have the same fingerprint.
+//! Computes the *fingerprint* of a model state: the hash by which the search recognizes states that it has already
+//! visited. States that behave alike should have the same fingerprint.
 //!
-//! The machines identify tickets, epochs, plans and requests by increasing counters, which they only compare and increment. Two
-//! states that differ only in how far the counters have advanced therefore behave alike. So a fingerprint hashes the order of the
-//! counters, not their values. As a result, a long poll that expires and is sent again leads back to a visited state.
+//! The machines number their tickets, epochs, partition lists and requests with increasing counters, which they only
+//! compare and increment. Two states that differ only in how far the counters have advanced therefore behave alike. So
+//! a fingerprint hashes the relative order of the counters, not their values. As a result, a long poll that expires and
+//! is sent again leads back to a visited state.
 //!
 //! Counters are distinguished from other numbers by their magnitude: [`World`](crate::world::World) chooses byte sizes, durations
 //! and node ids that are 0 or at least [`COUNTERS`]. Integer arrays are hashed as bytes, so a counter in one would be hashed by
@@ -12,8 +14,9 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::hash::{Hash, Hasher};
 use std::rc::Rc;
 
-/// A `u64` or `i32` that is at least 1 and less than this bound is treated as a counter: the fingerprint hashes its
-/// order relative to other counters, not its value.
+/// When a model state is hashed, a `u64` or `i32` from 1 up to this bound is taken for a counter, such as an epoch or a
+/// ticket id. Only its order relative to the other counters is hashed, so states that differ only in how far their
+/// counters have advanced get the same hash.
 pub(crate) const COUNTERS: u64 = 1 << 16;
 
 const COUNTER_64: u64 = 1 << 63;
@@ -67,8 +70,8 @@ impl<T: Clone + Hash> Shared<T> {
         &mut part.value
     }
 
-    /// Returns true only on the first call after the value has changed, even if that call was made through another
-    /// state that shares the value. Callers use this to check each value once.
+    /// Returns true the first time that it is called for a new or modified value, and false afterwards. Model states
+    /// that share the value also share this flag, so an expensive check runs once per value and not once per state.
     pub(crate) fn is_new(&self) -> bool {
         !self.0.is_known.replace(true)
     }
@@ -82,12 +85,13 @@ impl<T: Clone + Hash> Shared<T> {
     }
 }
 
-/// The hash of one part of the model's state, with the part's counters listed separately. It is cached with the part,
-/// so a part that many states share is hashed once.
+/// The cached hash input of one part of the model's state, such as the buffer. Counters (epochs, ticket ids and the
+/// like) are kept in a list and not hashed yet, because only their order across the whole state matters. All other data
+/// is already hashed.
 #[derive(Debug)]
 struct Tape {
-    /// The hash of the part with the values of its counters left out. The places where counters occur do affect this
-    /// hash.
+    /// The hash of all data in this part of the model's state except the values of counters such as epochs and ticket
+    /// ids. Each counter contributes only a fixed placeholder.
     plain: u64,
     counters: Vec<u64>,
 }
@@ -168,12 +172,13 @@ impl Hasher for Tape {
     }
 }
 
-/// The set of counter values in a state. It maps each value to its rank, the number of smaller values in the set.
+/// The set of the values of all counters (epochs, ticket ids and the like) in one model state. It maps each value to
+/// its rank, the number of smaller values in the set. The state's hash uses the ranks in place of the values.
 struct Ranks {
     bits: Vec<u64>,
     before: Vec<u32>,
-    /// The number of words of `bits` that are in use; the rest are zero. Skipping the rest saves time, because the set
-    /// is rebuilt for every state of the search.
+    /// The length of the prefix of the bit set `bits` that may have bits set. Only this prefix is cleared and counted,
+    /// which saves time because the set is rebuilt for every state of the search.
     end: usize,
 }
 
@@ -289,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn state_hash_depends_on_the_relative_order_of_counters_and_not_on_their_values() {
+    fn states_hash_equally_if_their_counters_differ_in_value_but_have_the_same_relative_order() {
         assert_eq!(print(&(3u64, 9u64, 3u64)), print(&(10u64, 11u64, 10u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(9u64, 3u64, 9u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(3u64, 9u64, 9u64)));
@@ -297,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn state_hash_depends_on_the_exact_value_of_everything_except_counters() {
+    fn states_hash_differently_if_a_string_or_a_number_that_is_not_a_counter_differs() {
         assert_ne!(print(&70_000u64), print(&70_001u64));
         assert_ne!(print(&0u64), print(&1u64));
         assert_ne!(print(&1i64), print(&2i64));

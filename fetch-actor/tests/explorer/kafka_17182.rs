@@ -1,5 +1,6 @@
-//! Reproduces the pattern of KAFKA-17182: the application takes few records per poll, and responses arrive while the next request
-//! is being built. Over thousands of responses, no partition may leave its session and no session may end.
+//! A regression test for KAFKA-17182, in which the Java consumer kept removing partitions with buffered records from
+//! its fetch session. The application takes few records per poll, so records are often buffered when the next Fetch
+//! request is built. Over thousands of responses, no partition may leave its fetch session and no session may end.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,8 +15,9 @@ use crate::world::World;
 
 const RESPONSES: u64 = 3_000;
 
-/// Runs the model with a pseudo-random choice among the possible events. One partition receives records constantly, but
-/// never enough to reach its prefetch limit. The other partition receives a batch occasionally.
+/// Runs the model for `RESPONSES` Fetch responses, choosing each event pseudo-randomly, and returns the final state.
+/// Batches are produced to one partition constantly, but never enough to reach its prefetch limit, and to the other
+/// partition occasionally.
 fn run(policy: Policy, leaders: [usize; 2]) -> World {
     let scenario = Scenario {
         policy,
@@ -61,7 +63,7 @@ fn run(policy: Policy, leaders: [usize; 2]) -> World {
 }
 
 #[test]
-fn f011_b056_no_partition_leaves_its_session_while_the_application_is_slow() {
+fn f011_b056_no_partition_leaves_its_fetch_session_while_the_application_polls_slowly() {
     for leaders in [[0, 0], [0, 1]] {
         let world = run(Policy::ReadAhead, leaders);
         world.check().unwrap_or_else(|text| panic!("{text}"));
@@ -77,7 +79,7 @@ fn f011_b056_no_partition_leaves_its_session_while_the_application_is_slow() {
 }
 
 #[test]
-fn omitting_buffered_partitions_as_java_did_removes_them_from_the_session() {
+fn java_policy_of_not_fetching_buffered_partitions_often_removes_them_from_the_fetch_session() {
     let world = run(Policy::OmitBuffered, [0, 0]);
     let left = world.notes.times(Seen::Forgotten);
     assert!(left > RESPONSES / 4, "only {left} times");

@@ -8,8 +8,8 @@ use session_actor::machine::{Request, SessionConfig, SessionMachine};
 
 use crate::broker::{PARTITIONS, Pending, Reply};
 
-/// The fixed number of non-record bytes in a simulated Fetch response; `PARTITION_OVERHEAD` is added for each
-/// partition. The total is less than the buffer reserves for such bytes.
+/// The header bytes of a simulated Fetch response, to which `PARTITION_OVERHEAD` is added for each partition. The sum
+/// is less than the memory that the buffer reserves for a response's headers.
 const RESPONSE_OVERHEAD: u64 = 100;
 const PARTITION_OVERHEAD: u64 = 60;
 
@@ -32,16 +32,17 @@ pub(crate) enum Wire {
 /// What the lane does with the body of a response whose length it knows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Body {
-    /// The lane has not decided whether to read or discard the body, because it waits for memory from the buffer.
+    /// The response is larger than the memory reserved for it, so the lane waits for the buffer to decide whether the
+    /// body is read or discarded.
     Waits,
     Read,
     Skip,
 }
 
-/// The contents of the request in flight.
+/// The model's record of the request that a lane has in flight, which the invariant checks use.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Work {
-    /// The grant's ticket, or `None` for a touch.
+    /// The ticket of the granted Fetch request, or `None` if the request is a keep-alive touch.
     pub(crate) ticket: Option<TicketId>,
     /// For each partition, the offset and limits that the buffer granted, or `None` if the grant omits the partition.
     pub(crate) asks: [Option<Ask>; PARTITIONS],
@@ -79,7 +80,8 @@ impl LaneActor {
         self.work.is_none() && self.machine.poll_timeout().is_some()
     }
 
-    /// Whether the lane can advance only after an action of the broker, the clock or the buffer.
+    /// Whether the lane's connection has no network step to simulate: it is closed or idle, the broker is holding its
+    /// long poll, or its response is waiting for memory.
     pub(crate) const fn is_quiet(&self) -> bool {
         matches!(
             self.wire,
@@ -87,8 +89,8 @@ impl LaneActor {
         )
     }
 
-    /// Returns the granted offset and limits with which the request in flight fetches a partition, or `None` if the
-    /// partition is absent or parked.
+    /// Returns the offset and byte limit with which the lane's request in flight fetches this partition. Returns `None`
+    /// if there is no request, or if it omits or parks the partition.
     pub(crate) fn ask(&self, partition: usize) -> Option<&Ask> {
         let work = self.work.as_ref()?;
         work.asks[partition].as_ref().filter(|ask| !ask.parked)

@@ -86,8 +86,8 @@ fn fetch_invariants_hold_in_every_event_order_of_the_bounded_scenarios() {
     assert!(never.is_empty(), "never met: {never:?}");
 }
 
-/// A scenario that allows every event is too large for an exhaustive search, so random walks sample it. `EXPLORER_STATES` sets
-/// the number of states.
+/// A scenario that allows every kind of event has too many states to visit them all, so this test runs random sequences
+/// of events. The environment variable `EXPLORER_STATES` sets how many states it visits.
 #[test]
 fn fetch_invariants_hold_in_random_sequences_of_all_event_kinds() {
     let limit = std::env::var("EXPLORER_STATES").map_or(200_000, |text| {

@@ -12,8 +12,8 @@ use crate::world::{Fault, World};
 /// The model checker must detect each injected fault within this many visited states.
 const MAX_STATES: usize = 100_000;
 
-/// Builds a search of the named scenario that permits only the listed events, which are those needed to expose the
-/// injected fault.
+/// Builds a model checker run that starts from the named scenario but allows only the listed kinds of event, each the
+/// given number of times. A test lists just those that expose its injected fault, which keeps the run short.
 fn search<const N: usize>(scenario: &str, allowances: [(A, u8); N]) -> Search {
     let scenario = Scenario {
         allowances: Allowances::of(allowances),
@@ -27,7 +27,8 @@ fn search<const N: usize>(scenario: &str, allowances: [(A, u8); N]) -> Search {
     }
 }
 
-/// Asserts that the search finds a violation of one of these invariants.
+/// Runs the model checker, and asserts that it reports a violation of one of the invariants in `breaches`, such as
+/// `I5`.
 fn assert_detected(search: &Search, breaches: &[&str]) {
     let report = search.run();
     let Some(violation) = &report.violation else {
@@ -101,28 +102,28 @@ mutants! {
 }
 
 #[test]
-fn detects_a_session_that_does_not_record_its_keep_alive_touch() {
+fn checker_reports_i5_violation_if_a_session_forgets_the_offsets_and_limits_that_its_touch_sent() {
     let mut search = search("touch", [(A::Poll, 1), (A::Time, 2), (A::Fire, 2)]);
     search.prepare = World::forget_touches;
     assert_detected(&search, &["I5"]);
 }
 
 #[test]
-fn detects_a_fetch_request_whose_forgotten_partitions_list_does_not_reach_the_broker() {
+fn checker_reports_i5_violation_if_the_forgotten_partitions_of_a_fetch_do_not_reach_the_broker() {
     let mut search = search("seek and pause", [(A::Pause, 1)]);
     search.fault = Some(Fault::ForgottenNotSent);
     assert_detected(&search, &["I5"]);
 }
 
 #[test]
-fn detects_a_lane_that_reports_idle_before_sending_its_response_to_the_buffer() {
+fn checker_reports_i7_violation_if_a_lane_reports_idle_before_sending_its_response_to_the_buffer() {
     let mut search = search("seek and pause", []);
     search.fault = Some(Fault::IdleBeforeDone);
     assert_detected(&search, &["I7"]);
 }
 
 #[test]
-fn detects_a_leaked_ticket() {
+fn checker_reports_i4_violation_if_the_planner_never_returns_the_ticket_of_an_unused_grant() {
     let mut search = search("leaders", [(A::Move, 1), (A::Snapshot, 1)]);
     search.fault = Some(Fault::TicketLost);
     search.drain_every = u64::MAX;
@@ -132,7 +133,7 @@ fn detects_a_leaked_ticket() {
 /// Leaving partitions with buffered records out of the fetch session is the Java client's bug KAFKA-17182. The model
 /// checker must report it as a violation of I5.
 #[test]
-fn detects_buffered_partitions_omitted_from_the_session() {
+fn checker_reports_i5_violation_if_partitions_with_buffered_records_are_left_out_of_the_session() {
     let mut search = search("pause", []);
     search.scenario.policy = Policy::OmitBuffered;
     assert_detected(&search, &["I5"]);

@@ -59,8 +59,8 @@ impl World {
         let (node, lane) = lane_of(index);
         let id = node_id(node);
         match effect {
-            // If the scenario has no connection failures, a connection opens immediately. A separate step for
-            // connecting would only add states to the search.
+            // If the scenario has no connection failures, the connection opens within this same step. A separate step
+            // would add states to the search without testing anything more.
             Effect::Connect if !self.frame.scenario.allowances.has(Allowance::Lose) => {
                 self.set_wire(index, Wire::Open);
                 self.session(index, |machine, now, effects| {
@@ -107,8 +107,9 @@ impl World {
         }
     }
 
-    /// Handles a lane's report that it is idle or unavailable. This ends a touch. If the lane had a granted request,
-    /// its ticket must already have been sent back to the buffer (I4, I7).
+    /// Marks the lane's request as finished when the lane reports to the planner that it is idle or backing off. Only a
+    /// touch may end this way. A Fetch request's result must be sent to the buffer first, so an unfinished one is
+    /// reported as a violation of I7.
     fn end_work(&mut self, index: usize) {
         let Some(actor) = self.lane_mut(index) else {
             return;
@@ -130,8 +131,8 @@ impl World {
         }
     }
 
-    /// Passes the decision of the buffer, to read or to discard a response, to the lane whose response waits for
-    /// memory.
+    /// A response that exceeds its reserved memory waits until the buffer decides whether it is read or discarded
+    /// unread. This passes that decision to the lane that holds `ticket`.
     pub(crate) fn memory(&mut self, ticket: TicketId, kept: bool) {
         let index = (0..4).find(|&index| {
             self.lane_at(index).is_some_and(|actor| {
@@ -146,7 +147,8 @@ impl World {
         }
     }
 
-    /// Advances a connection by one step.
+    /// Advances the connection of the lane with this index by one step: it opens, its request reaches the broker, its
+    /// response arrives, or the response body is read.
     pub(crate) fn advance(&mut self, index: usize) {
         let Some(actor) = self.lane_mut(index) else {
             return;
@@ -309,8 +311,9 @@ impl World {
         }
     }
 
-    /// Checks I5: the broker's session fetches only what was granted, with the granted offsets and limits. A touch fetches
-    /// nothing.
+    /// Checks I5 after the broker has applied an incremental Fetch request: the broker's fetch session may contain only
+    /// partitions that the buffer granted, with the granted offsets and byte limits. After a touch, every byte limit
+    /// must be 0.
     fn check_session(&mut self, index: usize, session: i32) {
         let (node, _) = lane_of(index);
         let Some(work) = self.lane_at(index).and_then(|actor| actor.work.as_ref()) else {
@@ -324,7 +327,8 @@ impl World {
         }
     }
 
-    /// Responds to the waiting long polls that a new batch or a leader change has made ready.
+    /// Makes the brokers respond to the long polls that can now complete, because a batch was produced or a leader
+    /// changed.
     pub(crate) fn wake(&mut self) {
         for index in 0..4 {
             let (node, _) = lane_of(index);
@@ -357,7 +361,8 @@ impl World {
         }
     }
 
-    /// Drops the connection and anything in transit on it.
+    /// Simulates a broken connection for the lane with this index. Any request or response in transit is lost, and the
+    /// lane's session machine is notified of the failure.
     pub(crate) fn lose(&mut self, index: usize) {
         self.set_wire(index, Wire::Closed);
         self.session(index, |machine, now, effects| {

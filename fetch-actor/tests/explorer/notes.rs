@@ -12,26 +12,29 @@ pub(crate) enum Seen {
     Discarded,
     StaleReply,
     DroppedPaused,
-    /// Lane 1's request parks a partition.
+    /// A Fetch request on lane 1 keeps a partition in the fetch session with a byte limit of 0, because lane 2 is
+    /// fetching that partition.
     Parked,
-    /// Lane 2 immediately fetches a partition that became fetchable.
+    /// Lane 2 sends a Fetch request with no wait, for a partition that has just become fetchable, for example after a
+    /// seek or a resume.
     QuickEvent,
-    /// Lane 2 long-polls while lane 1 is not fetching, or while lane 1's long poll is extended beyond
-    /// `fetch.max.wait.ms`.
+    /// Lane 2 sends a long poll in place of lane 1. This happens while lane 1 is not fetching, or while lane 1 is in a
+    /// long poll that exceeds `fetch.max.wait.ms` because the broker declined a fetch session.
     QuickRest,
     /// Lane 2 sends a Fetch request with a short wait for partitions that are not in lane 1's long poll.
     QuickPoll,
-    /// Lane 1 sends a Fetch request with a short `max_wait_ms`, so that its next request can soon include the
-    /// partitions that lane 2 is fetching.
+    /// Lane 1 sends a Fetch request with a short `max_wait_ms` in place of a long poll. It then ends soon, and lane 1's
+    /// next request can take over the partitions that lane 2 is fetching.
     Settles,
-    /// Lane 1 waits longer than `fetch.max.wait.ms`, because the broker has refused a session.
+    /// Lane 1 sends a long poll that exceeds `fetch.max.wait.ms`. It does so when the broker has declined a fetch
+    /// session, to send fewer full Fetch requests.
     ExtendedWait,
     Touched,
     Abandoned,
     LargerThanReserved,
     /// The reader hands undelivered records of a lease back to the buffer.
     LeaseReturned,
-    /// A partition leaves its session.
+    /// A Fetch request removes a partition from the fetch session by listing it as forgotten.
     Forgotten,
     /// The broker rejects the session id or the session epoch.
     SessionRefused,
@@ -39,9 +42,11 @@ pub(crate) enum Seen {
     PartitionError,
     /// A Fetch request prefetches: its offset is ahead of the next record that the application will receive.
     Ahead,
-    /// A response has records of a parked partition, which are discarded.
+    /// A Fetch response has records of a parked partition, although its byte limit was 0. The lane discards those
+    /// records.
     Stray,
-    /// A forward seek lands within the records already fetched, so the buffer keeps them.
+    /// A forward seek targets an offset that has already been fetched, so the buffer skips to it within the fetched
+    /// records and does not fetch them again.
     Skipped,
 }
 
@@ -71,7 +76,7 @@ impl Seen {
     ];
 }
 
-/// How often each situation was reached.
+/// For each variant of `Seen`, how many times the search has reached that situation.
 #[derive(Debug, Default)]
 pub(crate) struct Notes([Cell<u64>; Seen::ALL.len()]);
 

@@ -1,10 +1,10 @@
 //! A model of the application and its reader. It polls, takes leases and delivers records one by one, and checks each record
 //! against the one that must come next (I6).
 //!
-//! The model imitates the reader of `consumer-app`. The buffer increments a shared counter, the *change word*, on every
-//! seek, pause or reassignment. The reader checks that counter at the start of a poll and after every response to a
-//! take. Before it acts on a change, it waits for the responses to its outstanding takes, which stay outstanding even
-//! if a poll is cancelled.
+//! The model imitates the reader of `consumer-app`. The buffer increments a shared counter on every seek, pause or
+//! reassignment. The reader checks that counter at the start of a poll and after every response to a take. If it has
+//! changed, the reader first waits for the responses to all takes that it has sent, including those of cancelled polls.
+//! It then discards stale records and hands those of paused partitions back to the buffer.
 
 use std::collections::VecDeque;
 
@@ -19,10 +19,12 @@ pub(crate) struct Entry {
     pub(crate) id: PartitionId,
     /// The partition's current data epoch. Records with an older epoch are stale and must not be delivered.
     pub(crate) data_epoch: FetchEpoch,
-    /// The data epoch of the last seek or reset that moved the fetch position. Records that were requested since then
-    /// may still be delivered after a forward seek within the buffered records.
+    /// The partition's epoch after the last seek or reset that restarted fetching. A forward seek within the fetched
+    /// records increases `data_epoch` but not this field. The model uses it to check that records kept across such a
+    /// seek were requested after the last restart.
     pub(crate) fetched_since: FetchEpoch,
-    /// The next offset that the application must receive, or `None` while the position is looked up.
+    /// The offset of the next record that the application must receive, or `None` while the partition's starting offset
+    /// is being looked up.
     pub(crate) next_offset: Option<i64>,
     pub(crate) paused: bool,
 }
@@ -32,7 +34,8 @@ pub(crate) struct Entry {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Table {
     pub(crate) entries: [Option<Entry>; PARTITIONS],
-    /// For each partition, the `PartitionId` that it had when it was last unassigned.
+    /// For each partition, the internal `PartitionId` that it had when it was last unassigned. Each assignment gets a
+    /// new id, so records with this id are stale.
     pub(crate) retired: [Option<PartitionId>; PARTITIONS],
     pub(crate) word: u64,
 }
@@ -55,10 +58,11 @@ impl Table {
     }
 }
 
-/// A poll that has not returned.
+/// The state of the application's `poll` call that is in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Poll {
-    /// A copy of each partition's shared state at the moment when the poll began.
+    /// Each partition's id, data epoch and pause flag as they were when the poll began. The model uses them to check
+    /// that the poll returns no record that was already stale or paused then.
     began: [Option<Entry>; PARTITIONS],
     retired: [Option<PartitionId>; PARTITIONS],
     /// The partitions that were resumed since the poll began.
@@ -69,11 +73,13 @@ pub(crate) struct Poll {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Stage {
     Begin,
-    /// The buffer's counter of seeks, pauses and reassignments has changed to this value. Before the poll acts on the
-    /// change, it waits for the responses to its outstanding takes.
+    /// The poll has noticed a seek, pause or reassignment, and waits for the buffer's responses to all earlier takes
+    /// before it removes the affected records. The value is the buffer's count of such changes when the poll noticed
+    /// it.
     SettleTakes(u64),
-    /// After a seek, pause or reassignment, the poll has dropped its stale records, and has handed the records of
-    /// paused partitions back to the buffer in a take that returns at once.
+    /// After a seek, pause or reassignment, the poll has discarded its stale records and sent a take that hands the
+    /// records of paused partitions back to the buffer. It now waits for the response to that take, which the buffer
+    /// sends without waiting for new records.
     ChangeApplied,
     /// The poll has nothing to deliver, and waits for the buffer to respond to a take.
     Wait,
@@ -83,7 +89,7 @@ enum Stage {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Awaited {
     take: u64,
-    /// Whether the buffer may hold the take until records arrive.
+    /// Whether the buffer may delay its response to this take until it has records, instead of responding at once.
     waits: bool,
     response: Option<Vec<Item<Data>>>,
 }
@@ -91,12 +97,12 @@ struct Awaited {
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Reader {
     pub(crate) poll: Option<Poll>,
-    /// The takes whose result the reader has not processed, oldest first. They stay here when a poll is cancelled, for
-    /// the next poll to process.
+    /// The takes whose response the reader has not processed yet, oldest first. Cancelling a poll does not remove them,
+    /// so the next poll processes their responses.
     awaited: VecDeque<Awaited>,
     lease: VecDeque<Completed<Data>>,
-    /// The value that the buffer's counter of seeks, pauses and reassignments had when the reader last acted on such a
-    /// change.
+    /// The buffer counts seeks, pauses and reassignments in a shared counter. This is the value up to which the reader
+    /// has handled them; a different value means that some of the reader's records may be stale or paused.
     seen: u64,
     takes: u64,
     /// The number of takes whose result the reader has processed so far.
@@ -116,7 +122,7 @@ pub(crate) struct Take {
 }
 
 impl Reader {
-    /// Creates a reader whose take ids start after `takes`.
+    /// Creates a reader with no records. Its requests to the buffer (takes) are numbered from `takes + 1`.
     pub(crate) const fn new(takes: u64) -> Self {
         Self {
             poll: None,
@@ -138,7 +144,8 @@ impl Reader {
         });
     }
 
-    /// Stores the buffer's response to a take. Returns whether that take was outstanding.
+    /// Stores the buffer's response to the take with this id, for the poll to process. Returns false if the reader was
+    /// not waiting for a response to that take.
     pub(crate) fn store_response(&mut self, take: u64, items: Vec<Item<Data>>) -> bool {
         let awaited = self
             .awaited
@@ -155,13 +162,14 @@ impl Reader {
         self.poll.is_some() && self.awaited.front().is_some_and(has_response)
     }
 
-    /// Whether the poll waits for the buffer to have records.
+    /// Whether a poll is in progress and is blocked on a take that the buffer holds until it has records.
     pub(crate) fn is_waiting(&self) -> bool {
         let waits = |awaited: &Awaited| awaited.waits && awaited.response.is_none();
         self.poll.is_some() && self.awaited.iter().any(waits)
     }
 
-    /// Runs the poll as far as possible. Returns the number of records that it delivered, or `None` if it waits.
+    /// Continues the poll in progress until it delivers records or must wait for the buffer. Returns the number of
+    /// records delivered, or `None` if it must wait.
     pub(crate) fn run(
         &mut self,
         table: &mut Table,
@@ -242,8 +250,8 @@ impl Reader {
         true
     }
 
-    /// Drops the stale records from the reader's lease. Also removes the records of paused partitions, and returns
-    /// those so that they can be handed back to the buffer.
+    /// Discards the leased records that a seek or revocation has made stale. Also removes the leased records of paused
+    /// partitions, and returns those so that the caller can hand them back to the buffer.
     fn prune_lease(&mut self, table: &Table) -> Vec<Completed<Data>> {
         let mut returned = Vec::new();
         for completed in std::mem::take(&mut self.lease) {
@@ -284,7 +292,8 @@ impl Reader {
         });
     }
 
-    /// Ends the poll with the records that can be delivered, and returns their number. Returns `None` if there are none.
+    /// Delivers up to `max_records` leased records to the application, which ends the poll, and returns their number.
+    /// If the reader has no records, it returns `None` and the poll stays in progress.
     fn deliver(
         &mut self,
         table: &mut Table,
@@ -316,7 +325,8 @@ impl Reader {
         Ok(Some(count))
     }
 
-    /// Returns the records of a partition that the reader currently has on lease. A forward seek may reuse them.
+    /// Returns the fetched records of this partition that the reader holds on lease. The caller passes them to the
+    /// buffer on a forward seek, so that a target offset among them need not be fetched again.
     pub(crate) fn lease_of(&self, partition: usize) -> Option<&Completed<Data>> {
         self.lease
             .iter()
@@ -344,13 +354,15 @@ impl Reader {
     }
 }
 
-/// Checks that the next record may be delivered now, and advances the expected offset.
+/// Checks the record that the poll is about to deliver: it must have the partition's next expected offset, and must not
+/// have been stale or paused when the poll began (I3, I6). Then advances the expected offset.
 fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<(), String> {
     let data = &completed.data;
     let p = data.partition;
     let offset = completed.from;
-    // Records may be delivered under a later epoch than the one they were requested in only after a forward seek within
-    // the buffered records.
+    // Valid records normally have the epoch under which they were requested. The one exception is a forward seek within
+    // the fetched records, which keeps them and relabels them with the new data epoch. Any other mismatch means that a
+    // stale response was used (I3).
     let is_carried =
         |entry: &Entry| data.epoch >= entry.fetched_since && completed.epoch == entry.data_epoch;
     if completed.epoch != data.epoch
@@ -372,8 +384,9 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
         |entry: &Entry| entry.id == completed.partition && completed.epoch >= entry.data_epoch;
     let was_stale = match &poll.began[p] {
         Some(entry) if entry.id == completed.partition => completed.epoch < entry.data_epoch,
-        // The partition did not have this `PartitionId` when the poll began. The record was already stale then only if
-        // its id is that of the partition's previous assignment.
+        // Each assignment of a partition gets a new `PartitionId`, and this record's id is not the one that was
+        // assigned when the poll began. If it is the id of the assignment revoked before the poll, the record was stale
+        // from the start. Otherwise the partition was assigned during the poll.
         _ => poll.retired[p] == Some(completed.partition),
     };
     if was_stale {
@@ -382,8 +395,8 @@ fn check(poll: &Poll, completed: &Completed<Data>, table: &mut Table) -> Result<
         ));
     }
     let Some(entry) = table.entries[p].as_mut().filter(|entry| valid(entry)) else {
-        // A seek or revocation during this poll made the record stale. Delivering it is allowed, but does not advance
-        // the next expected offset.
+        // A seek or revocation that happened while this poll was in progress made the record stale. I6 applies only to
+        // polls that begin afterwards, so this is no violation, and the next expected offset stays unchanged.
         return Ok(());
     };
     let was_paused = poll.began[p].is_some_and(|began| began.id == entry.id && began.paused);

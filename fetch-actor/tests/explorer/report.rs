@@ -1,4 +1,4 @@
-//! The result of a search.
+//! The result of one run of the model checker: its statistics and any invariant violation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -15,7 +15,7 @@ pub(crate) struct Report {
     pub(crate) at_rest: u64,
     pub(crate) drained: u64,
     pub(crate) deepest: usize,
-    /// Whether the search stopped at the scenario's limit of states.
+    /// Whether the search stopped early because it had visited the scenario's maximum number of states.
     pub(crate) cut: bool,
     pub(crate) events: BTreeMap<&'static str, u64>,
     pub(crate) seen: BTreeMap<Seen, u64>,
@@ -27,7 +27,7 @@ pub(crate) struct Report {
 pub(crate) struct Violation {
     pub(crate) text: String,
     pub(crate) path: Vec<Event>,
-    /// A readable trace of those events.
+    /// A readable log of the events that led to the violation.
     pub(crate) trace: Vec<String>,
 }
 

@@ -21,18 +21,19 @@ pub(crate) struct Scenario {
     /// The starting position of the assigned partitions.
     pub(crate) start: Start,
     pub(crate) policy: Policy,
-    /// `buffer.memory`.
+    /// The consumer's `buffer.memory` setting, in bytes.
     pub(crate) memory: u64,
-    /// `max.partition.fetch.bytes`.
+    /// The consumer's `max.partition.fetch.bytes` setting.
     pub(crate) partition_max: u32,
-    /// `max.poll.records`.
+    /// The consumer's `max.poll.records` setting.
     pub(crate) poll_records: u32,
     /// Whether the application holds on to delivered records for an arbitrary time, which keeps their memory in use.
     pub(crate) keeps: bool,
-    /// Whether a response body may arrive later than its length.
+    /// Whether a response's length prefix and its body arrive in separate steps, so that other events can occur between
+    /// them.
     pub(crate) splits_bodies: bool,
-    /// Whether the search skips the consumer's startup: the initial messages are delivered first, and the search begins
-    /// when no internal event is pending.
+    /// Whether the search skips the consumer's startup. If so, the initial messages and Fetch requests run in one fixed
+    /// order, and the search begins when no message or network step is pending.
     pub(crate) warm: bool,
     pub(crate) allowances: Allowances,
     /// The number of states at which the search stops, or `None` for an exhaustive search.
@@ -62,7 +63,8 @@ const PLAIN: Scenario = Scenario {
     limit: None,
 };
 
-/// A scenario with every kind of event, for random walks.
+/// A scenario that allows every kind of event. It has too many states to visit them all, so it is tested with random
+/// sequences of events.
 pub(crate) const WIDE: Scenario = Scenario {
     name: "wide",
     warm: false,

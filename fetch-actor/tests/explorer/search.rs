@@ -1,4 +1,5 @@
-//! Depth-first search through all states within a scenario's bounds.
+//! The model checker's search. It visits the states that a scenario can reach, depth first or by random walks, and
+//! checks the invariants in each.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -37,8 +38,8 @@ pub(crate) struct Search {
     pub(crate) scenario: Scenario,
     pub(crate) fault: Option<Fault>,
     pub(crate) prepare: fn(&mut World),
-    /// The costly check that all records can still be delivered runs for one in this many new states, and for every
-    /// state with no pending internal event.
+    /// How often the search runs the costly check that every record can still be delivered: once per this many newly
+    /// visited states. The check also runs in every state in which no message or network step is pending.
     pub(crate) drain_every: u64,
 }
 
@@ -125,8 +126,9 @@ impl Random {
         world.steps(&mut events);
         if events.is_empty() || self.below(6) == 0 {
             events = world.enabled();
-            // An empty long poll can expire and be sent again endlessly. When only such expiries and timers remain, the
-            // walk therefore ends with a probability of one in six.
+            // A long poll without records can expire and be sent again endlessly, so a random walk might never run out
+            // of events. When only such expiries and timers are possible, each step therefore ends the walk with a
+            // probability of one in six.
             let ends = events
                 .iter()
                 .all(|event| matches!(event, Event::Expire(_) | Event::Time | Event::Fire(_)));
@@ -159,9 +161,9 @@ impl Search {
         world
     }
 
-    /// Returns the possible events in the order in which the search tries them. If the number of states is limited, the
-    /// order is shuffled, so that the depth-first search does not spend the whole limit on variations of the last few
-    /// steps of one path.
+    /// Returns the possible events in the order in which the search tries them. If the search may visit only a limited
+    /// number of states, the order is shuffled. Without shuffling, a depth-first search would use up that limit on
+    /// near-identical event sequences.
     fn turns(&self, world: &World, visited: usize) -> Vec<Event> {
         let mut events = world.enabled();
         if self.scenario.limit.is_some() {

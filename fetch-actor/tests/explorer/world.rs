@@ -3,9 +3,10 @@
 //! Four modules implement the behaviour of [`World`]: the [buffer and planner](crate::actors), the [connections](crate::network),
 //! the [application and other events](crate::events), and the [invariants](crate::checks).
 //!
-//! As in actix, an actor's mailbox keeps messages in the order in which they were sent, and the actor may handle them at any
-//! time. Sessions have no mailbox here, because a slow mailbox is indistinguishable from a slow connection. Commands of the
-//! application and timers reach the buffer directly: they can occur at any moment, so a mailbox would add no interleavings.
+//! As in actix, an actor's mailbox keeps messages in the order in which they were sent, and the actor may handle them
+//! at any time. The model gives session actors no mailbox, because a delay in it would look the same as a slow
+//! connection. The application's commands and timers bypass the buffer's mailbox: they can already occur at any moment,
+//! so queueing them would add no new event orders.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -35,7 +36,7 @@ use crate::notes::Notes;
 use crate::reader::{Reader, Table};
 use crate::scenario::Scenario;
 
-/// `fetch.max.wait.ms`.
+/// The consumer's `fetch.max.wait.ms` setting in every scenario.
 pub(crate) const FETCH_MAX_WAIT: Duration = Duration::from_millis(500);
 
 /// A message in the buffer's mailbox.
@@ -45,7 +46,7 @@ pub(crate) enum ToBuffer {
     Withdraw(NodeId, Lane),
     LeadersChanged(Vec<PartitionId>),
     Done(TicketId, Outcome<Data>, u64),
-    /// A ticket was dropped unused.
+    /// The planner returns the ticket of a grant for which it sent no Fetch request.
     Abandoned(TicketId),
     NeedMore(TicketId, u64),
     Take(TakeRequest<Data>),
@@ -82,13 +83,14 @@ pub(crate) struct LiveTicket {
     pub(crate) excused: [bool; PARTITIONS],
 }
 
-/// A fault that a test injects into the simulated environment, to verify that the model checker detects it. These
-/// faults cannot be injected into the state machines themselves.
+/// A fault that a test injects into the simulated message delivery or network, to verify that the model checker detects
+/// it. Faults inside the real state machines are injected separately.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     /// A lane reports to the planner that it is idle before it sends the response to the buffer, which violates I7.
     IdleBeforeDone,
-    /// The list of forgotten partitions does not reach the broker.
+    /// A Fetch request's list of forgotten partitions is removed in transit, so they stay in the broker's fetch
+    /// session, which violates I5.
     ForgottenNotSent,
     /// The planner discards an unused grant without returning its ticket to the buffer, which violates I4.
     TicketLost,
@@ -101,8 +103,9 @@ pub(crate) struct Frame {
     pub(crate) fault: Option<Fault>,
     topic: Arc<Topic>,
     names: [TopicPartition; PARTITIONS],
-    /// The initial fetch session state of each of the four lanes. Their request counters start in separate ranges, so
-    /// that one lane's progress does not change their relative order in the state fingerprint.
+    /// The initial fetch session state of each of the four lanes. Their request counters start far apart, so that one
+    /// lane's counter never overtakes another's. The search hashes the relative order of counters, so overtaking would
+    /// make equivalent states look different.
     sessions: Vec<FetchSession>,
     session_config: SessionConfig,
     addresses: [Address; NODES],
@@ -125,11 +128,14 @@ pub(crate) struct World {
     pub(crate) reader: Reader,
     pub(crate) table: Table,
     pub(crate) tickets: Vec<LiveTicket>,
-    /// The Fetch responses whose memory is still in use, because some of their records have not been dropped.
+    /// The Fetch responses whose memory is still in use, because the buffer, the reader or the application still holds
+    /// some of their records.
     pub(crate) held: Vec<Held>,
-    /// The bytes of dropped responses that the buffer has not yet returned to its memory budget.
+    /// The total size of the Fetch responses that have been freed, but that the buffer still counts against its memory
+    /// budget. The buffer is notified of it before its next input.
     pub(crate) released: u64,
-    /// Whether the buffer is waiting for memory, so that the next release of memory must send it a message.
+    /// Whether the buffer is waiting for memory. If so, the model sends it `MemoryReleased` when the next Fetch
+    /// response is freed.
     pub(crate) wanted: bool,
     /// For each partition, the bytes of fetched records that are still in memory.
     pub(crate) alive: [u64; PARTITIONS],
@@ -140,24 +146,26 @@ pub(crate) struct World {
     /// The leaders in the last snapshot that was sent to the planner.
     pub(crate) published_leaders: [Option<usize>; PARTITIONS],
     pub(crate) refresh_wanted: bool,
-    /// Whether each partition's last response was an error.
+    /// For each partition, whether the last Fetch response that included it had an error code for it.
     pub(crate) last_failed: [bool; PARTITIONS],
     /// For each partition, whether it became fetchable, for example by an assignment, a seek or a resume, and has not
     /// been in a Fetch request since.
     pub(crate) newly_fetchable: [bool; PARTITIONS],
-    /// For each partition, whether its last Fetch request was on lane 2 and failed.
+    /// For each partition, whether its last Fetch request was on lane 2 and failed. Such a partition may wait for lane
+    /// 1's long poll to end without violating the liveness invariant (I8).
     pub(crate) left_to_lane_1: [bool; PARTITIONS],
     pub(crate) left: Allowances,
-    /// Whether an event that does not come from the buffer, such as a rebalance, is waiting for a poll to notice it.
+    /// Whether a rebalance, a consumer-wide error or a similar event has occurred that no poll has noticed yet. A poll
+    /// must not keep waiting for records while this is set (I8).
     pub(crate) has_outside_event: bool,
     /// The sequence number of the last Fetch response that reached the consumer.
     pub(crate) replies: u64,
     pub(crate) violation: Option<String>,
 }
 
-/// The initial value of the fetch epoch counter. The constants below do the same for the other counters. Each counter
-/// has its own range, because the state fingerprint hashes the order of all counters, which must not change merely
-/// because one of them grows.
+/// The initial value of the buffer's fetch epoch counter. The model starts each of its counters in a separate range, so
+/// that none overtakes another. The search hashes the relative order of counters, so overtaking would make equivalent
+/// states look different.
 const FIRST_EPOCH: u32 = 8_000;
 const FIRST_REPLY: u64 = 20_000;
 const FIRST_TAKE: u64 = 28_000;
@@ -282,8 +290,8 @@ impl World {
             policy: scenario.policy,
         };
         let mut buffer = BufferMachine::new(config, 1);
-        // These partitions do not exist. Each reported leader change increments the buffer's fetch epoch counter, which
-        // brings the counter to its starting value `FIRST_EPOCH`.
+        // Each partition with a leader change increments the buffer's fetch epoch counter. Reporting leader changes for
+        // `FIRST_EPOCH` partitions that do not exist therefore advances the counter to that starting value.
         let placeholders = (0..FIRST_EPOCH).map(|slot| PartitionId::new(slot, 0));
         buffer.leaders_changed(placeholders, &mut Vec::new());
         let mut world = Self {
@@ -376,8 +384,9 @@ impl World {
         self.violation.get_or_insert(text);
     }
 
-    /// Injects a fault into the fetch sessions of lanes that open from now on: they do not record the offsets and
-    /// limits that a touch sent.
+    /// Injects a fault into the lanes that open from now on: their fetch sessions do not record the offsets and byte
+    /// limits that a keep-alive touch sent. The next incremental request then omits changes that the broker needs,
+    /// which violates I5.
     pub(crate) fn forget_touches(&mut self) {
         if let Some(frame) = Rc::get_mut(&mut self.frame) {
             for session in &mut frame.sessions {

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn a_lane_is_opened_by_its_first_grant_and_not_before() {
+fn lane_is_opened_only_when_the_buffer_grants_its_first_fetch_request() {
     let mut world = World::assigned(&[ONE]);
     let first = world.grant(ONE, Lane::Session);
     assert_eq!(all(&world.granted(first)), ["open 1/1 9001", "fetch 1/1 1"]);
@@ -18,7 +18,7 @@ fn a_lane_is_opened_by_its_first_grant_and_not_before() {
 }
 
 #[test]
-fn request_passed_to_a_lane_includes_the_topic_and_index_of_its_partitions() {
+fn granted_fetch_is_passed_to_its_lane_with_the_topic_and_number_of_each_partition() {
     let mut world = World::assigned(&[ONE]);
     let grant = world.grant(ONE, Lane::Session);
     let effects = world.granted(grant);
@@ -31,7 +31,7 @@ fn request_passed_to_a_lane_includes_the_topic_and_index_of_its_partitions() {
 }
 
 #[test]
-fn grant_for_an_outdated_partition_list_is_returned_and_the_next_grant_is_used() {
+fn grant_made_before_a_partition_was_unassigned_is_returned_unused_and_the_next_grant_is_fetched() {
     let mut world = World::assigned(&[ONE, ONE]);
     let old = world.grant(ONE, Lane::Session);
     world.unassign(1);
@@ -41,20 +41,22 @@ fn grant_for_an_outdated_partition_list_is_returned_and_the_next_grant_is_used()
 }
 
 #[test]
-fn i4_grant_for_a_removed_withdrawn_or_busy_lane_is_returned_to_the_buffer() {
-    // The grant arrives after the broker's only partition has moved to another leader.
+fn i4_grant_is_returned_unused_if_its_broker_lost_its_partitions_or_failed_or_its_lane_is_busy() {
+    // Case 1: the grant arrives after the broker's only partition has moved to another leader, so the planner no longer
+    // uses that broker. The grant must be returned unused.
     let mut world = World::assigned(&[ONE]);
     let grant = world.grant(ONE, Lane::Session);
     world.lead(&[TWO]);
     world.snapshot();
     assert_eq!(all(&world.granted(grant)), ["abandon 1"]);
-    // The grant for lane 2 arrives after the planner has withdrawn its offer of that lane, because lane 1 failed.
+    // Case 2: the grant for lane 2 arrives after the planner has withdrawn its offer of that lane, because lane 1
+    // failed. The grant must be returned unused.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let crossed = world.grant(ONE, Lane::Quick);
     world.unavailable(ONE, Lane::Session);
     assert_eq!(all(&world.granted(crossed)), ["abandon 2"]);
-    // The lane is already busy with another grant.
+    // Case 3: the grant arrives while the lane has another Fetch request in flight. It must be returned unused.
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let second = world.grant(ONE, Lane::Session);
@@ -62,7 +64,7 @@ fn i4_grant_for_a_removed_withdrawn_or_busy_lane_is_returned_to_the_buffer() {
 }
 
 #[test]
-fn failure_of_lane_1_suspends_both_lanes_of_the_node() {
+fn after_lane_1_fails_neither_lane_of_its_broker_is_offered_for_fetching_until_lane_1_recovers() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     assert_eq!(
@@ -74,14 +76,14 @@ fn failure_of_lane_1_suspends_both_lanes_of_the_node() {
         all(&world.idle(ONE, Lane::Session)),
         ["reserve 1/1 [0]", "reserve 1/2 [0]"]
     );
-    // A failure of lane 2 does not affect lane 1.
+    // When lane 2 fails, the planner does not withdraw its offer of lane 1 from the buffer.
     world.busy(ONE, Lane::Quick);
     assert!(world.unavailable(ONE, Lane::Quick).is_empty());
     assert_eq!(all(&world.idle(ONE, Lane::Quick)), ["reserve 1/2 [0]"]);
 }
 
 #[test]
-fn i8_failure_of_a_closed_lane_does_not_affect_its_replacement() {
+fn i8_late_failure_report_from_a_closed_lane_does_not_block_a_new_lane_to_the_same_broker() {
     // The partition moves to another broker and back, which closes the lane and replaces it. A failure report from the
     // closed lane then arrives, and must not block the new lane.
     let mut world = World::assigned(&[ONE]);
@@ -101,7 +103,7 @@ fn i8_failure_of_a_closed_lane_does_not_affect_its_replacement() {
 }
 
 #[test]
-fn i4_lane_whose_actor_stopped_is_reopened_by_the_next_grant() {
+fn i4_lane_whose_actor_stopped_unexpectedly_is_reopened_for_the_next_granted_fetch() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     let effects = world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));

@@ -4,7 +4,7 @@
 use super::*;
 
 #[test]
-fn lanes_are_offered_to_the_buffer_with_their_brokers_partitions_before_they_connect() {
+fn assignment_offers_the_buffer_both_lanes_of_each_leader_without_opening_a_connection() {
     let mut world = World::new(&[ONE, TWO, ONE]);
     assert!(world.snapshot().is_empty(), "nothing is assigned");
     let effects = world.assign([0, 1, 2]);
@@ -21,7 +21,7 @@ fn lanes_are_offered_to_the_buffer_with_their_brokers_partitions_before_they_con
         panic!("{effects:?}");
     };
     assert_eq!(candidates[0].leader_epoch, 5);
-    // An unchanged snapshot has no effects.
+    // Passing the planner the same cluster metadata again causes no new offers to the buffer and no other effects.
     assert!(world.snapshot().is_empty());
 }
 
@@ -56,7 +56,8 @@ fn idle_lanes_are_offered_to_the_buffer_again_when_their_brokers_partitions_chan
         "lane 1 is busy: it is offered again when it is idle"
     );
     assert_eq!(all(&world.idle(ONE, Lane::Session)), ["reserve 1/1 [1]"]);
-    // A partition that is unassigned and assigned again has a new `PartitionId`, which the new offer must contain.
+    // A partition that is unassigned and assigned again gets a new internal `PartitionId`. The planner must offer the
+    // lanes to the buffer again, with the new id in their list of partitions.
     let again = (PartitionId::new(0, 2), tp(0));
     let added = vec![again.clone()];
     let effects = world.run(|machine, now, effects| {
@@ -85,7 +86,7 @@ fn i3_buffer_learns_of_a_leader_change_before_it_is_offered_the_lanes_of_the_new
 }
 
 #[test]
-fn new_leader_epoch_on_the_same_broker_reaches_the_buffer_without_a_leader_change_report() {
+fn higher_leader_epoch_on_the_same_broker_is_passed_to_the_buffer_but_not_as_a_leader_change() {
     let mut world = World::assigned(&[ONE]);
     world.lead_since(&[(Some(ONE), 6)]);
     let effects = world.snapshot();
@@ -97,7 +98,7 @@ fn new_leader_epoch_on_the_same_broker_reaches_the_buffer_without_a_leader_chang
 }
 
 #[test]
-fn lanes_of_a_node_without_partitions_are_closed() {
+fn lanes_of_a_broker_are_closed_when_its_last_partition_moves_to_another_leader() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.busy(ONE, Lane::Quick);
@@ -119,14 +120,15 @@ fn lanes_of_a_node_without_partitions_are_closed() {
 }
 
 #[test]
-fn last_leader_is_used_during_an_election() {
+fn partition_without_a_leader_is_fetched_from_its_previous_leader_until_a_new_one_is_elected() {
     let mut world = World::assigned(&[ONE]);
     world.lead_since(&[(None, -1)]);
     assert_eq!(all(&world.snapshot()), ["refresh"]);
-    // The same leader is elected again, which changes nothing.
+    // The election ends with the same broker as leader, so the planner reports no leader change and has no other
+    // effects.
     world.lead(&[ONE]);
     assert!(world.snapshot().is_empty());
-    // Another broker is elected, which is a leader change.
+    // A second election makes another broker the leader, so the planner reports a leader change to the buffer.
     world.lead_since(&[(None, -1)]);
     world.snapshot();
     world.lead(&[TWO]);
@@ -134,9 +136,9 @@ fn last_leader_is_used_during_an_election() {
 }
 
 #[test]
-fn topic_missing_from_metadata_is_not_fetched() {
+fn topic_that_disappears_from_metadata_is_not_fetched_until_it_reappears() {
     // Without the topic's metadata, a Fetch request cannot name its partitions. A request without partitions would
-    // return at once and cause a tight loop, so the lanes must not be offered.
+    // return at once and cause a tight loop, so the planner must not offer the broker's lanes to the buffer.
     let mut world = World::assigned(&[ONE]);
     world.cluster.topics.clear();
     assert_eq!(
@@ -161,14 +163,14 @@ fn lanes_of_a_leader_are_offered_to_the_buffer_only_once_its_address_is_known() 
         all(&world.snapshot()),
         ["reserve 1/1 [0]", "reserve 1/2 [0]"]
     );
-    // Once a broker's address is known, a later snapshot that lacks the broker does not make the planner withdraw the
-    // offers of its lanes.
+    // The broker disappears from the metadata but still leads the partition. The planner keeps using its last known
+    // address, so its lanes stay available to the buffer.
     world.cluster.brokers.remove(&ONE);
     assert!(world.snapshot().is_empty());
 }
 
 #[test]
-fn lanes_are_reopened_when_a_node_changes_its_address() {
+fn broker_address_change_closes_its_lanes_and_the_next_fetch_connects_to_the_new_address() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     world.cluster.brokers.insert(ONE, address(9101));
@@ -186,7 +188,7 @@ fn lanes_are_reopened_when_a_node_changes_its_address() {
 }
 
 #[test]
-fn lane_offers_report_to_the_buffer_whether_the_broker_refused_a_fetch_session() {
+fn reservation_is_flagged_as_refused_only_if_the_broker_just_declined_to_create_a_fetch_session() {
     let mut world = World::assigned(&[ONE]);
     for (session, expected) in [
         (SessionState::Refused, true),
@@ -202,7 +204,8 @@ fn lane_offers_report_to_the_buffer_whether_the_broker_refused_a_fetch_session()
             "{effects:?}"
         );
     }
-    // After a lane's actor has stopped, a late idle report from that actor is ignored and causes no new offer.
+    // A lane's actor stops, and an idle report that it had sent arrives late. The planner ignores the report: it
+    // already offered the lane to the buffer when the actor stopped.
     world.busy(ONE, Lane::Session);
     world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     let effects = world.idle_in(ONE, Lane::Session, SessionState::None);

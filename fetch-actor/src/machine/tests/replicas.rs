@@ -37,10 +37,12 @@ fn b025_partition_is_fetched_from_its_preferred_replica_instead_of_the_leader() 
     );
 }
 
-/// The buffer does not fetch a redirected partition until the planner lists it in a new offer. The planner must
-/// therefore send an offer even if the partition stays with its leader.
+/// After a partition is redirected to a read replica, the buffer does not fetch it until the planner offers a lane that
+/// lists it. The planner must send that offer even if it does not know the replica's address and keeps the partition on
+/// its leader.
 #[test]
-fn b025_unknown_replica_falls_back_to_the_leader_and_refreshes_metadata() {
+fn b025_preferred_replica_with_unknown_address_causes_a_metadata_refresh_and_fetching_from_the_leader()
+ {
     let mut world = World::assigned(&[ONE, ONE]);
     let effects = world.read_from(0, Some(THREE));
     let offered = ["reserve 1/1 [0, 1]", "reserve 1/2 [0, 1]"];
@@ -53,13 +55,14 @@ fn b025_unknown_replica_falls_back_to_the_leader_and_refreshes_metadata() {
         all(&effects).contains(&"reserve 3/1 [0]".to_owned()),
         "{effects:?}"
     );
-    // A repeated redirect to the same replica causes another offer, because the buffer waits for one.
+    // The partition is redirected to the replica that it already uses. The planner must still offer that broker's lanes
+    // again, because after any redirect the buffer does not fetch the partition until it receives a new offer.
     let effects = world.read_from(0, Some(THREE));
     assert_eq!(all(&effects), ["reserve 3/1 [0]", "reserve 3/2 [0]"]);
 }
 
-/// One Fetch response may name a preferred read replica for each of its partitions. That must cause one offer per lane,
-/// not one per partition.
+/// One Fetch response may name a preferred read replica for each of its partitions. The planner must then offer each of
+/// the replica's lanes to the buffer once, not once per partition.
 #[test]
 fn b025_redirecting_many_partitions_to_a_replica_causes_one_reservation_per_lane() {
     let mut world = World::assigned(&[ONE; 100]);
@@ -80,7 +83,7 @@ fn b025_redirecting_many_partitions_to_a_replica_causes_one_reservation_per_lane
 }
 
 #[test]
-fn preferred_replica_is_dropped_when_it_leaves_metadata_or_the_leader_changes() {
+fn fetching_returns_to_the_leader_if_the_preferred_replica_leaves_metadata_or_the_leader_changes() {
     let mut world = World::assigned(&[ONE]);
     world.read_from(0, Some(TWO));
     world.cluster.brokers.remove(&TWO);
@@ -104,7 +107,7 @@ fn preferred_replica_is_dropped_when_it_leaves_metadata_or_the_leader_changes() 
 }
 
 #[test]
-fn preferred_replica_of_an_unassigned_partition_is_ignored() {
+fn redirect_to_a_preferred_replica_is_ignored_if_the_partition_is_no_longer_assigned() {
     let mut world = World::assigned(&[ONE]);
     world.unassign(0);
     assert_eq!(world.read_from(0, Some(TWO)), []);

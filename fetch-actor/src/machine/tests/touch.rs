@@ -11,7 +11,7 @@ fn with_idle_session() -> World {
 }
 
 #[test]
-fn session_unused_for_a_minute_gets_a_keep_alive_touch() {
+fn fetch_session_unused_for_a_minute_gets_a_keep_alive_touch() {
     let mut world = with_idle_session();
     let begin = world.now;
     assert_eq!(all(&world.wait()), ["touch 1/1"]);
@@ -47,10 +47,12 @@ fn busy_or_sessionless_lane_gets_no_keep_alive_touch() {
     assert_eq!(world.machine.poll_timeout(), None);
 }
 
-/// The partition moves to another broker and back, which closes the lane and replaces it. The closed lane then reports
-/// a live session, for which no touch may be scheduled.
+/// The partition moves to another broker and back, so the planner closes the first broker's lane. A late message from
+/// the closed lane then reports that it has a fetch session. That session is gone, so the planner must not schedule a
+/// keep-alive touch.
 #[test]
-fn late_report_of_a_live_session_from_a_closed_lane_schedules_no_keep_alive_touch() {
+fn no_keep_alive_touch_is_scheduled_if_an_already_closed_lane_reports_that_it_has_a_fetch_session()
+{
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     for leader in [TWO, ONE] {
@@ -62,7 +64,7 @@ fn late_report_of_a_live_session_from_a_closed_lane_schedules_no_keep_alive_touc
 }
 
 #[test]
-fn timer_that_fires_early_sends_no_keep_alive_touch() {
+fn timer_that_fires_before_the_session_has_been_unused_for_a_minute_sends_no_keep_alive_touch() {
     let mut world = with_idle_session();
     world.now += Duration::from_secs(59);
     let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
@@ -83,7 +85,7 @@ fn fetch_granted_during_a_keep_alive_touch_starts_when_the_touch_ends() {
 }
 
 #[test]
-fn i4_grant_waiting_for_a_touch_is_returned_to_the_buffer_if_it_becomes_unusable() {
+fn i4_grant_waiting_for_a_touch_is_returned_unused_if_the_lane_fails_or_its_partitions_change() {
     let kept = || {
         let mut world = with_idle_session();
         world.wait();
@@ -91,23 +93,25 @@ fn i4_grant_waiting_for_a_touch_is_returned_to_the_buffer_if_it_becomes_unusable
         world.granted(grant);
         world
     };
-    // The touch fails while the grant waits for it.
+    // The touch fails while a granted Fetch request waits for it to end, so the grant is returned unused.
     let mut world = kept();
     assert_eq!(
         all(&world.unavailable(ONE, Lane::Session)),
         ["abandon 2", "withdraw 1/2"]
     );
-    // The lane's actor stops while the grant waits for the touch.
+    // The lane's actor stops while a granted Fetch request waits for the touch to end, so the grant is returned unused.
     let mut world = kept();
     let effects = world.run(|machine, _, effects| machine.lost(ONE, Lane::Session, effects));
     assert_eq!(all(&effects), ["abandon 2", "reserve 1/1 [0]"]);
-    // The broker's last partition is unassigned while the grant waits for the touch.
+    // The broker's last partition is unassigned while a granted Fetch request waits for the touch to end, so the grant
+    // is returned unused and the lane is closed.
     let mut world = kept();
     assert_eq!(
         all(&world.unassign(0)),
         ["abandon 2", "close 1/1", "withdraw 1/2"]
     );
-    // The partition's leader epoch changes while the grant waits for the touch, which makes the grant outdated.
+    // The partition's leader epoch changes while a granted Fetch request waits for the touch to end. The grant has the
+    // old leader epoch, so it is returned unused when the touch ends.
     let mut world = kept();
     world.lead_since(&[(Some(ONE), 6)]);
     assert_eq!(all(&world.snapshot()), ["reserve 1/2 [0]"]);
