@@ -20,7 +20,7 @@ const MODES: [&str; 2] = ["record_limit", "batch_optimized"];
 #[derive(Debug, Parser)]
 struct Arguments {
     /// An optimized build of the command line.
-    #[arg(long, default_value = "target/release/consumer-app")]
+    #[arg(long, default_value = "target/dist/consumer-app")]
     binary: PathBuf,
     /// The 100-byte records in the topic.
     #[arg(long, default_value_t = 1_000_000)]
@@ -99,7 +99,7 @@ fn main() -> Result<ExitCode> {
     let records = arguments.records;
     ensure!(
         arguments.binary.is_file(),
-        "{} does not exist; run `cargo build --release`, or pass --binary",
+        "{} does not exist; run `cargo build --profile dist`, or pass --binary",
         arguments.binary.display()
     );
     let kafka = Cluster::builder()
