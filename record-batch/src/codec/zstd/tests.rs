@@ -136,6 +136,7 @@ fn bomb_with_the_largest_window_costs_at_most_three_times_the_cap() {
 #[test]
 #[cfg(feature = "libzstd")]
 #[ignore = "a measurement for docs/benchmarks.md"]
+#[expect(clippy::disallowed_methods, reason = "measures real time")]
 fn speed_of_both_decoders() {
     type Decompress<'a> = &'a mut dyn FnMut(&[u8], &mut Vec<u8>) -> Result<(), CodecError>;
     let (mut c, mut rust) = (super::libzstd::Zstd::new().unwrap(), Zstd::new().unwrap());
