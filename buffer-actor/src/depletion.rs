@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_without_memory_sums_past_shortages_and_the_ongoing_one() {
+    fn total_time_spent_waiting_for_memory_includes_past_waits_and_the_current_one() {
         let start = actor_kit::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut depletion = Depletion::default();

@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn pool_frees_returned_buffers_when_its_total_capacity_exceeds_its_limit() {
+    fn pool_frees_returned_buffers_instead_of_keeping_them_once_it_exceeds_its_size_limit() {
         let memory = Memory::new(1 << 20);
         let buffers: Vec<_> = (0..4).map(|_| memory.buffer(400 << 10)).collect();
         assert!(memory.0.allocated() > 1 << 20);
@@ -476,7 +476,7 @@ mod tests {
 
     /// The unused capacity of recycled buffers stays within a sixteenth of the budget.
     #[test]
-    fn f013_pool_shrinks_oversized_reused_buffers_once_unused_capacity_exceeds_a_sixteenth_of_the_budget()
+    fn f013_pool_shrinks_reused_buffers_once_their_unused_capacity_exceeds_a_sixteenth_of_the_budget()
      {
         let memory = Memory::new(16 << 20);
         let large: Vec<_> = (0..10).map(|_| memory.buffer(1_000_000)).collect();
@@ -497,7 +497,7 @@ mod tests {
     }
 
     #[test]
-    fn buffer_actor_that_starts_waiting_for_memory_learns_of_memory_freed_just_before() {
+    fn memory_freed_just_before_the_buffer_starts_waiting_for_memory_is_not_missed() {
         let memory = Memory::new(1 << 20);
         drop(memory.seal_reply(vec![0; 10]));
         assert!(memory.want(true));

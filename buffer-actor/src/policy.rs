@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn read_ahead_requests_buffered_partitions_while_other_policies_omit_limit_or_wait_for_them() {
+    fn each_fetch_policy_has_its_own_rule_for_fetching_while_records_are_buffered() {
         use Treatment::*;
         // Columns: the policy, then how it treats a partition in three cases: no partition has buffered records, only
         // another one has, and this one has.

@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn processed_offset_is_the_position_at_the_start_of_the_poll() {
+    fn delivered_records_count_as_processed_only_when_the_next_poll_starts() {
         let state = SharedState::default().partition(TopicPartition::new("t", 0));
         state.jump(FetchEpoch(1), Some(0), None);
         state.process();
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn removing_the_state_of_an_earlier_assignment_keeps_the_state_of_the_reassigned_partition() {
+    fn late_cleanup_of_an_old_assignment_does_not_remove_a_partition_that_was_assigned_again() {
         let shared = SharedState::default();
         let name = TopicPartition::new("t", 0);
         let old = Arc::new(shared.partition(name.clone()));

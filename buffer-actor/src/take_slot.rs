@@ -113,8 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn reader_may_store_a_take_instead_of_sending_it_only_if_the_buffer_collects_it_by_its_deadline()
-     {
+    fn take_slot_accepts_a_take_only_if_the_buffer_will_check_the_slot_before_the_take_times_out() {
         let (slot, by) = (TakeSlot::default(), now());
         let (before, after) = (by - Duration::from_millis(1), by + Duration::from_millis(1));
         // Columns: when the buffer checks the slot, the take's deadline, whether the take is left in the slot.
@@ -133,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn shared_slot_for_the_readers_take_rejects_a_second_take_until_the_buffer_reopens_it() {
+    fn take_slot_rejects_a_second_take_until_the_buffer_reopens_the_slot() {
         let (slot, by) = (TakeSlot::default(), now());
         slot.open(Some(by));
         assert!(slot.leave(take(Some(by))).is_none());
@@ -144,8 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn period_for_storing_a_take_without_waking_the_buffer_starts_at_a_lease_and_is_not_extended_by_more()
-     {
+    fn take_slot_stays_open_for_a_fixed_time_after_a_lease_even_if_more_leases_follow() {
         let (mut expected, begin) = (ExpectedReader::default(), now());
         assert_eq!(expected.poll_timeout(), None);
         expected.answered(begin);

@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn unfetched_partition_is_reported_once_within_one_and_a_half_times_the_time_limit() {
+    fn watchdog_reports_a_partition_once_soon_after_it_has_gone_unfetched_for_too_long() {
         let found = watch(400, |_| vec![unasked(3)]);
         assert_eq!(found, [(50, 3, LIMIT)]);
         assert!(50 <= LIMIT.as_secs() * 3 / 2);

@@ -15,7 +15,7 @@ fn resident_kib() -> usize {
 }
 
 #[test]
-fn successive_consumers_leave_no_response_buffer_resident() {
+fn memory_of_response_buffers_is_returned_to_the_operating_system_after_consumers_end() {
     const RESPONSE: usize = 16 << 20;
     let before = resident_kib();
     for _ in 0..3 {

@@ -126,7 +126,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn request_byte_limit_drops_below_the_nodes_budget_share_only_if_a_batch_exceeds_that_share() {
+    fn request_is_made_smaller_if_a_batch_is_too_large_for_its_brokers_share_of_the_budget() {
         let budget = Budget::new(8 * MIB);
         let most = |fetch_min, largest| {
             budget
@@ -139,8 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn request_size_is_the_least_of_fetch_max_bytes_summed_partition_limits_and_the_nodes_budget_share()
-     {
+    fn request_size_respects_fetch_max_bytes_the_partition_limits_and_the_memory_budget() {
         // Columns: budget, nodes, partitions, `fetch.max.bytes`, `max.partition.fetch.bytes`, expected size.
         let table = [
             (64 * MIB, 1, 4, 50 << 20, 1 << 20, 4 * MIB),
@@ -156,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn request_may_shrink_to_one_mib_or_the_largest_batch_once_half_the_budget_is_used() {
+    fn smaller_fetch_requests_are_allowed_once_half_of_the_budget_is_in_use() {
         let mut budget = Budget::new(64 * MIB);
         budget.reserve(33 * MIB);
         let sizes = budget.size_range(1, 8, 50 << 20, 1 << 20, 1, 0);
@@ -174,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn budget_usage_returns_to_zero_if_a_response_is_freed_before_its_arrival_is_counted() {
+    fn no_budget_leaks_if_a_response_is_freed_before_the_buffer_learns_that_it_arrived() {
         let mut budget = Budget::new(100);
         budget.reserve(60);
         budget.release(40);

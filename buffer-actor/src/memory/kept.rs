@@ -100,8 +100,7 @@ mod tests {
     use crate::shared::SharedState;
 
     #[test]
-    fn f014_response_counts_as_held_by_the_application_if_it_keeps_a_record_after_all_were_delivered()
-     {
+    fn f014_application_that_keeps_one_record_is_counted_as_holding_the_whole_fetch_response() {
         let memory = Memory::new(1000);
         let reply = memory.seal_reply(vec![0; 600]);
         let claim = memory.claim(600);
@@ -123,8 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_held_by_the_application_are_zero_if_the_consumer_claims_more_bytes_than_are_allocated()
-    {
+    fn count_of_bytes_held_by_the_application_does_not_underflow() {
         let memory = Memory::new(1000);
         let claim = memory.claim(600);
         assert_eq!(memory.kept(), 0);

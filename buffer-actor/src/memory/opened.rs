@@ -80,7 +80,7 @@ mod tests {
     use crate::shared::SharedState;
 
     #[test]
-    fn batch_buffer_is_charged_to_budget_and_partition_until_dropped() {
+    fn decompressed_batch_counts_against_the_budget_and_its_partition_until_it_is_freed() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let mut buffers = BatchBuffers::new(&memory, &state);
@@ -100,8 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn freeing_a_batch_wakes_the_waiting_buffer_actor_only_if_the_actor_had_counted_its_allocation()
-    {
+    fn freeing_a_batch_that_the_budget_never_counted_does_not_wake_the_buffer_actor() {
         let memory = Memory::new(1 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let batch = || BatchBuffers::new(&memory, &state).copy(&[7; 100]);
@@ -118,7 +117,7 @@ mod tests {
     /// A buffer is sized by an estimate of the batch's decompressed size. If the estimate was far too high, the buffer
     /// is shrunk, so that a batch held by the application does not keep the unused memory.
     #[test]
-    fn f014_buffer_much_larger_than_its_batch_is_shrunk() {
+    fn f014_allocation_much_larger_than_the_batch_in_it_is_shrunk() {
         let memory = Memory::new(64 << 20);
         let state = Arc::new(SharedState::default().partition(TopicPartition::new("t", 0)));
         let mut buffers = BatchBuffers::new(&memory, &state);

@@ -62,7 +62,7 @@ mod tests {
     use crate::{FetchEpoch, SharedState};
 
     #[test]
-    fn seek_of_a_revoked_partition_is_reported_as_a_jump_repeatedly_until_its_offset_is_known() {
+    fn seek_on_a_revoked_partition_stays_pending_until_its_target_offset_is_known() {
         let (shared, name) = (SharedState::default(), TopicPartition::new("t", 0));
         let state = Arc::new(shared.partition(name.clone()));
         shared.insert(Arc::clone(&state));

@@ -130,7 +130,7 @@ fn logged(test: impl Future<Output = ()>) -> Vec<String> {
 }
 
 #[test]
-fn i8_fetchable_partition_without_a_request_for_too_long_is_counted_and_logged_once() {
+fn i8_watchdog_counts_and_logs_a_partition_once_if_it_is_not_fetched_for_too_long() {
     let lines = logged(async {
         let world = World::new(1).await;
         let ticket = world.offer().await;

@@ -44,7 +44,7 @@ fn b036_full_budget_delays_a_fetch_until_enough_memory_for_a_useful_request_is_f
 }
 
 #[test]
-fn response_larger_than_its_reservation_and_the_free_memory_waits_until_the_buffer_is_drained() {
+fn response_too_large_for_the_free_memory_is_read_only_after_buffered_records_are_delivered() {
     let mut world = World::new(small(8 << 20), 1);
     let first = world.reserve(Lane::Session).unwrap();
     let ticket = first.ticket;
@@ -172,7 +172,7 @@ fn no_request_is_granted_while_a_response_waits_for_memory() {
 }
 
 #[test]
-fn small_request_on_lane_2_is_not_granted_before_another_nodes_request_that_waits_for_memory() {
+fn small_fetch_does_not_overtake_a_larger_one_that_is_already_waiting_for_memory() {
     let config = BufferConfig {
         max_partition_fetch_bytes: MIB / 4,
         ..small(8 << 20)
@@ -244,8 +244,8 @@ fn freed_memory_goes_to_the_node_that_waited_longest() {
 
 #[test]
 fn request_is_granted_with_half_of_the_budget_in_use() {
-    // The only node prefers a request of half the budget. With the other half in use, that request does not quite fit,
-    // because the response headers need memory too.
+    // With a single broker, a Fetch request normally reserves half of the budget, plus room for the response headers.
+    // That does not fit while the other half is in use, so the buffer must grant a slightly smaller request.
     let mut world = World::new(small(64 << 20), 64);
     let first = world.reserve(Lane::Session).unwrap();
     world.fail(&first);
@@ -309,7 +309,8 @@ fn paused_partitions_records_are_evicted_when_another_partition_lacks_memory_to_
 }
 
 #[test]
-fn oversized_response_evicts_paused_records_only_if_an_active_partition_has_none_buffered() {
+fn paused_partitions_records_are_evicted_for_a_large_response_only_if_nothing_else_can_be_delivered()
+ {
     let mut world = World::new(small(3 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, MIB)]);
@@ -340,7 +341,8 @@ fn oversized_response_evicts_paused_records_only_if_an_active_partition_has_none
 /// The oversized response belongs to a partition that is paused by now. Paused records must still be evicted for it,
 /// because no request is granted while it waits for memory, and unpaused partition 2 has nothing buffered.
 #[test]
-fn paused_records_are_evicted_when_a_response_waiting_for_memory_blocks_another_partition() {
+fn paused_partitions_records_are_evicted_if_a_response_waiting_for_memory_stalls_other_partitions()
+{
     let mut world = World::new(small(3 << 20), 3);
     let first = world.reserve(Lane::Session).unwrap();
     let replies = vec![data(&first.asks[0], 10, MIB), error(&first.asks[2], 6)];
@@ -358,8 +360,7 @@ fn paused_records_are_evicted_when_a_response_waiting_for_memory_blocks_another_
 }
 
 #[test]
-fn f013_evicting_paused_records_frees_no_memory_while_the_application_keeps_part_of_their_response()
-{
+fn f013_eviction_frees_no_memory_while_the_application_keeps_a_record_of_the_same_response() {
     let mut world = World::new(small(8 << 20), 3);
     let alone = world.reserve(Lane::Session).unwrap();
     world.done(&alone, vec![data(&alone.asks[0], 10, 1000)]);
@@ -401,7 +402,7 @@ fn f013_memory_shortage_evicts_the_records_of_all_paused_partitions_that_share_o
 }
 
 #[test]
-fn f015_oversized_response_does_not_wait_for_the_lease_of_a_partition_with_an_undecodable_batch() {
+fn f015_undeliverable_corrupt_batch_does_not_keep_a_large_response_waiting_for_memory() {
     let mut world = World::new(small(1 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1000)]);
@@ -451,7 +452,7 @@ fn budget_usage_returns_to_zero_after_a_request_fails_or_its_records_are_deliver
 }
 
 #[test]
-fn memory_of_evicted_records_that_were_once_leased_is_not_assumed_to_be_free() {
+fn evicted_records_are_not_counted_as_free_memory_if_the_application_may_still_hold_some() {
     for by_seek in [true, false] {
         let mut world = World::new(small(8 << 20), 2);
         let first = world.reserve(Lane::Session).unwrap();
@@ -474,7 +475,7 @@ fn memory_of_evicted_records_that_were_once_leased_is_not_assumed_to_be_free() {
 }
 
 #[test]
-fn fetch_size_that_was_reduced_after_an_eviction_grows_when_a_larger_batch_arrives() {
+fn partitions_fetch_size_shrinks_after_an_eviction_and_grows_again_to_fit_a_larger_batch() {
     let mut world = World::new(small(4 << 20), 2);
     let first = world.reserve(Lane::Session).unwrap();
     world.done(&first, vec![data(&first.asks[0], 10, 1024)]);

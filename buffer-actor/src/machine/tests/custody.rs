@@ -69,7 +69,8 @@ fn b009_records_that_arrive_after_their_partition_was_unassigned_are_not_deliver
 }
 
 #[test]
-fn b010_fetch_in_flight_survives_a_cooperative_but_not_an_eager_rebalance() {
+fn b010_records_of_a_fetch_in_flight_are_kept_in_a_cooperative_rebalance_and_discarded_in_an_eager_one()
+ {
     let mut eager = World::new(config(), 1);
     let first = eager.reserve(Lane::Session).unwrap();
     eager.assign(0);
@@ -163,7 +164,7 @@ fn f027_seeking_one_partition_keeps_the_buffered_records_of_the_others() {
 }
 
 #[test]
-fn leader_change_invalidates_requests_and_keeps_buffered_records() {
+fn leader_change_invalidates_the_fetch_in_flight_but_keeps_buffered_records() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let second = world.reserve(Lane::Session).unwrap();
@@ -221,7 +222,7 @@ fn b087_duplicate_and_unrequested_partitions_in_a_response_are_ignored() {
 }
 
 #[test]
-fn id_of_an_unassigned_partition_stays_invalid_when_its_table_entry_is_reused() {
+fn id_of_an_unassigned_partition_never_refers_to_a_partition_assigned_later() {
     let mut world = World::new(config(), 1);
     let old = world.ids[0];
     world.assign(0);

@@ -14,9 +14,10 @@ fn unknown_partition_error_from_the_metadata_actor_ends_a_waiting_poll_at_once()
     assert_eq!(answer(reported), Some(vec![Item::Error(missing)]));
 }
 
+/// The error code also decides whether metadata is refreshed, as for a leader error, and whether `poll` returns the
+/// error, as for an authorization failure.
 #[test]
-fn b185_b186_b188_fetch_errors_back_off_leader_errors_refresh_metadata_and_acl_errors_fail_the_poll()
- {
+fn b185_b186_b188_partition_with_a_fetch_error_is_retried_after_a_backoff_while_others_continue() {
     // Columns: error code, whether metadata is refreshed, whether the application gets the error, longest backoff in
     // ms.
     let table = [
@@ -71,8 +72,9 @@ fn b185_b186_b188_fetch_errors_back_off_leader_errors_refresh_metadata_and_acl_e
     }
 }
 
+/// The position is reset, unless `auto.offset.reset` is `none`. In that case the error is reported repeatedly.
 #[test]
-fn b109_offset_out_of_range_resets_the_position_or_fails_repeatedly_if_auto_offset_reset_is_none() {
+fn b109_offset_out_of_range_is_handled_according_to_auto_offset_reset() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![error(&first.asks[0], 1)]);
     let lookup = world.lookups.pop().unwrap();

@@ -17,7 +17,7 @@ pub(super) fn hot_at_credit(world: &mut World) {
 }
 
 #[test]
-fn lane_2_polls_the_other_partitions_while_one_is_at_its_prefetch_limit() {
+fn other_partitions_are_fetched_on_the_quick_lane_while_one_is_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
     let quiet = world.reserve(Lane::Quick).unwrap();
@@ -43,7 +43,7 @@ fn lane_2_polls_the_other_partitions_while_one_is_at_its_prefetch_limit() {
 /// If the application never takes records, a partition stays at its prefetch limit. Lane 1 then sends nothing, while
 /// lane 2 polls for the other partition indefinitely. The machine's memory use must not grow meanwhile.
 #[test]
-fn machine_state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() {
+fn buffers_bookkeeping_does_not_grow_while_a_partition_stays_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     let candidates = world.candidates();
     let offer = |world: &mut World, lane| {
@@ -73,7 +73,7 @@ fn machine_state_does_not_grow_while_lane_1_waits_for_credit_and_lane_2_polls() 
 }
 
 #[test]
-fn lane_1_sends_no_request_while_one_of_its_partitions_is_at_its_prefetch_limit() {
+fn session_lane_sends_no_fetch_while_one_of_its_partitions_is_at_its_prefetch_limit() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
     // Lane 2 is not offered, so partition 1 is not fetched either. Lane 1 cannot just omit partition 0, which is at its
@@ -82,7 +82,7 @@ fn lane_1_sends_no_request_while_one_of_its_partitions_is_at_its_prefetch_limit(
 }
 
 #[test]
-fn pausing_a_partition_at_its_prefetch_limit_lets_lane_1_fetch_the_other_partitions_again() {
+fn pausing_a_partition_at_its_prefetch_limit_lets_the_session_lane_fetch_the_others_again() {
     let mut world = World::new(config(), 2);
     hot_at_credit(&mut world);
     let effects = world.run(|machine, _, effects| {
@@ -94,7 +94,7 @@ fn pausing_a_partition_at_its_prefetch_limit_lets_lane_1_fetch_the_other_partiti
 }
 
 #[test]
-fn b178_paused_partition_is_not_fetched_and_resume_grants_one_request() {
+fn b178_paused_partition_is_not_fetched_until_it_is_resumed() {
     let mut world = World::new(config(), 1);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
     assert_eq!(world.reserve(Lane::Session), None);
@@ -117,7 +117,7 @@ fn f028_b181_resuming_an_unpaused_partition_does_nothing() {
 }
 
 #[test]
-fn partition_resumed_during_a_long_poll_uses_lane_2_until_lane_1_takes_it_over() {
+fn partition_resumed_during_a_long_poll_is_fetched_at_once_on_the_quick_lane() {
     let mut world = World::new(config(), 2);
     world.run(|machine, _, effects| machine.pause([&tp(1)], true, effects).unwrap());
     let first = world.reserve(Lane::Session).unwrap();
@@ -151,7 +151,7 @@ fn partition_resumed_during_a_long_poll_uses_lane_2_until_lane_1_takes_it_over()
 }
 
 #[test]
-fn partition_resumed_while_both_lanes_are_busy_is_fetched_as_soon_as_lane_2s_short_poll_ends() {
+fn partition_resumed_while_both_lanes_are_busy_is_fetched_as_soon_as_the_quick_lane_is_idle() {
     let mut world = World::new(config(), 3);
     world.run(|machine, _, effects| machine.pause([&tp(1), &tp(2)], true, effects).unwrap());
     world.reserve(Lane::Session).unwrap();
@@ -171,7 +171,7 @@ fn partition_resumed_while_both_lanes_are_busy_is_fetched_as_soon_as_lane_2s_sho
 }
 
 #[test]
-fn lane_2_fetches_with_zero_wait_until_a_partitions_high_watermark_is_known() {
+fn quick_lane_does_not_long_poll_a_partition_whose_high_watermark_is_unknown() {
     let mut world = World::new(config(), 3);
     world.run(|machine, _, effects| machine.pause([&tp(2)], true, effects).unwrap());
     hot_at_credit(&mut world);
@@ -194,9 +194,9 @@ fn sought(world: &mut World) -> Grant {
     grant(effects).unwrap()
 }
 
+/// The quick lane does repeat a request that was never sent, or whose response the consumer discarded unread.
 #[test]
-fn lane_2_requests_a_partition_again_after_an_unsent_request_or_discarded_response_but_not_a_failure()
- {
+fn quick_lane_does_not_repeat_a_failed_fetch_request() {
     for (outcome, asked_again) in [
         (Outcome::Abandoned, true),
         (Outcome::Discarded, true),
@@ -217,9 +217,10 @@ fn lane_2_requests_a_partition_again_after_an_unsent_request_or_discarded_respon
     }
 }
 
+/// After a Fetch error, the quick lane retries the partition. The partition stays on that lane if the retry was never
+/// sent, or if the consumer discarded its response unread.
 #[test]
-fn i8_retry_after_a_fetch_error_moves_to_lane_1_if_it_fails_and_stays_on_lane_2_if_unsent_or_discarded()
- {
+fn i8_session_lane_takes_over_a_partition_whose_retry_on_the_quick_lane_fails() {
     for (outcome, lane) in [
         (Outcome::Abandoned, Lane::Quick),
         (Outcome::Discarded, Lane::Quick),
@@ -239,7 +240,7 @@ fn i8_retry_after_a_fetch_error_moves_to_lane_1_if_it_fails_and_stays_on_lane_2_
 }
 
 #[test]
-fn partition_due_on_lane_2_is_reported_as_waiting_for_memory_only_while_that_lane_is_offered() {
+fn memory_shortage_is_reported_as_the_reason_for_not_fetching_only_if_a_lane_is_available() {
     // Partition 0 is resumed while lane 1 is busy. Lane 2 would fetch it if there were memory.
     let mut world = World::new(
         BufferConfig {
@@ -274,7 +275,7 @@ fn partition_due_on_lane_2_is_reported_as_waiting_for_memory_only_while_that_lan
 }
 
 #[test]
-fn partition_that_returned_records_on_lane_2_is_fetched_on_lane_2_again_while_lane_1_is_busy() {
+fn quick_lane_keeps_fetching_a_partition_that_returns_records_while_the_session_lane_is_busy() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Session).unwrap();
     world.reserve(Lane::Quick);
@@ -286,7 +287,7 @@ fn partition_that_returned_records_on_lane_2_is_fetched_on_lane_2_again_while_la
 }
 
 #[test]
-fn lane_1_sends_no_request_while_lane_2_fetches_a_partition_whose_high_watermark_is_unknown() {
+fn session_lane_waits_for_the_quick_lanes_first_fetch_after_a_seek() {
     let (mut world, first) = World::fetching(2);
     world.reserve(Lane::Quick);
     let sought = world.seek_to(0, 50);
@@ -299,7 +300,7 @@ fn lane_1_sends_no_request_while_lane_2_fetches_a_partition_whose_high_watermark
 }
 
 #[test]
-fn lane_2_gets_no_request_while_lane_1_can_fetch_all_partitions() {
+fn quick_lane_is_not_used_while_the_session_lane_can_fetch_all_partitions() {
     let mut world = World::new(config(), 1);
     assert_eq!(world.reserve(Lane::Quick), None);
     assert!(world.reserve(Lane::Session).is_some());
@@ -323,8 +324,7 @@ fn withdrawn_lane_offer_is_not_granted() {
 }
 
 #[test]
-fn partition_with_buffered_records_is_prefetched_omitted_limited_or_stops_its_node_by_fetch_policy()
-{
+fn fetch_policy_decides_whether_a_partition_with_buffered_records_is_fetched_again() {
     // Columns: policy, and the (offset, max bytes) entries of lane 1's request while partition 0 is buffered.
     let table: [(Policy, &[(i64, i32)]); 5] = [
         (Policy::ReadAhead, &[(10, 1 << 20), (0, 1 << 20)]),
@@ -358,8 +358,10 @@ fn partition_with_buffered_records_is_prefetched_omitted_limited_or_stops_its_no
 }
 
 /// Checks the maximum wait of lane 1's request when the node has rejected a fetch session.
+/// The wait is extended only if `fetch.min.bytes` is 1 and the quick lane is enabled, because it could otherwise delay
+/// records.
 #[test]
-fn long_poll_exceeds_fetch_max_wait_only_without_a_session_with_min_bytes_1_and_lane_2_enabled() {
+fn long_poll_may_exceed_fetch_max_wait_if_the_broker_declines_to_create_a_fetch_session() {
     // Columns: `fetch.min.bytes`, policy, whether the session was rejected, expected maximum wait.
     let table = [
         (1, Policy::ReadAhead, true, MaxWait::Patient),
@@ -388,7 +390,7 @@ fn long_poll_exceeds_fetch_max_wait_only_without_a_session_with_min_bytes_1_and_
 }
 
 #[test]
-fn i8_lane_2_polls_a_partition_after_a_seek_while_lane_1_waits_longer_than_fetch_max_wait() {
+fn i8_fetch_after_a_seek_does_not_wait_for_the_session_lanes_long_poll_to_end() {
     let mut world = World::new(config(), 2);
     let first = world.reserve_of(Lane::Session, true).unwrap();
     world.reserve(Lane::Quick);

@@ -34,7 +34,7 @@ fn waiting_reader_receives_all_partitions_of_a_response_at_once() {
 }
 
 #[test]
-fn i8_wake_up_while_no_take_is_waiting_makes_the_next_take_return_empty_at_once() {
+fn i8_waking_the_reader_before_it_waits_for_records_makes_its_next_take_return_at_once() {
     let wait = Some(Duration::from_secs(1));
     let wake = |world: &mut World| world.run(|machine, _, effects| machine.wake_reader(effects));
     let mut world = World::new(config(), 1);
@@ -127,7 +127,7 @@ fn lease_contains_at_most_one_completed_fetch_per_partition() {
 }
 
 #[test]
-fn reader_is_notified_once_of_new_records_unless_it_has_unread_records_of_that_partition() {
+fn reader_is_notified_only_once_of_new_records_until_it_takes_them() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
@@ -174,7 +174,7 @@ fn paused_records_are_kept_and_delivered_after_resume_without_a_fetch() {
 }
 
 #[test]
-fn records_leased_before_a_seek_are_discarded_when_the_reader_hands_them_back_unread() {
+fn seek_discards_earlier_records_that_the_reader_returns_to_the_buffer_unread() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     let Item::Data(completed) = world.take().remove(0) else {
@@ -188,7 +188,7 @@ fn records_leased_before_a_seek_are_discarded_when_the_reader_hands_them_back_un
 }
 
 #[test]
-fn i8_records_fetched_after_a_seek_are_delivered_although_a_take_listed_the_old_lease_as_unread() {
+fn i8_records_fetched_after_a_seek_are_delivered_even_if_the_reader_learns_of_the_seek_late() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 5, 50)]);
     world.take();
@@ -270,8 +270,7 @@ fn seek_or_pause_of_an_unassigned_partition_returns_an_error_and_changes_nothing
 /// The reader holds valid records while a later fetch brings a corrupt batch. A pause hands the valid records back to
 /// the buffer, and they must still be delivered after the resume.
 #[test]
-fn valid_records_handed_back_on_pause_are_delivered_after_resume_although_a_later_batch_is_corrupt()
-{
+fn records_before_a_corrupt_batch_are_still_delivered_after_pause_and_resume() {
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     let Item::Data(held) = world.take().remove(0) else {

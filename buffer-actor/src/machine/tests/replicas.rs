@@ -39,7 +39,7 @@ fn following() -> (World, Grant) {
 }
 
 #[test]
-fn b025_the_next_fetch_goes_to_the_preferred_replica_and_the_position_stays() {
+fn b025_redirect_to_a_preferred_replica_fetches_the_same_offset_from_that_replica() {
     let (_, grant) = following();
     assert_eq!((grant.node, offsets(&grant)), (FOLLOWER, vec![(10, false)]));
 }
@@ -78,7 +78,7 @@ fn partition_redirected_to_a_follower_is_not_fetched_from_the_leader_again() {
 }
 
 #[test]
-fn b026_preferred_replica_expires_after_metadata_max_age_even_if_named_again() {
+fn b026_preferred_replica_expires_after_metadata_max_age_even_if_a_later_response_names_it_again() {
     let max_age = Duration::from_millis(10);
     let mut config = config();
     config.metadata_max_age = max_age;
@@ -126,8 +126,7 @@ fn b027_f033_out_of_range_at_a_follower_retries_the_offset_at_the_leader() {
 
 /// The preferred replica expires while its request is in flight. The response still counts as a follower's.
 #[test]
-fn b026_f033_out_of_range_from_a_follower_that_expired_during_the_request_does_not_reset_the_position()
- {
+fn b026_f033_out_of_range_from_a_replica_that_is_no_longer_preferred_does_not_reset_the_position() {
     let (mut world, granted) = following();
     world.now += config().metadata_max_age + Duration::from_millis(1);
     let effects = world.run(|machine, now, effects| machine.timeout(now, effects));
@@ -211,7 +210,7 @@ fn leader_change_or_new_leader_epoch_clears_the_preferred_replica() {
 /// A leader keeps naming a preferred read replica whose address is unknown or whose requests fail. The partition must
 /// back off between attempts, instead of looping between the two brokers.
 #[test]
-fn b025_redirects_to_an_unknown_or_failing_replica_back_off() {
+fn b025_fetching_backs_off_if_the_leader_redirects_to_an_unknown_or_failing_replica() {
     // The planner does not know the follower, and offers the leader again.
     let (mut world, first) = World::fetching(1);
     world.done(&first, vec![redirect(&first.asks[0], FOLLOWER)]);

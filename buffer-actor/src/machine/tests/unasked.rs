@@ -18,7 +18,7 @@ fn empty(grant: &Grant) -> Vec<PartitionReply<u32>> {
 }
 
 #[test]
-fn watchdog_finds_unfetched_partitions_when_the_planner_stops_offering_lanes() {
+fn watchdog_reports_partitions_as_not_fetched_if_the_planner_stops_offering_lanes() {
     let (mut world, first) = World::fetching(2);
     assert_eq!(second_check(&mut world), []);
     world.done(&first, empty(&first));
@@ -30,7 +30,7 @@ fn watchdog_finds_unfetched_partitions_when_the_planner_stops_offering_lanes() {
 }
 
 #[test]
-fn watchdog_finds_a_resumed_partition_that_stays_unfetched_while_lane_1s_request_never_ends() {
+fn watchdog_reports_a_resumed_partition_that_is_not_fetched_because_an_earlier_request_hangs() {
     let mut world = World::new(config(), 2);
     world.run(|machine, _, effects| machine.pause([&tp(1)], true, effects).unwrap());
     world.reserve(Lane::Session).unwrap();
@@ -82,8 +82,9 @@ fn watchdog_counts_a_session_partition_as_fetched_even_if_incremental_requests_d
     assert_eq!(world.machine.look_for_unasked().len(), 1);
 }
 
+/// Valid reasons include a pause, a backoff, and the lack of a position, of memory or of a leader.
 #[test]
-fn watchdog_ignores_partitions_that_are_paused_backing_off_or_lack_a_position_memory_or_leader() {
+fn watchdog_does_not_report_a_partition_that_has_a_valid_reason_not_to_be_fetched() {
     type Make = fn() -> World;
     let table: [(Reason, Make); 8] = [
         (Reason::InFlight, || {
@@ -157,7 +158,7 @@ fn watchdog_ignores_partitions_that_are_paused_backing_off_or_lack_a_position_me
 }
 
 #[test]
-fn watchdog_ignores_a_partition_after_a_leader_change_until_the_planner_lists_it_for_a_node() {
+fn watchdog_does_not_report_a_partition_that_is_moving_to_a_new_leader() {
     let mut world = World::new(config(), 1);
     world.reserve(Lane::Session).unwrap();
     let moved = world.ids.clone();
@@ -169,7 +170,7 @@ fn watchdog_ignores_a_partition_after_a_leader_change_until_the_planner_lists_it
 /// fault prevents that. The watchdog must report partition 1, which is no longer fetched.
 #[cfg(feature = "mutants")]
 #[test]
-fn i8_watchdog_finds_an_unfetched_partition_if_a_bug_keeps_lane_1_waiting_for_a_paused_one() {
+fn i8_watchdog_reports_a_partition_that_an_injected_bug_keeps_from_being_fetched() {
     let mut world = World::new(config(), 2);
     world.machine.mutate(Mutant::PauseLooksNotAgain);
     super::lanes::hot_at_credit(&mut world);

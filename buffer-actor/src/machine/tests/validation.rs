@@ -67,8 +67,7 @@ fn position_is_validated_at_a_new_leader_before_fetching_continues() {
 
 /// The expected results follow the Java client's `SubscriptionState.maybeCompleteValidation`.
 #[test]
-fn b113_b114_b115_validation_keeps_the_position_if_the_log_is_intact_and_moves_it_or_fails_if_truncated()
- {
+fn b113_b114_b115_leader_epoch_validation_handles_log_truncation_like_the_java_client() {
     use ResetPolicy::{Earliest, None as Nowhere};
     let lookup_at_the_beginning = Some(Sought::End(ResetTo::Earliest));
     // Columns: reset policy and leader's response; then the expected fetch offset, lookup and error.
@@ -173,7 +172,7 @@ fn buffered_records_are_delivered_before_a_log_truncation_rewinds_the_position_o
 /// With `auto.offset.reset=none`, the buffer repeats the validation and reports the truncation each time. Fetching
 /// continues after a seek, or if a later leader has the whole log.
 #[test]
-fn b113_truncation_without_reset_policy_waits_for_a_seek_or_a_leader_with_the_full_log() {
+fn b113_log_truncation_is_reported_repeatedly_and_stops_fetching_if_auto_offset_reset_is_none() {
     let (mut world, mut lookup) = moved(ResetPolicy::None);
     for _ in 0..3 {
         answer_with(&mut world, &lookup, ends(4, 7));
@@ -333,8 +332,7 @@ fn diverging_epoch_in_a_fetch_response_rewinds_the_position_to_the_divergence_of
 /// learns from the next take. So the reader must send that take as a message, instead of storing it in shared memory
 /// without waking the actor.
 #[test]
-fn take_must_wake_the_buffer_actor_while_a_log_truncation_waits_for_leased_records_to_be_delivered()
-{
+fn reader_must_wake_the_buffer_on_its_next_take_while_a_log_truncation_is_pending() {
     let mut world = read_to_ten(ResetPolicy::Earliest);
     world.take();
     let second = world.reserve(Lane::Session).unwrap();
@@ -373,7 +371,7 @@ fn evicting_buffered_records_rewinds_the_fetch_position_and_its_leader_epoch() {
 /// The log is truncated at offset 7, within the buffered offsets 0 to 9 of a paused partition. Evicting those records
 /// rewinds the position to 0, so fetching resumes at 0 and not at 7.
 #[test]
-fn evicted_records_are_refetched_from_their_start_if_the_log_was_truncated_among_them() {
+fn evicted_records_are_refetched_from_their_first_offset_even_after_a_log_truncation() {
     let (mut world, first) = World::fetching(2);
     world.done(&first, vec![data(&first.asks[0], 10, 100)]);
     world.run(|machine, _, effects| machine.pause([&tp(0)], true, effects).unwrap());
