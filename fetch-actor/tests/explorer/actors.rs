@@ -282,9 +282,8 @@ impl World {
                 if matches!(outcome, Outcome::Failed) {
                     self.note_failure(ticket);
                 }
-                // Before the Fetch result is applied, the buffer gets an empty input so that it returns freed memory to
-                // its budget. That may make it grant a request, and the model must check that grant against the state
-                // from before this result.
+                // The buffer may grant a request as soon as it learns of freed memory. The model reports freed memory
+                // in a separate step, so that such a grant is checked against the state from before this Fetch result.
                 self.buffer(|_, _, _| ());
                 self.tickets.retain(|live| live.id != ticket);
                 self.note_replies(&outcome);

@@ -145,8 +145,8 @@ impl World {
                 }
             }
         }
-        // Any waiting poll is cancelled. The buffer returns freed memory to its budget only when it handles an input,
-        // so it is then passed an empty input before its memory use is checked.
+        // The model cancels any waiting poll. It then runs one step of the buffer that only reports freed memory, so
+        // that the leak check below sees the current memory use.
         self.go(Event::Cancel)?;
         self.buffer(|_, _, _| ());
         let used = self.buffer.get().memory_used();

@@ -474,8 +474,8 @@ impl World {
         let (records, keeps) = (scenario.poll_records, scenario.keeps);
         let mut takes = Vec::new();
         let run = self.reader.run(&mut self.table, records, keeps, &mut takes);
-        // The real `poll` checks for rebalances and consumer-wide errors whenever it runs, so the model counts any such
-        // pending event as handled.
+        // This flag means that a rebalance or a consumer-wide error is waiting for `poll` to notice it. The real `poll`
+        // checks for both whenever it runs, so the simulated `poll` clears the flag.
         self.has_outside_event = false;
         for take in takes {
             self.send_take(take);

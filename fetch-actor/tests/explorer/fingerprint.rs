@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn states_hash_equally_if_their_counters_differ_in_value_but_have_the_same_relative_order() {
+    fn model_checker_treats_states_as_equal_if_their_counters_have_the_same_relative_order() {
         assert_eq!(print(&(3u64, 9u64, 3u64)), print(&(10u64, 11u64, 10u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(9u64, 3u64, 9u64)));
         assert_ne!(print(&(3u64, 9u64, 3u64)), print(&(3u64, 9u64, 9u64)));
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn states_hash_differently_if_a_string_or_a_number_that_is_not_a_counter_differs() {
+    fn model_checker_treats_states_as_different_if_they_differ_in_a_value_other_than_a_counter() {
         assert_ne!(print(&70_000u64), print(&70_001u64));
         assert_ne!(print(&0u64), print(&1u64));
         assert_ne!(print(&1i64), print(&2i64));

@@ -102,28 +102,29 @@ mutants! {
 }
 
 #[test]
-fn checker_reports_i5_violation_if_a_session_forgets_the_offsets_and_limits_that_its_touch_sent() {
+fn model_checker_detects_a_client_that_does_not_record_what_its_keep_alive_fetch_sent_to_the_broker()
+ {
     let mut search = search("touch", [(A::Poll, 1), (A::Time, 2), (A::Fire, 2)]);
     search.prepare = World::forget_touches;
     assert_detected(&search, &["I5"]);
 }
 
 #[test]
-fn checker_reports_i5_violation_if_the_forgotten_partitions_of_a_fetch_do_not_reach_the_broker() {
+fn model_checker_detects_a_fetch_request_that_loses_its_list_of_forgotten_partitions() {
     let mut search = search("seek and pause", [(A::Pause, 1)]);
     search.fault = Some(Fault::ForgottenNotSent);
     assert_detected(&search, &["I5"]);
 }
 
 #[test]
-fn checker_reports_i7_violation_if_a_lane_reports_idle_before_sending_its_response_to_the_buffer() {
+fn model_checker_detects_a_lane_that_reports_idle_before_passing_its_response_to_the_buffer() {
     let mut search = search("seek and pause", []);
     search.fault = Some(Fault::IdleBeforeDone);
     assert_detected(&search, &["I7"]);
 }
 
 #[test]
-fn checker_reports_i4_violation_if_the_planner_never_returns_the_ticket_of_an_unused_grant() {
+fn model_checker_detects_a_planner_that_never_returns_an_unused_grant() {
     let mut search = search("leaders", [(A::Move, 1), (A::Snapshot, 1)]);
     search.fault = Some(Fault::TicketLost);
     search.drain_every = u64::MAX;
@@ -133,7 +134,7 @@ fn checker_reports_i4_violation_if_the_planner_never_returns_the_ticket_of_an_un
 /// Leaving partitions with buffered records out of the fetch session is the Java client's bug KAFKA-17182. The model
 /// checker must report it as a violation of I5.
 #[test]
-fn checker_reports_i5_violation_if_partitions_with_buffered_records_are_left_out_of_the_session() {
+fn model_checker_detects_partitions_leaving_the_fetch_session_because_they_have_buffered_records() {
     let mut search = search("pause", []);
     search.scenario.policy = Policy::OmitBuffered;
     assert_detected(&search, &["I5"]);

@@ -31,7 +31,7 @@ fn granted_fetch_is_passed_to_its_lane_with_the_topic_and_number_of_each_partiti
 }
 
 #[test]
-fn grant_made_before_a_partition_was_unassigned_is_returned_unused_and_the_next_grant_is_fetched() {
+fn planner_sends_no_fetch_for_a_grant_that_predates_the_removal_of_a_partition() {
     let mut world = World::assigned(&[ONE, ONE]);
     let old = world.grant(ONE, Lane::Session);
     world.unassign(1);
@@ -41,7 +41,7 @@ fn grant_made_before_a_partition_was_unassigned_is_returned_unused_and_the_next_
 }
 
 #[test]
-fn i4_grant_is_returned_unused_if_its_broker_lost_its_partitions_or_failed_or_its_lane_is_busy() {
+fn i4_planner_returns_a_grant_unused_if_its_lane_can_no_longer_send_the_fetch() {
     // Case 1: the grant arrives after the broker's only partition has moved to another leader, so the planner no longer
     // uses that broker. The grant must be returned unused.
     let mut world = World::assigned(&[ONE]);
@@ -64,7 +64,7 @@ fn i4_grant_is_returned_unused_if_its_broker_lost_its_partitions_or_failed_or_it
 }
 
 #[test]
-fn after_lane_1_fails_neither_lane_of_its_broker_is_offered_for_fetching_until_lane_1_recovers() {
+fn broker_is_not_fetched_from_after_its_session_lane_fails_until_that_lane_recovers() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     assert_eq!(

@@ -188,7 +188,7 @@ fn broker_address_change_closes_its_lanes_and_the_next_fetch_connects_to_the_new
 }
 
 #[test]
-fn reservation_is_flagged_as_refused_only_if_the_broker_just_declined_to_create_a_fetch_session() {
+fn planner_reports_to_the_buffer_whether_the_broker_declined_to_create_a_fetch_session() {
     let mut world = World::assigned(&[ONE]);
     for (session, expected) in [
         (SessionState::Refused, true),

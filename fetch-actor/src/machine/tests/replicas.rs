@@ -64,7 +64,7 @@ fn b025_preferred_replica_with_unknown_address_causes_a_metadata_refresh_and_fet
 /// One Fetch response may name a preferred read replica for each of its partitions. The planner must then offer each of
 /// the replica's lanes to the buffer once, not once per partition.
 #[test]
-fn b025_redirecting_many_partitions_to_a_replica_causes_one_reservation_per_lane() {
+fn b025_redirecting_many_partitions_to_one_replica_offers_each_lane_to_the_buffer_only_once() {
     let mut world = World::assigned(&[ONE; 100]);
     let redirected: Vec<_> = (0..100)
         .map(|partition| (id(partition), Some(TWO)))

@@ -51,8 +51,7 @@ fn busy_or_sessionless_lane_gets_no_keep_alive_touch() {
 /// the closed lane then reports that it has a fetch session. That session is gone, so the planner must not schedule a
 /// keep-alive touch.
 #[test]
-fn no_keep_alive_touch_is_scheduled_if_an_already_closed_lane_reports_that_it_has_a_fetch_session()
-{
+fn no_keep_alive_request_is_scheduled_for_the_fetch_session_of_a_closed_lane() {
     let mut world = World::assigned(&[ONE]);
     world.busy(ONE, Lane::Session);
     for leader in [TWO, ONE] {
@@ -85,7 +84,8 @@ fn fetch_granted_during_a_keep_alive_touch_starts_when_the_touch_ends() {
 }
 
 #[test]
-fn i4_grant_waiting_for_a_touch_is_returned_unused_if_the_lane_fails_or_its_partitions_change() {
+fn i4_fetch_queued_behind_a_keep_alive_request_is_cancelled_if_the_lane_fails_or_its_partitions_change()
+ {
     let kept = || {
         let mut world = with_idle_session();
         world.wait();
