@@ -104,8 +104,9 @@ impl Holdings {
     /// records still uncommitted. The commit cannot include those records, so it must report their partitions as
     /// `PartitionsRevoked` when it ends.
     pub(crate) fn begin_commit(&mut self, call: CallId) {
-        // A revoked partition is not reported as uncommitted if it has been assigned to this member again and has
-        // delivered records since, because the commit then includes it.
+        // A revoked partition may have been assigned to this member again and have delivered records since. The commit
+        // that is starting then includes an offset for it, so that partition must not cause a `PartitionsRevoked` error
+        // for the application.
         let is_redelivered = |name: &_, released: &Arc<_>| {
             let state = self.shared.get(name);
             state.is_some_and(|state| !Arc::ptr_eq(&state, released) && state.has_delivered())

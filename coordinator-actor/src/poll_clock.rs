@@ -112,7 +112,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_poll_clock_reports_the_deadline_during_a_poll_and_the_end_time_after_it() {
+    fn the_last_poll_time_is_the_deadline_of_a_running_poll_or_the_end_of_a_finished_one() {
         let start = actor_kit::now();
         let clock = PollClock::new(start);
         assert_eq!(clock.last(), LastPoll::At(start));

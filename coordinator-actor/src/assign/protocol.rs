@@ -141,8 +141,9 @@ impl Assignment {
         write(&message, version, Self::VERSION, Self::NAME)
     }
 
-    /// Decodes an assignment, ignoring fields newer than [`VERSION`](Self::VERSION). Empty input, sent to a member that the
-    /// leader omitted, is an empty assignment.
+    /// Decodes an assignment, ignoring fields newer than [`VERSION`](Self::VERSION). Zero bytes decode as an assignment
+    /// without partitions, because the coordinator sends zero bytes to a member that the group leader left out of its
+    /// SyncGroup request.
     ///
     /// # Errors
     /// [`AssignError`] names the malformed field.

@@ -118,7 +118,7 @@ fn range_prefers_co_partitioning_to_rack_locality() {
 }
 
 #[test]
-fn roundrobin_starts_each_topic_at_the_member_after_the_one_that_got_the_previous_partition() {
+fn roundrobin_continues_its_rotation_of_members_from_one_topic_to_the_next() {
     let cluster = cluster([("t", 3), ("u", 3)]);
     let group = [member("a", &["t", "u"]), member("b", &["t", "u"])];
     assert_eq!(
@@ -143,7 +143,7 @@ fn b150_roundrobin_skips_members_that_are_not_subscribed() {
 
 /// A static member that returns under a new member id gets the same partitions (KIP-345).
 #[test]
-fn b152_static_members_are_ordered_by_instance_id_and_come_first() {
+fn b152_range_and_roundrobin_give_a_static_member_the_same_partitions_under_a_new_member_id() {
     let cluster = cluster([("t", 3)]);
     for ids in [["a", "b"], ["b", "a"]] {
         let [first, second] = ids.map(|id| member(id, &["t"]));

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_revocation_the_application_sees_the_old_generation_until_it_polls() {
+    fn after_a_revocation_the_group_metadata_keeps_the_old_generation_until_the_next_poll() {
         let start = actor_kit::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let mut known = KnownIdentity::new(member(-1), start);

@@ -53,7 +53,7 @@ fn cheapest(choices: &[Choices], members: usize) -> Cost {
 }
 
 #[test]
-fn f022_b148_the_sticky_assignment_is_as_good_as_the_best_of_an_exhaustive_search() {
+fn f022_b148_sticky_matches_a_brute_force_optimum_in_balance_rack_locality_and_partitions_moved() {
     let racks = ["a", "b", "c"];
     let (mut moved, mut far, mut uneven) = (0, 0, 0);
     for seed in 0..3_000 {

@@ -171,9 +171,9 @@ fn encoding_a_subscription_fails_if_a_topic_name_exceeds_32767_bytes() {
     );
 }
 
-/// The coordinator sends zero bytes to a member that the leader omitted.
+/// The coordinator sends a zero-byte assignment to a member that the group leader left out of its SyncGroup request.
 #[test]
-fn empty_input_decodes_as_an_empty_assignment() {
+fn a_zero_byte_assignment_from_sync_group_decodes_as_no_partitions() {
     assert_eq!(Assignment::decode(&Bytes::new()), Ok(Assignment::default()));
     assert!(Subscription::decode(&Bytes::new()).is_err());
 }

@@ -174,8 +174,7 @@ fn b147_a_cooperative_member_finishes_revoking_moved_partitions_before_it_rejoin
 }
 
 #[test]
-fn a_member_removed_from_the_group_during_a_revocation_never_applies_its_newly_assigned_partitions()
-{
+fn a_member_removed_from_the_group_in_the_middle_of_a_rebalance_discards_its_new_assignment() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     world.join(2, &["t-1"]);
@@ -389,9 +388,10 @@ fn leader(config: GroupConfig, skip_assignment: bool) -> World {
     world
 }
 
+/// The group leader waits for the metadata of all members' topics before it assigns partitions. Later metadata causes a
+/// rebalance only if the partitions of those topics have changed.
 #[test]
-fn f025_the_group_leader_assigns_once_it_has_topic_metadata_and_rejoins_only_if_partitions_change()
-{
+fn f025_the_group_leader_rejoins_only_if_a_metadata_update_changes_the_groups_partitions() {
     let mut world = leader(cooperative(), false);
     assert!(world.watched.names.contains("w"));
     assert!(!world.is_in_flight("SyncGroup"), "w is not known yet");
@@ -421,7 +421,7 @@ fn b152_a_restarted_static_group_leader_does_not_rejoin_when_it_first_receives_t
 /// The brokers have racks and the members have none, so the loss of a broker and its rack does not affect the
 /// assignment.
 #[test]
-fn broker_rack_changes_do_not_rebalance_members_without_racks() {
+fn a_change_of_broker_racks_causes_no_rebalance_if_no_member_has_a_client_rack() {
     let racked = |nodes: &[i32]| {
         let mut racked = ClusterSnapshot::clone(&cluster(&["t"]));
         let racks = nodes.iter();
@@ -483,8 +483,10 @@ fn illegal_generation_for_a_commit_sent_before_a_rebalance_causes_no_partition_l
     assert_eq!(world.count("JoinGroup"), 2);
 }
 
+/// A negative generation in a JoinGroup response makes the member join again. Negative partition numbers in its
+/// assignment are ignored.
 #[test]
-fn a_negative_generation_causes_a_rejoin_and_negative_assigned_partitions_are_ignored() {
+fn negative_generations_and_partition_numbers_from_the_coordinator_are_not_accepted() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     world.find();
@@ -539,7 +541,7 @@ fn a_panic_in_an_assignors_user_data_method_is_reported_with_the_assignors_name(
 }
 
 #[test]
-fn a_commit_made_while_leaving_the_group_is_sent_afterwards_without_a_member_id() {
+fn a_commit_made_while_leaving_the_group_waits_for_the_leave_response_and_carries_no_member_id() {
     for (config, leave) in [(eager(), "LeaveGroup"), (consumer(), "ConsumerHeartbeat")] {
         let mut world = World::member(config, &["t-0"]);
         world.unsubscribe();

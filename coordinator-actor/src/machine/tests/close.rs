@@ -162,9 +162,9 @@ fn b136_b198_close_during_a_join_waits_for_the_join_and_commits_in_the_new_gener
     }
 }
 
+/// `close` waits two heartbeat intervals for the JoinGroup response.
 #[test]
-fn b136_b200_close_abandons_a_join_after_two_heartbeat_intervals_and_commits_in_the_old_generation()
-{
+fn b136_b200_close_stops_waiting_for_a_slow_join_group_and_commits_with_the_old_generation() {
     let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.processed = offsets(&[("t-0", 5)]);
@@ -189,7 +189,7 @@ fn b200_close_abandons_a_join_at_once_if_there_is_nothing_to_commit() {
 }
 
 #[test]
-fn unsubscribing_and_subscribing_during_a_join_restarts_the_join() {
+fn resubscribing_after_an_unsubscribe_abandons_the_pending_join_group_and_sends_a_new_one() {
     let mut world = World::member(rare_auto_commit(without_listener(cooperative())), &["t-0"]);
     world.rebalance();
     world.processed = offsets(&[("t-0", 5)]);

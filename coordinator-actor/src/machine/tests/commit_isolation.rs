@@ -60,8 +60,10 @@ fn a_commit_rejected_with_unknown_topic_id_refreshes_metadata_and_fails_after_2_
     assert_eq!((world.count("OffsetCommit"), world.refreshes), (4, 4));
 }
 
+/// After a request is rejected as too large, commits are split into smaller requests. A minute later, a commit of the
+/// original size is sent in one request again.
 #[test]
-fn an_oversized_commit_request_is_split_and_the_lowered_size_limit_rises_again_later() {
+fn a_commit_that_the_broker_rejects_as_too_large_is_retried_in_smaller_requests() {
     for code in [
         ErrorCode::INVALID_COMMIT_OFFSET_SIZE,
         ErrorCode::UNKNOWN_SERVER_ERROR,

@@ -147,8 +147,7 @@ fn b131_b167_a_commit_with_a_stale_member_epoch_is_retried_with_the_new_epoch() 
 }
 
 #[test]
-fn b131_an_automatic_commit_rejected_with_stale_member_epoch_is_not_resent_until_the_next_interval()
-{
+fn b131_after_stale_member_epoch_an_automatic_commit_waits_for_the_next_auto_commit_interval() {
     let mut world = World::member(auto_commit(consumer()), &["t-0"]);
     world.processed = offsets(&[("t-0", 1)]);
     world.pass(Duration::from_secs(5));
@@ -178,8 +177,9 @@ fn f018_a_failed_commit_is_not_retried_if_the_member_lost_its_partitions_while_i
     assert!(world.committed[&call].is_err());
 }
 
+/// A commit without offsets needs no request, so it succeeds at once even during a rebalance.
 #[test]
-fn during_a_rebalance_a_commit_waits_for_the_new_generation_unless_it_has_no_offsets() {
+fn a_commit_made_during_a_rebalance_is_sent_after_the_member_has_rejoined() {
     let mut world = World::member(cooperative(), &["t-0"]);
     world.rebalance();
     let call = world.commit(&[]);

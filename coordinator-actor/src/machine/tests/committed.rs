@@ -24,7 +24,7 @@ fn b107_b133_concurrent_lookups_of_committed_offsets_share_one_offset_fetch_requ
 }
 
 #[test]
-fn b107_an_offset_fetch_response_is_not_used_for_lookups_queued_after_the_request_was_sent() {
+fn b107_a_request_for_committed_offsets_does_not_reuse_an_offset_fetch_that_was_sent_before_it() {
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();
@@ -69,7 +69,7 @@ fn offset_fetch_is_retried_after_an_unstable_offset_commit_error() {
 }
 
 #[test]
-fn a_call_for_committed_offsets_ends_within_the_api_timeout_after_any_offset_fetch_error_code() {
+fn a_request_for_committed_offsets_never_hangs_whatever_error_offset_fetch_returns() {
     for code in -1..=120 {
         let code = ErrorCode(code);
         if code.is_ok() {
@@ -102,7 +102,8 @@ fn a_failed_offset_fetch_is_not_retried_once_its_partition_has_been_revoked() {
 }
 
 #[test]
-fn a_failing_offset_fetch_for_one_partition_does_not_block_fetching_all_committed_offsets() {
+fn listing_all_committed_offsets_of_the_group_succeeds_while_offset_fetch_fails_for_one_partition()
+{
     let mut world = World::new(eager());
     world.look_up("t-0", 1);
     world.find();

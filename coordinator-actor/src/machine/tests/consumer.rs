@@ -14,7 +14,7 @@ fn next(world: &mut World, response: Response) {
 }
 
 #[test]
-fn b156_the_first_heartbeat_carries_all_fields_and_the_second_is_sent_after_the_interval() {
+fn b156_the_first_heartbeat_carries_all_fields_and_the_next_omits_the_unchanged_ones() {
     let mut world = World::new(consumer());
     world.cluster(&["t"]);
     world.subscribe(&["t"]);
@@ -145,8 +145,10 @@ fn b160_a_member_fenced_while_applying_a_new_assignment_discards_it_and_rejoins_
     assert_eq!(beat(&world).epoch, 0);
 }
 
+/// Under KIP-848, a heartbeat with member epoch -1 leaves the group. A static member sends -2, which keeps its
+/// assignment for a restart, unless the option is `LeaveGroup`. A dynamic member with `RemainInGroup` sends neither.
 #[test]
-fn b162_b170_close_sends_epoch_minus_1_to_leave_the_group_and_minus_2_if_a_static_member_stays() {
+fn b162_b170_close_leaves_the_group_with_the_member_epoch_that_matches_the_leave_option() {
     let cases = [
         (false, LeaveOption::Default, Some(-1)),
         (false, LeaveOption::LeaveGroup, Some(-1)),
@@ -193,7 +195,8 @@ fn b162_close_during_the_first_heartbeat_sends_a_leave_heartbeat() {
 }
 
 #[test]
-fn b163_f024_a_member_that_stops_polling_leaves_once_and_rejoins_on_the_next_poll() {
+fn b163_f024_a_member_that_exceeds_max_poll_interval_leaves_the_group_and_rejoins_on_the_next_poll()
+{
     let mut world = World::member(consumer(), &["t-0"]);
     world.last_poll = LastPoll::At(world.now);
     while beat(&world).epoch != -1 {
@@ -246,7 +249,7 @@ fn b164_a_failed_heartbeat_that_acknowledges_an_assignment_is_sent_again() {
 }
 
 #[test]
-fn b165_b166_a_subscribed_member_keeps_sending_heartbeats_after_any_error_but_fenced_instance_id() {
+fn b165_b166_fenced_instance_id_is_the_only_heartbeat_error_that_stops_a_subscribed_member() {
     let fatal = [ErrorCode::FENCED_INSTANCE_ID];
     let reported = [
         ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -384,7 +387,8 @@ fn b168_a_broker_without_pattern_subscription_support_causes_a_fatal_error() {
 }
 
 #[test]
-fn b169_heartbeats_report_revoked_partitions_as_owned_until_the_commit_and_listener_finish() {
+fn b169_a_revocation_is_acknowledged_to_the_coordinator_only_after_the_commit_and_revoked_callback()
+{
     let mut world = World::member(rare_auto_commit(consumer()), &["t-0", "t-1"]);
     world.processed = offsets(&[("t-0", 7), ("t-1", 9)]);
     next(&mut world, heartbeat_response(2, Some(&["t-0"])));
@@ -406,8 +410,7 @@ fn b169_heartbeats_report_revoked_partitions_as_owned_until_the_commit_and_liste
 }
 
 #[test]
-fn b170_a_member_that_unsubscribes_and_resubscribes_before_leaving_regains_its_revoked_partitions()
-{
+fn b170_a_member_that_resubscribes_before_its_leave_heartbeat_is_sent_gets_its_partitions_back() {
     let mut world = World::member(consumer(), &["t-0"]);
     world.unsubscribe();
     world.subscribe(&["t", "u"]);

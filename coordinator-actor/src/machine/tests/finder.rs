@@ -36,8 +36,9 @@ fn bootstrap_servers_are_tried_when_no_known_broker_responds() {
     assert!(world.peers.contains(&Address::new("seed", 9092)));
 }
 
+/// The member is subscribed, so it also sends FindCoordinator again after a backoff.
 #[test]
-fn a_rejected_find_coordinator_fails_pending_calls_and_is_retried_after_a_backoff() {
+fn an_unauthorized_find_coordinator_fails_a_waiting_request_for_committed_offsets() {
     let mut world = World::new(eager());
     world.subscribe(&["t"]);
     let fetch = world.fetch(&["t-0"]);
@@ -53,8 +54,7 @@ fn a_rejected_find_coordinator_fails_pending_calls_and_is_retried_after_a_backof
 }
 
 #[test]
-fn without_a_subscription_a_rejected_find_coordinator_fails_the_pending_commit_but_not_later_ones()
-{
+fn a_commit_can_succeed_after_an_earlier_one_failed_because_find_coordinator_was_unauthorized() {
     let mut world = World::new(eager());
     let call = world.commit(&[("t-0", 1)]);
     world.respond_code("FindCoordinator", ErrorCode::GROUP_AUTHORIZATION_FAILED);

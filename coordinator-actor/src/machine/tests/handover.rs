@@ -57,7 +57,8 @@ fn without_a_listener_or_uncommitted_records_a_revocation_does_not_delay_the_rej
 }
 
 #[test]
-fn b174_the_listener_gets_revoked_after_an_unsubscribe_and_lost_after_a_removal_from_the_group() {
+fn b174_unsubscribe_calls_the_revoked_callback_but_removal_from_the_group_calls_the_lost_callback()
+{
     let mut world = World::member(eager(), &["t-0"]);
     world.unsubscribe();
     assert_eq!(
@@ -122,9 +123,9 @@ fn b177_a_commit_in_the_revoked_callback_succeeds() {
     assert!(world.committed[&call].is_ok());
 }
 
+/// A repeated `unsubscribe` call must not make the automatic commit wait for a poll.
 #[test]
-fn unsubscribing_twice_during_a_revocation_starts_the_automatic_commit_without_waiting_for_a_poll()
-{
+fn unsubscribing_during_a_revocation_commits_the_processed_offsets_without_another_poll() {
     let mut world = World::member(rare_auto_commit(cooperative()), &["t-0", "u-0"]);
     world.processed = offsets(&[("t-0", 1), ("u-0", 2)]);
     world.subscribe(&["t"]);
