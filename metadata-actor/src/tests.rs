@@ -248,7 +248,7 @@ fn b031_new_leader_without_a_leader_epoch_replaces_the_cached_leader() {
 }
 
 #[test]
-fn f025_leader_not_available_for_a_topic_keeps_its_cached_metadata_and_is_retried() {
+fn f025_topic_keeps_its_cached_metadata_when_a_refresh_returns_leader_not_available() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     world.stale();
@@ -391,7 +391,7 @@ fn unreachable_cluster_is_reported_every_default_api_timeout_ms() {
 }
 
 #[test]
-fn b193_non_kafka_server_is_reported_as_an_error_after_all_bootstrap_addresses_were_tried() {
+fn b193_http_server_at_the_bootstrap_addresses_is_reported_only_after_each_address_was_tried() {
     let mut world = World::assigned(1);
     let http = |port| WireError::HttpServer {
         peer: Peer {

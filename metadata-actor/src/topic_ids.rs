@@ -137,9 +137,10 @@ mod tests {
     use super::super::tests::start;
     use super::*;
 
+    /// A topic's new id is adopted at once. The client returns to the previous id only if three or more consecutive
+    /// Metadata responses carry it, and the first and last of them are at least one second apart.
     #[test]
-    fn f012_new_topic_id_is_adopted_at_once_but_the_previous_id_only_after_3_responses_over_a_second()
-     {
+    fn f012_briefly_stale_metadata_does_not_bring_back_the_old_id_of_a_recreated_topic() {
         let (mut ids, start) = (TopicIds::default(), start());
         let changed = TopicId::Changed(IdChange::WhileAssigned);
         for (second, id, expected) in [
@@ -167,9 +168,10 @@ mod tests {
         }
     }
 
+    /// The two topic ids are compared only if the group assigns the topic again within five minutes. After a longer
+    /// time, or with manual assignment, the cached id only needs to be confirmed by a metadata refresh.
     #[test]
-    fn topic_id_change_while_unassigned_is_reported_only_if_the_group_reassigns_it_within_5_minutes()
-     {
+    fn topic_recreated_between_its_revocation_and_its_reassignment_by_the_group_is_detected() {
         let (mut ids, now) = (TopicIds::default(), start());
         ids.classify(now, &"t".into(), Uuid::from_u128(7));
         ids.release(now, "t");

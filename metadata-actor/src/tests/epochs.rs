@@ -57,7 +57,7 @@ const fn ends(leader_epoch: i32, offset: i64) -> EpochAnswer {
 }
 
 #[test]
-fn b118_offset_for_leader_epoch_lookups_share_one_request_per_leader_apart_from_list_offsets() {
+fn b118_truncation_checks_share_one_offset_for_leader_epoch_request_per_leader() {
     let mut world = World::assigned(4);
     for partition in [0, 1, 2] {
         validate(&mut world, partition, 1, 3);
@@ -81,10 +81,10 @@ fn b118_offset_for_leader_epoch_lookups_share_one_request_per_leader_apart_from_
     assert!(matches!(&effects[..], [Effect::EpochsEnd(found)] if *found == expected));
 }
 
-/// After any OffsetForLeaderEpoch error, even a non-retriable one, the fetch position is neither confirmed nor reset.
-/// The lookup is retried instead.
+/// After any OffsetForLeaderEpoch error, the fetch position is neither confirmed nor reset, and the request is retried.
+/// An authorization error is also reported to `poll`.
 #[test]
-fn b117_offset_for_leader_epoch_errors_are_retried_and_an_authorization_error_also_reaches_poll() {
+fn b117_offset_for_leader_epoch_is_retried_after_retriable_and_non_retriable_errors() {
     for (code, is_reported) in [
         (ErrorCode::FENCED_LEADER_EPOCH, false),
         (ErrorCode::UNKNOWN_LEADER_EPOCH, false),
@@ -131,7 +131,7 @@ fn b117_offset_for_leader_epoch_errors_are_retried_and_an_authorization_error_al
 /// A former leader that does not know that it was replaced cannot find the epoch of the records that the consumer read
 /// from the new leader. That must not reset the position at once.
 #[test]
-fn epoch_lookup_at_an_outdated_leader_is_retried_five_times_before_the_position_is_reset() {
+fn offset_for_leader_epoch_is_retried_five_times_if_the_broker_does_not_know_the_epoch() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 5)]));
     let mut effects = validate(&mut world, 0, 1, 6);

@@ -55,9 +55,9 @@ fn b098_list_offsets_response_is_ignored_if_a_newer_reset_of_the_partition_has_s
     assert!(effects.is_empty(), "{effects:?}");
 }
 
+/// The failed ListOffsets request is not retried once the partition has been unassigned.
 #[test]
-fn b099_b100_unauthorized_offset_reset_is_reported_and_not_retried_once_the_partition_is_unassigned()
- {
+fn b099_b100_offset_reset_on_an_unauthorized_topic_reports_topic_authorization_failed() {
     let mut world = World::assigned(1);
     world.respond(view(&[(1, 0)]));
     let effects = world.look_up(0, 1);

@@ -136,8 +136,7 @@ fn list_offsets_is_retried_at_the_new_leader_after_not_leader_or_follower() {
 /// A non-retriable error fails `list_offsets` at once. `UNKNOWN_TOPIC_OR_PARTITION` fails it after four seconds, and
 /// any other retriable error after `default.api.timeout.ms`.
 #[test]
-fn b102_list_offsets_fails_at_once_if_non_retriable_after_4_s_if_topic_unknown_else_at_the_api_timeout()
- {
+fn b102_list_offsets_retries_only_retriable_errors_and_fails_with_the_brokers_error_code() {
     let (at_once, soon, deadline) = (0, REPORT_AFTER.as_secs(), 60);
     for (error, seconds) in [
         (ErrorCode::TOPIC_AUTHORIZATION_FAILED, at_once),
@@ -215,7 +214,7 @@ fn b102_list_offsets_fails_after_default_api_timeout_ms_when_all_brokers_are_dow
 /// The response to a Metadata request that was sent before the `list_topics` call may be stale, so it must not complete
 /// the call.
 #[test]
-fn list_topics_is_completed_only_by_a_metadata_request_sent_after_the_call() {
+fn list_topics_does_not_reuse_a_metadata_request_that_was_sent_before_the_call() {
     let mut world = World::new();
     let list = |world: &mut World, id| {
         world.run(|machine, now, effects| machine.list_topics(now, QueryId(id), effects))

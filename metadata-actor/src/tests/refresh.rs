@@ -36,7 +36,7 @@ fn f043_failed_metadata_request_is_retried_at_each_known_broker_and_then_at_a_bo
 }
 
 #[test]
-fn f043_metadata_request_goes_to_another_broker_than_the_one_a_lane_reported_as_possibly_down() {
+fn f043_metadata_refresh_avoids_a_broker_that_a_fetch_connection_suspects_is_down() {
     for suspect in [1, 2] {
         let mut world = World::assigned(1);
         world.respond(view(&[(1, 5)]));
@@ -62,7 +62,7 @@ fn f043_metadata_request_goes_to_another_broker_than_the_one_a_lane_reported_as_
 }
 
 #[test]
-fn timeout_before_trying_the_next_broker_starts_at_two_seconds_and_doubles() {
+fn metadata_request_timeout_starts_at_two_seconds_and_doubles_after_a_failure() {
     let mut world = World::new();
     let limit = |effects: Vec<Effect>| match &effects[..] {
         [Effect::RequestMetadata { limit, .. }] => *limit,

@@ -174,8 +174,10 @@ fn b041_subscribed_topic_with_a_metadata_error_is_requested_again_without_failin
     }
 }
 
+/// A topic counts as deleted after Metadata responses have reported `UNKNOWN_TOPIC_OR_PARTITION` for four seconds.
 #[test]
-fn f025_subscribed_topic_leaves_the_snapshot_after_4_s_as_unknown_but_stays_if_only_leaderless() {
+fn f025_subscribed_topic_is_removed_from_the_snapshot_if_deleted_but_not_if_it_only_lacks_a_leader()
+{
     for (error, is_lasting) in [(UNKNOWN, true), (ErrorCode::LEADER_NOT_AVAILABLE, false)] {
         let mut world = World::new();
         world.watch(names(["t"]));
@@ -226,7 +228,8 @@ fn b158_topic_is_requested_by_id_until_its_name_is_known() {
 }
 
 #[test]
-fn metadata_requests_by_name_and_by_id_alternate_while_topics_of_both_kinds_are_missing() {
+fn missing_topics_known_by_name_and_those_known_by_id_are_requested_in_alternating_metadata_requests()
+ {
     let mut world = World::new();
     let both = WatchTopics {
         ids: ids([8]).ids,
@@ -251,7 +254,7 @@ fn metadata_requests_by_name_and_by_id_alternate_while_topics_of_both_kinds_are_
 }
 
 #[test]
-fn f012_snapshot_gets_the_new_id_of_a_recreated_topic_from_a_request_by_name_or_by_id() {
+fn f012_snapshot_replaces_the_old_topic_id_when_a_subscribed_topic_is_recreated() {
     let mut world = World::new();
     let watch = |id| WatchTopics {
         ids: ids([id]).ids,
@@ -327,8 +330,7 @@ fn subscribed_topic_missing_from_the_list_of_all_topics_is_requested_by_name() {
 }
 
 #[test]
-fn only_subscribed_topics_are_cached_from_a_full_topic_list_that_arrives_after_a_pattern_is_removed()
- {
+fn after_a_pattern_subscription_ends_a_late_metadata_response_caches_only_subscribed_topics() {
     let mut world = World::new();
     assert_eq!(
         requested_topics(&world.watch(everything())),
