@@ -170,7 +170,7 @@ fn b040_creating_a_fetch_session_is_retried_with_exponential_backoff_after_the_b
 }
 
 #[test]
-fn b041_b042_b053_incremental_request_lists_new_partitions_then_changed_ones_and_omits_the_rest() {
+fn b041_b042_b053_incremental_fetch_request_lists_only_new_and_changed_partitions() {
     let mut world = World::new(FetchSession::incremental());
     let plan = world.build(&[ask(0, 3), ask(1, 10)]);
     assert_eq!(
@@ -443,7 +443,8 @@ fn watermarks(high: i64) -> Watermarks {
 }
 
 #[test]
-fn cached_watermarks_are_reported_again_if_the_response_after_a_seek_omits_the_partition() {
+fn buffer_receives_the_last_known_watermarks_if_the_fetch_response_after_a_seek_omits_the_partition()
+ {
     let mut world = World::live(2);
     world.session.observe(id(0), watermarks(30));
     world.session.observe(id(1), watermarks(60));
@@ -491,7 +492,7 @@ fn session_id_in_the_response_to_a_sessionless_request_is_ignored() {
 }
 
 #[test]
-fn touch_sets_all_byte_limits_to_zero_and_the_next_request_resends_the_granted_offsets() {
+fn touch_sets_the_byte_limit_of_every_partition_to_zero_until_the_next_regular_fetch() {
     let mut world = World::live(2);
     world.session.observe(id(0), watermarks(30));
     let plan = world.session.touch().unwrap();
@@ -510,8 +511,9 @@ fn touch_sets_all_byte_limits_to_zero_and_the_next_request_resends_the_granted_o
     assert_eq!(FetchSession::incremental().touch(), None);
 }
 
+/// A touch in between still uses the existing fetch session.
 #[test]
-fn after_a_response_is_discarded_unread_touches_keep_the_session_but_the_next_fetch_is_full() {
+fn skipping_a_fetch_response_without_decoding_it_makes_the_next_fetch_a_full_request() {
     let mut world = World::live(1);
     world.build(&[ask(0, 0)]);
     world.session.skipped();
@@ -566,7 +568,7 @@ fn sessionless_request_lists_the_least_recently_served_partition_first() {
 /// added to the list `misparked`, so that the next request updates its offset. That list must not grow while an idle
 /// lane sends one touch after another.
 #[test]
-fn repeated_touches_while_the_high_watermark_rises_queue_at_most_one_offset_update_per_partition() {
+fn keeping_an_idle_fetch_session_alive_does_not_grow_memory_while_the_high_watermark_rises() {
     let mut world = World::live(1);
     for high in 1..100 {
         world.session.touch().unwrap();

@@ -189,7 +189,7 @@ fn unchanged_watermarks_reach_the_buffer_again_after_a_seek() {
 }
 
 #[test]
-fn b002_lane_that_cannot_connect_becomes_idle_only_after_a_doubling_reconnect_backoff() {
+fn b002_lane_that_cannot_connect_waits_for_an_exponential_backoff_before_its_next_fetch() {
     let mut world = World::new();
     world.start(Job::Fetch(grant(1)));
     for (attempt, backoff) in [(1, 50), (2, 100), (3, 200)] {
@@ -236,7 +236,7 @@ fn f042_connection_lost_while_idle_reopens_without_backoff_and_keeps_the_session
 }
 
 #[test]
-fn f042_b195_idle_connection_is_closed_after_max_idle_and_keeps_the_session() {
+fn f042_b195_closing_a_connection_after_connections_max_idle_ms_keeps_the_fetch_session() {
     let mut world = World::busy();
     world.respond();
     let begin = world.now;
@@ -398,8 +398,9 @@ fn first_fetch_session_error_is_retried_at_once_and_consecutive_ones_after_a_bac
     }
 }
 
+/// The lane reads the response if the buffer allows the memory, and otherwise skips its bytes without decoding them.
 #[test]
-fn response_larger_than_its_reserved_memory_is_read_or_discarded_as_the_buffer_decides() {
+fn lane_requests_more_memory_from_the_buffer_before_reading_a_response_larger_than_its_grant() {
     let mut world = World::busy();
     assert_eq!(world.length(1500), [Effect::NeedMore(TicketId(1), 300)]);
     assert_eq!(world.machine.poll_timeout(), None);
@@ -420,7 +421,7 @@ fn response_larger_than_its_reserved_memory_is_read_or_discarded_as_the_buffer_d
 }
 
 #[test]
-fn b196_throttled_lane_becomes_idle_only_after_the_throttle_time() {
+fn b196_throttled_lane_accepts_its_next_fetch_only_after_the_throttle_time() {
     let mut world = World::busy();
     world.length(100);
     let effects =
@@ -462,7 +463,8 @@ fn touch_sends_no_request_if_the_lane_has_no_fetch_session() {
 }
 
 #[test]
-fn b202_closing_lane_sends_a_request_to_end_the_fetch_session_unless_a_response_is_partly_read() {
+fn b202_closing_a_lane_ends_its_fetch_session_on_the_broker_unless_it_is_still_reading_a_response()
+{
     let mut world = World::busy();
     world.respond();
     let mut effects = Effects::new();
@@ -502,8 +504,7 @@ fn patient(ticket: u64) -> Grant {
 }
 
 #[test]
-fn after_the_broker_refuses_a_fetch_session_long_polls_extend_until_the_next_attempt_to_create_one()
-{
+fn lane_that_was_refused_a_fetch_session_uses_longer_long_polls_between_attempts_to_create_one() {
     let mut world = World::busy();
     let mut waits = Vec::new();
     for ticket in 2..40 {
@@ -528,7 +529,7 @@ fn after_the_broker_refuses_a_fetch_session_long_polls_extend_until_the_next_att
 }
 
 #[test]
-fn long_poll_exceeds_fetch_max_wait_only_if_the_session_was_refused_and_the_grant_allows_it() {
+fn fetch_max_wait_is_not_extended_while_the_lane_has_a_fetch_session_or_the_grant_forbids_it() {
     let mut world = World::busy();
     world.respond();
     let in_session = world.start(Job::Fetch(patient(2)));

@@ -56,9 +56,10 @@ fn reports(lane: Lane, events: &str) -> Vec<u32> {
     reported.collect()
 }
 
+/// Continuous failures are reported every four seconds. A successful fetch restarts that time, and so does a long
+/// interval without failures.
 #[test]
-fn continuous_fetch_failures_are_reported_periodically_but_not_if_a_success_or_gap_interrupts_them()
-{
+fn fetch_failures_are_reported_only_after_several_seconds_without_a_successful_fetch() {
     for events in ["xxxxxxxxxx", "eeeeeeeeee", "rrrrrrrrrr"] {
         assert_eq!(reports(Lane::Session, events), [4, 8], "{events}");
     }

@@ -96,7 +96,7 @@ fn contents(plan: &Plan) -> impl PartialEq + std::fmt::Debug + use<> {
 
 proptest! {
     #[test]
-    fn fetch_request_is_the_same_whether_only_changed_or_all_partitions_are_compared_with_the_session(
+    fn building_a_fetch_request_from_only_the_changed_partitions_gives_the_same_result_as_a_full_scan(
         steps in proptest::collection::vec(step(), 1..60)
     ) {
         let mut world = World::new(FetchSession::incremental());
