@@ -16,6 +16,7 @@ mod link;
 mod parser;
 mod plan;
 mod reader;
+mod unset;
 mod value;
 mod well_known;
 
@@ -25,8 +26,11 @@ use serde::de::DeserializeOwned;
 use self::fault::Fault;
 use self::plan::{Message, Plan};
 use self::reader::Reader;
-use self::value::{Context, Defaults};
+use self::value::Context;
 use crate::Error;
+
+/// Bounds the passes over one record. Each but the last settles the default of one field; see [`unset`].
+const MAX_PASSES: usize = 256;
 
 pub(crate) struct Schema(Plan);
 
@@ -72,23 +76,25 @@ impl Schema {
         data: &[u8],
     ) -> Result<T, Error> {
         let message = self.split_type(path)?.0;
-        let attempt = |defaults| {
-            let context = Context::new(&self.0, data, defaults)?;
-            T::deserialize(context.root(message, data))
-        };
-        // Serde does not reveal which fields have `#[serde(default)]`. Those must keep their own default, so an unset
-        // optional field becomes zero only after the type has reported a missing field.
-        match attempt(Defaults::Declared) {
-            Err(fault) if fault.is_missing_field() => attempt(Defaults::Implied),
-            result => result,
+        let context = Context::new(&self.0, data).map_err(Fault::deserializing::<T>)?;
+        let budget = context.remaining();
+        for _ in 0..MAX_PASSES {
+            let result = T::deserialize(context.root(message, data));
+            if !context.unset.borrow_mut().take_change() {
+                return result.map_err(Fault::deserializing::<T>);
+            }
+            context.refund(budget.saturating_sub(context.remaining()));
         }
-        .map_err(Fault::deserializing::<T>)
+        let fault = Fault::limit(format_args!(
+            "the unset fields need more than {MAX_PASSES} passes; use `Option` or `#[serde(default)]` for them"
+        ));
+        Err(fault.deserializing::<T>())
     }
 
     /// Protobuf's canonical JSON mapping.
     pub(crate) fn to_json(&self, path: &[u8], data: &[u8]) -> Result<String, Error> {
         let message = self.split_type(path)?.0;
-        Context::new(&self.0, data, Defaults::Declared)
+        Context::new(&self.0, data)
             .and_then(|context| json::print(context.root(message, data), json::Style::Canonical))
             .map_err(|fault| {
                 Error::malformed(format_args!(

@@ -15,8 +15,10 @@ pub(super) struct Cursor<'a> {
     plan: &'a Plan,
     /// The unread bytes.
     pub(super) data: &'a [u8],
-    /// What remains of the memory limit.
+    /// What remains of the limit on the content.
     pub(super) allowance: usize,
+    /// What remains of the limit on all memory.
+    total_allowance: usize,
     /// The number of open records, arrays and maps.
     pub(super) depth: usize,
     limits: Limits,
@@ -49,6 +51,7 @@ impl<'a> Cursor<'a> {
             plan,
             data,
             allowance: limits.bytes,
+            total_allowance: limits.total_bytes,
             depth: 0,
             limits,
             stack_start: stack_position(),
@@ -73,7 +76,7 @@ impl<'a> Cursor<'a> {
     /// Records a fault in the data, and stops all further work. Returns the first fault.
     #[cold]
     pub(super) fn fail(&mut self, message: impl fmt::Display) -> Fault {
-        self.allowance = 0;
+        (self.allowance, self.total_allowance) = (0, 0);
         let first = self.failure.get_or_insert_with(|| message.to_string());
         Fault::in_data(first.clone())
     }
@@ -84,8 +87,7 @@ impl<'a> Cursor<'a> {
     }
 
     #[cold]
-    fn too_large(&mut self) -> Fault {
-        let limit = self.limits.bytes;
+    fn too_large(&mut self, limit: usize) -> Fault {
         self.fail(format_args!(
             "decoding would allocate more than {limit} bytes; `avro::max_allocation_bytes` sets the limit"
         ))
@@ -99,12 +101,22 @@ impl<'a> Cursor<'a> {
         ))
     }
 
-    /// Counts memory against the limit, before it is allocated.
+    /// Counts content against both limits, before it is allocated.
     #[inline]
     pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Fault> {
         match self.allowance.checked_sub(bytes) {
             Some(rest) => self.allowance = rest,
-            None => return Err(self.too_large()),
+            None => return Err(self.too_large(self.limits.bytes)),
+        }
+        self.charge_slots(bytes)
+    }
+
+    /// Counts the memory of a collection, which is far larger than dense data, against the total limit only.
+    #[inline]
+    pub(super) fn charge_slots(&mut self, bytes: usize) -> Result<(), Fault> {
+        match self.total_allowance.checked_sub(bytes) {
+            Some(rest) => self.total_allowance = rest,
+            None => return Err(self.too_large(self.limits.total_bytes)),
         }
         Ok(())
     }
@@ -112,7 +124,7 @@ impl<'a> Cursor<'a> {
     /// Counts an item's memory, of which its block has paid the first bytes.
     #[inline]
     pub(super) fn charge_item(&mut self, bytes: usize) -> Result<(), Fault> {
-        self.charge(bytes.saturating_sub(VALUE_BYTES))
+        self.charge_slots(bytes.saturating_sub(VALUE_BYTES))
     }
 
     /// Opens an array, a map, or a record with that many fields.
@@ -246,9 +258,9 @@ impl<'a> Cursor<'a> {
     pub(super) fn symbol(&mut self, symbols: &'a [Symbol]) -> Result<&'a str, Fault> {
         match self.pick(symbols, "enum")? {
             Symbol::Known(symbol) => Ok(symbol),
-            Symbol::Unknown(symbol) => Err(self.fail(format_args!(
-                "the reader's enum has no symbol {symbol} and no default"
-            ))),
+            Symbol::Unknown => {
+                Err(self.fail("the reader's enum lacks the written symbol and has no default"))
+            }
         }
     }
 

@@ -54,7 +54,7 @@ pub(super) enum Length {
 pub(super) enum Symbol {
     Known(Box<str>),
     /// The reader lacks this symbol of the writer, and has no default.
-    Unknown(Box<str>),
+    Unknown,
 }
 
 pub(super) struct Field {
@@ -198,7 +198,7 @@ impl<'a> Compiler<'a> {
                 let symbols = from.iter().map(|symbol| {
                     match known.get(symbol).copied().or(default.as_ref()) {
                         Some(known) => Symbol::Known(known.as_str().into()),
-                        None => Symbol::Unknown(symbol.as_str().into()),
+                        None => Symbol::Unknown,
                     }
                 });
                 Node::Enum(symbols.collect())

@@ -21,11 +21,12 @@ struct Details {
     path: Vec<String>,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-enum Class {
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Class {
     Corrupt,
     Limit,
-    MissingField,
+    MissingField(&'static str),
+    DuplicateField(&'static str),
     Mismatch,
 }
 
@@ -49,12 +50,9 @@ impl Fault {
         Self::new(Class::Limit, message)
     }
 
-    pub(super) fn is_corrupt(&self) -> bool {
-        self.0.class == Class::Corrupt
-    }
-
-    pub(super) fn is_missing_field(&self) -> bool {
-        self.0.class == Class::MissingField
+    /// Returns `None` if the fault arose in a nested value.
+    pub(super) fn own_class(&self) -> Option<Class> {
+        self.0.path.is_empty().then_some(self.0.class)
     }
 
     #[cold]
@@ -134,10 +132,16 @@ impl serde::de::Error for Fault {
     }
 
     fn missing_field(field: &'static str) -> Self {
-        Self::new(Class::MissingField, format_args!("missing field `{field}`"))
+        Self::new(
+            Class::MissingField(field),
+            format_args!("missing field `{field}`"),
+        )
     }
 
     fn duplicate_field(field: &'static str) -> Self {
-        Self::new(Class::Mismatch, format_args!("duplicate field `{field}`"))
+        Self::new(
+            Class::DuplicateField(field),
+            format_args!("duplicate field `{field}`"),
+        )
     }
 }

@@ -100,19 +100,9 @@ impl Printer<'_> {
 
     fn any<'a>(&mut self, node: Node<'a>, any: &Any<'a>) -> Result<(), Fault> {
         self.member(&well_known::TYPE, node.with(any.type_url))?;
-        let start = self.output.len();
-        let written = match any.content(node)? {
+        match any.content(node)? {
             Content::Inline(message, fields) => self.fields(node, message, &fields),
             Content::Value(value) => self.member(&well_known::VALUE, node.with(value)),
-        };
-        match written {
-            // To the enclosing message the content is only bytes, so the record is still valid.
-            Err(fault) if fault.is_corrupt() => {
-                self.context.spend(self.output.len() - start)?;
-                self.output.truncate(start);
-                self.member(&well_known::VALUE, node.with(any.bytes))
-            }
-            written => written,
         }
     }
 

@@ -7,24 +7,16 @@ use super::fault::Fault;
 use super::fields::{Occurrences, Slot};
 use super::plan::{Enum, Kind, Message, Plan, Utf8};
 use super::reader::{MAX_DEPTH, Reader, Wire, range, too_deep};
+use super::unset::Rules;
 use super::well_known;
 
 /// A record may spend this many bytes, plus [`BUDGET_FACTOR`] times its size.
 const BUDGET_BASE: usize = 32 << 20;
 const BUDGET_FACTOR: usize = 8;
 
-/// Which defaults of unset optional fields a struct receives.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Defaults {
-    /// Those that the schema spells out.
-    Declared,
-    /// Also zero and the first symbol.
-    Implied,
-}
-
 pub(super) struct Context<'a> {
     pub(super) plan: &'a Plan,
-    pub(super) defaults: Defaults,
+    pub(super) unset: RefCell<Rules>,
     /// The slots of all open messages, the innermost last.
     pub(super) slots: RefCell<Vec<Slot>>,
     /// Bounds all that can outgrow the record: buffers, names and defaults from the schema, and repeated passes.
@@ -33,14 +25,14 @@ pub(super) struct Context<'a> {
 
 impl<'a> Context<'a> {
     #[inline]
-    pub(super) fn new(plan: &'a Plan, data: &[u8], defaults: Defaults) -> Result<Self, Fault> {
+    pub(super) fn new(plan: &'a Plan, data: &[u8]) -> Result<Self, Fault> {
         if i32::try_from(data.len()).is_err() {
             return Err(Fault::limit("a Protobuf message cannot exceed 2 GiB"));
         }
         let budget = data.len().saturating_mul(BUDGET_FACTOR);
         Ok(Self {
             plan,
-            defaults,
+            unset: RefCell::default(),
             slots: RefCell::new(Vec::with_capacity(32)),
             budget: Cell::new(budget.saturating_add(BUDGET_BASE)),
         })

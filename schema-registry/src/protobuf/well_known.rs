@@ -196,7 +196,7 @@ fn field_mask(mut paths: Elements<'_>) -> Result<Option<String>, Fault> {
 pub(super) enum Content<'a> {
     /// The fields of an ordinary message.
     Inline(&'a Message, Fields<'a>),
-    /// A well-known type, or the bytes of a message that cannot be decoded.
+    /// A well-known type, or the bytes of a type that the schema lacks.
     Value(Value<'a>),
 }
 
@@ -230,11 +230,10 @@ impl<'a> Any<'a> {
             return Ok(Content::Value(self.bytes));
         };
         let message = &plan.messages[id];
-        match Fields::scan(node.context, message, data) {
-            Ok(fields) if message.well_known.is_none() => Ok(Content::Inline(message, fields)),
-            Ok(_) => Ok(Content::Value(Value::Message(message, data))),
-            Err(fault) if fault.is_corrupt() => Ok(Content::Value(self.bytes)),
-            Err(fault) => Err(fault),
-        }
+        let fields = Fields::scan(node.context, message, data)?;
+        Ok(match message.well_known {
+            None => Content::Inline(message, fields),
+            Some(_) => Content::Value(Value::Message(message, data)),
+        })
     }
 }

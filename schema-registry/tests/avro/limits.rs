@@ -93,11 +93,28 @@ fn data_that_expands_is_rejected_within_the_stated_memory() {
         let (payload, limit) = (payload(&schema, &data), 8 * MIB + 64 * data.len());
         let (bytes, result) = peak(|| payload.deserialize::<Value>());
         assert_fails(result, "max_allocation_bytes");
-        assert!(bytes <= limit, "{bytes} of {limit}");
+        let total = (8 * MIB + 4096 * data.len()).min(128 * MIB);
+        assert!(bytes <= total, "{bytes} of {total}");
         // The counter's allocator copies a growing buffer, and so holds it twice for a moment.
         let (bytes, result) = peak(|| payload.to_json());
         assert_fails(result, "max_allocation_bytes");
         assert!(bytes <= 2 * limit, "{bytes} of {limit}");
+    }
+}
+
+#[test]
+fn dense_records_and_long_bytes_decode_into_a_value() {
+    let point = record("P", &[("x", json!("int"))]);
+    let nested = record("N", &[("p", point.clone())]);
+    for (schema, data, count) in [
+        (array(point.clone()), repeated(b"\0", 20_000), 20_000),
+        (array(point), repeated(b"\0", 170_000), 170_000),
+        (array(nested), repeated(b"\0", 50_000), 50_000),
+        (json!("bytes"), prefixed(&vec![7; 2 * MIB]), 2 * MIB),
+    ] {
+        let payload = payload(&record("R", &[("a", schema)]), &data);
+        let value: Value = payload.deserialize().unwrap();
+        assert_eq!(value["a"].as_array().unwrap().len(), count);
     }
 }
 

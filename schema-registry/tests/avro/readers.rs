@@ -125,3 +125,15 @@ fn each_reader_has_its_own_plan_which_is_compiled_once() {
         assert_eq!(allocation_counter::measure(decode).count_total, 0);
     }
 }
+
+#[test]
+fn an_unknown_symbol_is_not_quoted() {
+    let of = |symbol| json!({"type": "enum", "name": "E", "symbols": [symbol]});
+    let error = resolve::<Value>(&of("FRAUD"), &of("PAID"), b"\0")
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("no default") && !error.contains("FRAUD"),
+        "{error}"
+    );
+}

@@ -85,7 +85,7 @@ fn groups_extensions_and_invalid_utf8_of_proto2_are_printed() {
 }
 
 #[test]
-fn an_any_that_cannot_be_decoded_is_printed_as_bytes() {
+fn an_any_of_an_unknown_type_is_printed_as_bytes() {
     let schema = Schema::proto3("string id = 1; google.protobuf.Any x = 2;");
     for (content, json) in [
         (Vec::new(), "{}"),
@@ -93,11 +93,6 @@ fn an_any_that_cannot_be_decoded_is_printed_as_bytes() {
         (
             any("q.Other", &[8, 1]),
             r#"{"@type":"t/q.Other","value":"CAE="}"#,
-        ),
-        (any("p.A", &[8]), r#"{"@type":"t/p.A","value":"CA=="}"#),
-        (
-            any("p.A", &bytes(1, [255])),
-            r#"{"@type":"t/p.A","value":"CgH/"}"#,
         ),
         (bytes(2, [8, 1]), r#"{"@type":"","value":"CAE="}"#),
     ] {
@@ -111,6 +106,24 @@ fn an_any_that_cannot_be_decoded_is_printed_as_bytes() {
         unknown,
         json!({"id": "", "x": {"@type": "t/q.Other", "value": "CAE="}})
     );
+}
+
+#[test]
+fn a_corrupt_any_of_a_known_type_is_malformed() {
+    let schema = Schema::proto3("string id = 1; google.protobuf.Any x = 2;");
+    for content in [
+        any("p.A", &[8]),
+        any("p.A", &bytes(1, [255])),
+        any("google.protobuf.Timestamp", &[8]),
+    ] {
+        let data = bytes(2, content);
+        let typed = schema.typed::<serde_json::Value>(&data);
+        assert_eq!(typed.unwrap_err().kind(), ErrorKind::Malformed);
+        assert_eq!(
+            schema.try_json(&data).unwrap_err().kind(),
+            ErrorKind::Malformed
+        );
+    }
 }
 
 #[test]

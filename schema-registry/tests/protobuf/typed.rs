@@ -272,3 +272,44 @@ fn a_type_error_names_the_field_but_not_the_data() {
     let error = error.unwrap_err().to_string();
     assert!(error.ends_with("field `a`: it rejected a value"), "{error}");
 }
+
+#[test]
+fn a_missing_field_does_not_change_the_default_of_another() {
+    #[derive(Deserialize)]
+    struct Job {
+        #[serde(default = "five")]
+        retries: i32,
+        a: i32,
+        #[serde(alias = "old")]
+        new: i32,
+    }
+    fn five() -> i32 {
+        5
+    }
+    let schema =
+        Schema::proto2("optional int32 a = 1; optional int32 retries = 2; optional int32 old = 3;");
+    for data in [[int(1, 0), int(3, 0)].concat(), int(1, 0), Vec::new()] {
+        let job: Job = schema.typed(&data).unwrap();
+        assert_eq!((job.a, job.retries, job.new), (0, 5, 0));
+    }
+}
+
+#[test]
+fn a_default_yields_to_a_value_under_an_alias() {
+    #[derive(Deserialize)]
+    struct Renamed {
+        #[serde(alias = "old")]
+        new: i32,
+    }
+    for fields in [
+        "optional int32 old = 1 [default = 1]; optional int32 new = 2;",
+        "optional int32 old = 1; optional int32 new = 2 [default = 1];",
+    ] {
+        let schema = Schema::proto2(&format!("repeated B a = 1; message B {{ {fields} }}"));
+        let data = [bytes(1, int(2, 7)), bytes(1, ""), bytes(1, int(1, 8))].concat();
+        let values = a::<Vec<Renamed>>(schema, &data);
+        assert_eq!(Vec::from_iter(values.iter().map(|b| b.new)), [7, 1, 8]);
+        let both = bytes(1, [int(1, 8), int(2, 7)].concat());
+        assert!(schema.typed::<One<Vec<Renamed>>>(&both).is_err());
+    }
+}

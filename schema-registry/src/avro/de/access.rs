@@ -33,7 +33,8 @@ fn map_key<'de, K: DeserializeSeed<'de>>(
     seed: K,
 ) -> Result<Option<K::Value>, Fault> {
     if size_of::<K::Value>() > 0 {
-        cursor.charge(slot_bytes::<K::Value>(is_first) + KEY_BYTES + key.len())?;
+        cursor.charge(key.len())?;
+        cursor.charge_slots(slot_bytes::<K::Value>(is_first) + KEY_BYTES)?;
     }
     seed.deserialize(key.into_deserializer()).map(Some)
 }
@@ -123,7 +124,7 @@ impl<'de, const AS_MAP: bool> MapAccess<'de> for Fields<'_, '_, AS_MAP> {
         let field = self.current.take().ok_or_else(value_before_key)?;
         let cursor = &mut self.decoder.cursor;
         if AS_MAP {
-            cursor.charge(slot_bytes::<S::Value>(std::mem::take(&mut self.is_first)))?;
+            cursor.charge_slots(slot_bytes::<S::Value>(std::mem::take(&mut self.is_first)))?;
         }
         let resume_at = match &field.source {
             Source::Data | Source::Dropped => None,
@@ -264,6 +265,7 @@ pub(super) fn visit_byte_items<'de, V: Visitor<'de>>(
     let mut items = ByteItems {
         cursor,
         rest: bytes.iter(),
+        unpaid: bytes.len().next_power_of_two().max(4),
     };
     let value = visitor.visit_seq(&mut items)?;
     items
@@ -275,6 +277,8 @@ pub(super) fn visit_byte_items<'de, V: Visitor<'de>>(
 struct ByteItems<'d, 'a> {
     cursor: &'d mut Cursor<'a>,
     rest: std::slice::Iter<'d, u8>,
+    /// The capacity that a doubling `Vec` reaches. It is counted at the first item, whose size is unknown until then.
+    unpaid: usize,
 }
 
 impl<'de> SeqAccess<'de> for ByteItems<'_, '_> {
@@ -287,7 +291,9 @@ impl<'de> SeqAccess<'de> for ByteItems<'_, '_> {
         let Some(byte) = self.rest.next() else {
             return Ok(None);
         };
-        self.cursor.charge(2 * size_of::<S::Value>())?;
+        let slots = std::mem::take(&mut self.unpaid);
+        self.cursor
+            .charge_slots(slots.saturating_mul(size_of::<S::Value>()))?;
         seed.deserialize(byte.into_deserializer()).map(Some)
     }
 
@@ -331,7 +337,10 @@ impl<'de> MapAccess<'de> for Tagged<'_, '_> {
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Fault> {
         let value = self.value()?;
-        value.decoder.cursor.charge(slot_bytes::<S::Value>(true))?;
+        value
+            .decoder
+            .cursor
+            .charge_slots(slot_bytes::<S::Value>(true))?;
         seed.deserialize(value)
     }
 }

@@ -1,15 +1,18 @@
 //! Serde's access to the members of a message, a list and a map.
 
+use std::any::type_name;
+use std::ops::Range;
 use std::slice;
 
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::key::KeyText;
-use crate::protobuf::fault::Fault;
+use crate::protobuf::fault::{Class, Fault};
 use crate::protobuf::fields::{Elements, Entries, Fields, Occurrences};
 use crate::protobuf::plan::{Field, Message, Name, Unset};
-use crate::protobuf::value::{Defaults, Node, Value};
+use crate::protobuf::unset::Recipient;
+use crate::protobuf::value::{Node, Value};
 use crate::protobuf::well_known::{self, Any, Content, WellKnown};
 
 /// What each member costs of the budget, since unset fields are delivered without taking space in the record.
@@ -28,11 +31,15 @@ pub(super) struct Object<'a> {
     /// Holds the value of the current member.
     node: Node<'a>,
     name: &'a Name,
-    /// Whether the current member is the default of an unset optional field.
-    is_unset: bool,
+    /// The field's index, if the current member is the default of an unset optional field.
+    unset: Option<usize>,
+    type_name: &'static str,
     target: Target,
     fields: Option<Fields<'a>>,
+    declared: &'a [Field],
     remaining: slice::Iter<'a, Field>,
+    /// The fields that may still need a default. Defaults come last, so that a duplicate is reported at the default.
+    deferred: Range<usize>,
     /// The members of an `Any` that precede the fields, the last one first.
     extra: Vec<(&'static Name, Value<'a>)>,
 }
@@ -46,7 +53,35 @@ impl<'a> Object<'a> {
         target: Target,
         visitor: V,
     ) -> Result<V::Value, Fault> {
-        visitor.visit_map(&mut Self::open(node, message, data, target)?)
+        let mut object = Self::open(node, message, data, target)?;
+        object.type_name = type_name::<V::Value>();
+        visitor
+            .visit_map(&mut object)
+            .inspect_err(|fault| object.learn(fault))
+    }
+
+    fn recipient(&self) -> Option<Recipient<'_, 'a>> {
+        let Target::Struct(names) = self.target else {
+            return None;
+        };
+        Some(Recipient {
+            type_name: self.type_name,
+            names,
+            declared: self.declared,
+            found: self.fields.as_ref()?,
+        })
+    }
+
+    #[cold]
+    fn learn(&self, fault: &Fault) {
+        let mut rules = self.node.context.unset.borrow_mut();
+        match (self.recipient(), fault.own_class(), self.unset) {
+            (Some(to), Some(Class::MissingField(name)), _) => rules.note_missing(&to, name),
+            (Some(to), Some(Class::DuplicateField(name)), Some(index)) => {
+                rules.note_duplicate(&to, index, name)
+            }
+            _ => {}
+        }
     }
 
     #[inline(always)]
@@ -59,7 +94,10 @@ impl<'a> Object<'a> {
         let mut object = Self {
             node: node.descend()?,
             name: &well_known::TYPE,
-            is_unset: false,
+            unset: None,
+            type_name: "",
+            declared: &[],
+            deferred: 0..0,
             target,
             fields: None,
             remaining: [].iter(),
@@ -69,7 +107,7 @@ impl<'a> Object<'a> {
             object.open_any(message, data)?;
         } else {
             object.fields = Some(Fields::scan(node.context, message, data)?);
-            object.remaining = message.fields.iter();
+            (object.declared, object.remaining) = (&message.fields, message.fields.iter());
         }
         Ok(object)
     }
@@ -81,6 +119,7 @@ impl<'a> Object<'a> {
         match any.content(self.node)? {
             Content::Inline(message, fields) => {
                 (self.fields, self.remaining) = (Some(fields), message.fields.iter());
+                self.declared = &message.fields;
             }
             Content::Value(value) => self.extra.push((&well_known::VALUE, value)),
         }
@@ -91,7 +130,7 @@ impl<'a> Object<'a> {
     /// Moves to the next member. Returns false at the end.
     #[inline(always)]
     fn advance(&mut self) -> Result<bool, Fault> {
-        self.is_unset = false;
+        self.unset = None;
         if let Some(member) = self.extra.pop() {
             (self.name, self.node.value) = member;
             return Ok(true);
@@ -102,19 +141,14 @@ impl<'a> Object<'a> {
         for field in &mut self.remaining {
             if let Some(value) = fields.get(field) {
                 self.node.value = value;
-            } else {
-                let is_delivered = match (field.unset, self.target) {
-                    (Unset::Zero, _) => true,
-                    (Unset::Absent, _) | (_, Target::Map) => false,
-                    (Unset::Implied, _) if context.defaults == Defaults::Declared => false,
-                    (_, Target::Struct(names)) => names.contains(&&*field.name.schema),
-                };
-                if !is_delivered {
-                    continue;
-                }
-                context.spend(MEMBER_BYTES + field.default.1.len())?;
-                self.is_unset = field.unset != Unset::Zero;
+            } else if field.unset == Unset::Zero {
+                context.spend(MEMBER_BYTES)?;
                 self.node.value = fields.default_of(field);
+            } else {
+                if field.unset != Unset::Absent {
+                    self.deferred.end = self.declared.len();
+                }
+                continue;
             }
             self.name = &field.name;
             if matches!(self.target, Target::Map) {
@@ -122,7 +156,27 @@ impl<'a> Object<'a> {
             }
             return Ok(true);
         }
-        Ok(false)
+        if self.deferred.is_empty() {
+            return Ok(false);
+        }
+        self.advance_to_default()
+    }
+
+    fn advance_to_default(&mut self) -> Result<bool, Fault> {
+        let (Some(to), context) = (self.recipient(), self.node.context) else {
+            return Ok(false);
+        };
+        let (declared, rules) = (self.declared, context.unset.borrow());
+        let is_due =
+            |&index: &usize| to.found.get(&declared[index]).is_none() && rules.delivers(&to, index);
+        let Some(index) = self.deferred.clone().find(is_due) else {
+            return Ok(false);
+        };
+        let field = &declared[index];
+        context.spend(MEMBER_BYTES + field.default.1.len())?;
+        self.node.value = to.found.default_of(field);
+        (self.name, self.unset, self.deferred.start) = (&field.name, Some(index), index + 1);
+        Ok(true)
     }
 }
 
@@ -146,7 +200,7 @@ impl<'de> MapAccess<'de> for Object<'_> {
 
     #[inline(always)]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Fault> {
-        let value = if self.is_unset {
+        let value = if self.unset.is_some() {
             seed.deserialize(UnsetOptional(self.node))
         } else {
             seed.deserialize(self.node)
