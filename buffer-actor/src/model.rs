@@ -120,7 +120,7 @@ pub enum MaxWait {
     Zero,
     /// The broker waits only briefly, because the client may soon need this lane for a different request.
     Short,
-    /// `fetch.max.wait.ms`: a long poll.
+    /// The broker may wait for the whole of `fetch.max.wait.ms`, which makes the request a long poll.
     Full,
     /// The broker may wait longer than `fetch.max.wait.ms` if the request is sent without a fetch session. That saves
     /// traffic, because each such request lists every partition. The buffer chooses this wait only if it delays no

@@ -160,8 +160,8 @@ impl<D> BufferMachine<D> {
             false
         });
         self.reader.holding = held;
-        // The loop above cleared the scratch flag `still_held` only for partitions with an open lease. The take may
-        // also list partitions whose lease a seek has ended, so their flags are cleared too.
+        // A partition's `still_held` flag is valid only during this call, and the next take would misread one left set.
+        // Partitions whose lease a seek has ended are no longer in `holding`, so their flags are cleared separately.
         for &id in still_held {
             if let Some(partition) = self.partitions.get_mut(id) {
                 partition.still_held = false;

@@ -72,8 +72,8 @@ impl PartitionState {
         (state.is_current && end >= 0).then_some(end)
     }
 
-    /// Returns the partition's position if it is at the end of the log and that has not been reported yet. It also
-    /// returns the locked signal state, so that the caller can update it without a race.
+    /// Returns the partition's position if it is at the end of the log and no poll has signalled that end yet. It also
+    /// returns the lock on the last signalled offset, so that the caller can record the new one without a race.
     fn unreported_end(&self, limit: ReadLimit) -> (Option<i64>, MutexGuard<'_, EndState>) {
         let offsets = &self.lock().offsets;
         let state = self.end_state();
