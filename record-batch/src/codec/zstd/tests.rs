@@ -103,6 +103,13 @@ fn matches_reach_back_across_the_declared_window() {
 }
 
 #[test]
+fn dictionary_id_zero_and_the_unused_header_bit_are_accepted() {
+    let frame = b"\x28\xb5\x2f\xfd\x31\x00\x01\x09\x00\x00x";
+    assert_eq!(zstd::bulk::decompress(frame, CAP).unwrap(), b"x");
+    assert_eq!(decode(frame, CAP).unwrap(), b"x");
+}
+
+#[test]
 fn wrong_checksum_is_rejected() {
     let mut frame = compress(b"abc", 1, &[CParameter::ChecksumFlag(true)], true);
     *frame.last_mut().unwrap() ^= 1;
