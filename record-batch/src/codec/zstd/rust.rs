@@ -66,11 +66,23 @@ impl Zstd {
         if header.content_size.is_some_and(|size| size > cap - start) {
             return Err(CodecError::TooLarge);
         }
+        // A block takes at least three bytes, and yields at most `BASE_WINDOW`.
+        let most = (input.len() / 3).saturating_mul(BASE_WINDOW);
+        if header.content_size.is_some_and(|size| size > most) {
+            return Err(TRUNCATED.into());
+        }
+        if cap < MAX_KEPT_BYTES {
+            // A reused decoder allocates its whole window in advance, which would exceed a small cap.
+            *self.decoder = FrameDecoder::new();
+        }
         self.decoder
             .reset(&header.with_base_window()[..])
             .map_err(CodecError::corrupt)?;
         let history = header.window.saturating_sub(BASE_WINDOW);
         loop {
+            if plain_block_size(input).is_some_and(|size| size > cap - output.len()) {
+                return Err(CodecError::TooLarge);
+            }
             let block = self
                 .decoder
                 .decode_blocks(&mut *input, BlockDecodingStrategy::UptoBlocks(1));
@@ -161,6 +173,14 @@ impl Header {
         let descriptor = if self.has_checksum { HAS_CHECKSUM } else { 0 };
         [a, b, c, d, descriptor, BASE_WINDOW_DESCRIPTOR]
     }
+}
+
+/// The output size of the next block, if it is a raw or run-length block, whose header states that size.
+fn plain_block_size(mut input: &[u8]) -> Option<usize> {
+    const COMPRESSED_OR_RESERVED: usize = 1 << 2;
+    let header = number(&mut input, 3).ok()?;
+    let size = header >> 3;
+    (header & COMPRESSED_OR_RESERVED == 0 && size <= BASE_WINDOW).then_some(size)
 }
 
 /// Takes a little-endian number of up to eight bytes off `input`.
