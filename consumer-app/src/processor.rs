@@ -23,14 +23,17 @@
 //! A commit never passes an unfinished record. Records can be delivered again after a crash, so handlers must be idempotent. The
 //! guide is `docs/guide/processor.md`.
 
+mod assignment;
 mod attempt;
 mod budget;
 mod commits;
+mod control;
 mod dead_letter;
 mod delivery;
 mod driver;
 mod error;
 mod fence;
+mod flow;
 mod handlers;
 mod handover;
 mod intake;
@@ -40,10 +43,12 @@ mod metadata;
 mod metrics;
 mod outage_log;
 mod queue;
+mod route;
 mod scheduler;
 mod settings;
 mod share_group;
 mod shared;
+mod sink;
 mod sorted;
 mod span;
 mod stream;
@@ -51,7 +56,11 @@ mod stuck;
 #[cfg(test)]
 mod tests;
 mod time_slice;
+mod topics;
 mod tracker;
+mod until_end;
+mod wall_time;
+mod workers;
 
 use std::future::{Pending, pending};
 use std::sync::Arc;
@@ -59,14 +68,23 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+pub use self::control::ControlError;
+use self::control::EarlyControls;
 pub use self::dead_letter::{DeadLetter, DeadLetterSink};
 pub use self::delivery::Delivery;
-pub use self::error::{BoxError, Failure, Outage, Permanent, ProcessorError};
-pub use self::metrics::{ProcessorHandle, ProcessorMetrics, UnfinishedRecord};
+pub use self::error::{BoxError, Failure, Outage, Permanent, ProcessorError, RetryAfter};
+pub use self::handlers::with_state;
+pub use self::metrics::{
+    HandlerTime, ProcessorHandle, ProcessorMetrics, RouteMetrics, UnfinishedRecord,
+};
+pub use self::route::Route;
 pub use self::settings::Order;
 use self::settings::{FOREVER, LastResort, Settings};
 use self::shared::Shared;
+pub use self::sink::BadRecords;
 pub use self::stream::PendingDelivery;
+use self::topics::Topics;
+use self::workers::Worker;
 use crate::ConsumerBuilder;
 
 impl ConsumerBuilder {
@@ -85,13 +103,7 @@ impl ConsumerBuilder {
     /// ```
     pub fn processor(self, topics: impl IntoIterator<Item: AsRef<str>>) -> Processor {
         let topics = topics.into_iter().map(|topic| topic.as_ref().to_owned());
-        Processor {
-            builder: self,
-            settings: Settings::new(topics.collect()),
-            last_resort: LastResort::Stop,
-            started: watch::Sender::new(None),
-            shutdown: pending(),
-        }
+        Processor::new(self, Some(Topics::Names(topics.collect())))
     }
 }
 
@@ -100,9 +112,24 @@ impl ConsumerBuilder {
 pub struct Processor<S = Pending<()>> {
     builder: ConsumerBuilder,
     settings: Settings,
-    last_resort: LastResort,
+    /// The handlers of the routes.
+    workers: Vec<Worker>,
     started: watch::Sender<Option<Arc<Shared>>>,
+    early: EarlyControls,
     shutdown: S,
+}
+
+impl Processor {
+    fn new(builder: ConsumerBuilder, topics: Option<Topics>) -> Self {
+        Self {
+            builder,
+            settings: Settings::new(topics),
+            workers: Vec::new(),
+            started: watch::Sender::new(None),
+            early: EarlyControls::default(),
+            shutdown: pending(),
+        }
+    }
 }
 
 impl<S> Processor<S> {
@@ -117,7 +144,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn order(mut self, order: Order) -> Self {
-        self.settings.order = Some(order);
+        self.settings.policy.order = Some(order);
         self
     }
 
@@ -135,7 +162,7 @@ impl<S> Processor<S> {
         self
     }
 
-    /// The maximum number of simultaneous handler calls, from 1 to 100,000. The default is 16.
+    /// The maximum number of simultaneous handler calls, from 1 to 100,000. The default is 16, and 1 for a [sink](Self::run_sink).
     ///
     /// ```
     /// # fn example(builder: consumer_app::ConsumerBuilder) {
@@ -144,11 +171,12 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn concurrency(mut self, calls: usize) -> Self {
-        self.settings.concurrency = calls;
+        self.settings.policy.concurrency = Some(calls);
         self
     }
 
-    /// The attempts per record, including the first. The default is 5. When the last one fails, the processor stops with
+    /// The attempts per record, including the first. The default is 5, or no limit with [`retry_for`](Self::retry_for). When the
+    /// last one fails, the processor stops with
     /// [`ProcessorError::RecordFailed`], unless it is set to skip the record or to write a dead letter.
     ///
     /// ```
@@ -160,7 +188,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn max_attempts(mut self, attempts: u32) -> Self {
-        self.settings.max_attempts = attempts;
+        self.settings.policy.max_attempts = Some(attempts);
         self
     }
 
@@ -178,8 +206,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn retry_backoff(mut self, initial: Duration, max: Duration) -> Self {
-        self.settings.backoff.base = initial.min(FOREVER);
-        self.settings.backoff.max = max.min(FOREVER);
+        self.settings.policy.set_backoff(initial, max);
         self
     }
 
@@ -192,7 +219,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn handler_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.handler_timeout = Some(timeout);
+        self.settings.policy.handler_timeout = Some(timeout);
         self
     }
 
@@ -220,7 +247,7 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn dead_letter_topic(mut self, topic: &str) -> Self {
-        self.settings.dead_letter_topic = Some(topic.to_owned());
+        self.settings.policy.set_dead_letter_topic(topic);
         self
     }
 
@@ -243,12 +270,11 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn dead_letter_sink(self, sink: impl DeadLetterSink) -> Self {
-        self.last_resort(LastResort::DeadLetter(Arc::new(sink)))
+        self.last_resort(LastResort::sink(sink))
     }
 
     fn last_resort(mut self, last_resort: LastResort) -> Self {
-        self.settings.dead_letter_topic = None;
-        self.last_resort = last_resort;
+        self.settings.policy.last_resort = Some(last_resort);
         self
     }
 
@@ -293,7 +319,8 @@ impl<S> Processor<S> {
         Processor {
             builder: self.builder,
             settings: self.settings,
-            last_resort: self.last_resort,
+            workers: self.workers,
+            early: self.early,
             started: self.started,
             shutdown: signal.into_future(),
         }
@@ -306,7 +333,7 @@ impl<S> Processor<S> {
         self
     }
 
-    /// A handle for metrics. Take it before running the processor.
+    /// A handle for metrics and controls. Take it before running the processor.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -322,7 +349,11 @@ impl<S> Processor<S> {
     /// # }
     /// ```
     pub fn handle(&self) -> ProcessorHandle {
-        ProcessorHandle(self.started.subscribe())
+        ProcessorHandle {
+            started: self.started.subscribe(),
+            early: self.early.clone(),
+            route: None,
+        }
     }
 }
 

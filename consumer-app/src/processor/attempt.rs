@@ -1,4 +1,6 @@
-//! One handler call, from its start to a success, a retry, a skip, a dead letter or a stop.
+//! One handler call: its start, its timeout and its cancellation. [`failure`] decides what follows an error.
+
+mod failure;
 
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
@@ -8,27 +10,38 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::select_all;
 use tokio::task::coop;
-use tracing::{Instrument, Span, warn};
+use tracing::{Instrument, Span};
 
-use super::dead_letter::{AnySink, summary};
+use super::assignment::Assignment;
+use super::control::WITHDRAWAL_INTERVAL;
 use super::delivery::Received;
-use super::error::{Mark, Outage, Unavailable};
-use super::outage_log::Line;
+use super::error::{Outage, Unavailable};
 use super::queue::Job;
-use super::scheduler::{Outcome, Work};
-use super::settings::LastResort;
+use super::scheduler::{Outcome, Retry, RouteId, Work};
 use super::shared::{Finish, Shared};
 use super::time_slice::TimeSlice;
-use super::{BoxError, DeadLetter, Delivery, Failure, ProcessorError, span};
+use super::{BoxError, Delivery, Failure, ProcessorError, span};
 
 /// Holds a slot. Dropping it returns the slot and leaves the records unfinished.
 pub(super) struct Attempt {
     pub(super) shared: Arc<Shared>,
     /// `None` once settled.
     work: Option<Work<Arc<Received>>>,
+    pub(super) meter: Option<Meter>,
     pub(super) first: Delivery,
     pub(super) span: Span,
+}
+
+/// A call's reservation in the rate limits. Dropping it reports that the handler has been entered.
+pub(super) struct Meter(Arc<Shared>, RouteId);
+
+impl Drop for Meter {
+    fn drop(&mut self) {
+        self.0
+            .with(|state| state.scheduler.entered(self.1, actor_kit::now()));
+    }
 }
 
 fn delivery(job: &Job<Arc<Received>>) -> Delivery {
@@ -39,26 +52,53 @@ fn delivery(job: &Job<Arc<Received>>) -> Delivery {
 }
 
 impl Attempt {
-    /// Cancel-safe.
-    pub(super) async fn next(shared: &Arc<Shared>, slice: &mut TimeSlice) -> Self {
-        let work = shared.next_work(slice).await;
-        let mut attempt = Self {
+    fn new(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
+        Self {
             shared: Arc::clone(shared),
             first: delivery(&work.first),
             work: Some(work),
+            meter: None,
             span: Span::none(),
-        };
-        attempt.span = span::process(&attempt);
+        }
+    }
+
+    /// Cancel-safe.
+    pub(super) async fn next(shared: &Arc<Shared>, route: RouteId, slice: &mut TimeSlice) -> Self {
+        let mut attempt = Self::new(shared, shared.next_work(route, slice).await);
+        attempt.prepare_call();
         attempt
     }
 
+    /// For a record that is given up between its attempts. It counts those that have failed, or one.
+    pub(super) fn without_call(shared: &Arc<Shared>, work: Work<Arc<Received>>) -> Self {
+        let failures = work.first.failures;
+        let mut attempt = Self::new(shared, work);
+        attempt.first.attempt = failures.max(1);
+        attempt
+    }
+
+    fn prepare_call(&mut self) {
+        let metered = self.work.as_ref().filter(|work| work.is_metered());
+        self.meter = metered.map(|work| Meter(Arc::clone(&self.shared), work.route()));
+        self.span = span::process(self);
+    }
+
     pub(super) fn len(&self) -> usize {
-        self.work.as_ref().map_or(0, |work| 1 + work.rest.len())
+        self.work.as_ref().map_or(0, Work::len)
     }
 
     pub(super) fn deliveries(&self) -> impl Iterator<Item = Delivery> {
-        let rest = self.work.iter().flat_map(|work| &work.rest).map(delivery);
-        std::iter::once(self.first.clone()).chain(rest)
+        self.work.iter().flat_map(Work::jobs).map(delivery)
+    }
+
+    /// The assignments of a sink's write, apart from that of its first record.
+    pub(super) fn other_assignments(&self) -> impl Iterator<Item = &Assignment> {
+        let heads = self.work.iter().flat_map(Work::other_heads);
+        heads.map(|job| &*job.record.assignment)
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.first.is_cancelled() || self.other_assignments().any(Assignment::is_cancelled)
     }
 
     /// Calls a handler and acts on its result, for as long as each success finds another record ready.
@@ -67,27 +107,27 @@ impl Attempt {
         F: Future<Output = Result<(), E>>,
         E: Into<BoxError>,
     {
+        let route = self.first.received.assignment.route;
+        let timeout = self.shared.settings.policy_of(route).handler_timeout;
         loop {
-            let mut has_waited = false;
+            let (mut has_waited, mut meter) = (false, self.meter.take());
             let call = async {
                 let mut call = pin!(handler(&self));
                 let result = poll_fn(|task| {
                     let poll = call.as_mut().poll(task);
+                    meter = None;
                     has_waited |= poll.is_pending();
                     poll.map_err(Into::into)
                 });
                 result.await
             };
-            match self
-                .supervise(call, self.shared.settings.handler_timeout)
-                .await
-            {
+            match self.supervise(call, timeout).await {
                 Some(Ok(())) => {}
                 Some(Err(Failure::Error(error))) if error.is::<Unavailable>() => {
                     return self.shared.fail(ProcessorError::HandlerUnavailable(error));
                 }
                 Some(Err(failure)) => return self.fail(failure),
-                None => return,
+                None => return self.interrupted(),
             }
             let now = actor_kit::now();
             if has_waited {
@@ -99,22 +139,22 @@ impl Attempt {
             let finished = self.work.take();
             self.work = self.shared.with(|state| {
                 state.finish(finished?, Finish::Succeeded, now);
-                may_continue.then(|| state.scheduler.start(now))?
+                may_continue.then(|| state.scheduler.start(route, now))?
             });
             let Some(work) = &self.work else { return };
             self.first = delivery(&work.first);
-            self.span = span::process(&self);
+            self.prepare_call();
             coop::consume_budget().await;
         }
     }
 
-    /// Runs application code. Returns `None` if it was cancelled. Either way it has been dropped before the key is released.
+    /// Runs application code. Returns `None` if it was cancelled or interrupted. Either way it has been dropped before the key is released.
     async fn supervise(
         &self,
         call: impl Future<Output = Result<(), BoxError>>,
         timeout: Option<Duration>,
     ) -> Option<Result<(), Failure>> {
-        if self.first.is_cancelled() {
+        if self.is_cancelled() {
             return None;
         }
         // Built lazily, so a call that completes at once pays for neither the timer nor the cancellation.
@@ -135,7 +175,7 @@ impl Attempt {
             };
             tokio::select! {
                 biased;
-                () = self.first.cancelled() => None,
+                () = self.interruption() => None,
                 Some(failure) = expired => Some(Err(failure)),
             }
         });
@@ -152,97 +192,47 @@ impl Attempt {
         caught.unwrap_or_else(|payload| Some(Err(Failure::panicked(&*payload))))
     }
 
+    /// Completes when one of the call's partitions is cancelled, or an operator gives one of its records up.
+    async fn interruption(&self) {
+        let own = self.interruption_of(&self.first.received.assignment);
+        let others = self
+            .other_assignments()
+            .map(|other| self.interruption_of(other));
+        let others: Vec<_> = others.map(Box::pin).collect();
+        if others.is_empty() {
+            own.await;
+        } else {
+            tokio::select! {
+                biased;
+                () = own => {}
+                _ = select_all(others) => {}
+            }
+        }
+    }
+
+    async fn interruption_of(&self, assignment: &Assignment) {
+        let is_in_call = |offset| {
+            let mut records = self.work.iter().flat_map(Work::jobs).map(|job| &job.record);
+            records.any(|record| {
+                record.offset() == offset && std::ptr::eq(&*record.assignment, assignment)
+            })
+        };
+        assignment.interruption(is_in_call).await;
+    }
+
+    /// Keeps the records from starting again until the operator's request has taken its own.
+    fn interrupted(&mut self) {
+        if !self.is_cancelled()
+            && let Some(work) = &mut self.work
+        {
+            work.set_retry(Retry::After(WITHDRAWAL_INTERVAL * 10));
+        }
+    }
+
     pub(super) fn finish(mut self, how: Finish) {
         if let Some(work) = self.work.take() {
             self.shared
                 .with(|state| state.finish(work, how, actor_kit::now()));
-        }
-    }
-
-    pub(super) fn fail(mut self, failure: Failure) {
-        span::failed(&self.span, &failure);
-        if self.first.is_cancelled() {
-            return;
-        }
-        let (partition, offset, attempt) = (
-            self.first.topic_partition().clone(),
-            self.first.offset(),
-            self.first.attempt,
-        );
-        let log = |action| warn!(%partition, offset, attempt, error = summary(&failure), "handler failed; {action}");
-        if failure.mark() == Some(Mark::Outage) {
-            match self
-                .shared
-                .with(|state| state.outage_log.failed(actor_kit::now()))
-            {
-                Some(Line::Call) => log("retrying with backoff until the outage ends"),
-                Some(Line::Summary { failed_calls }) => warn!(
-                    failed_calls,
-                    %partition,
-                    offset,
-                    error = summary(&failure),
-                    "handlers keep reporting an outage; probing with backoff until it ends"
-                ),
-                None => {}
-            }
-            return self.retry(Outcome::Outage);
-        }
-        if self.len() > 1 {
-            log("retrying the records of the batch one by one");
-            return self.retry(Outcome::Failed);
-        }
-        if let Some(work) = &mut self.work {
-            work.first.failures = attempt;
-        }
-        if !failure.is_permanent() && attempt < self.shared.settings.max_attempts {
-            log("retrying with backoff");
-            return self.retry(Outcome::Failed);
-        }
-        match &self.shared.last_resort {
-            // A delivery may be dropped before the application has seen it.
-            LastResort::Skip if !matches!(failure, Failure::Dropped) => {
-                log("skipping the record");
-                self.finish(Finish::Skipped);
-            }
-            LastResort::Stop | LastResort::Skip => self.shared.fail(ProcessorError::RecordFailed {
-                partition,
-                offset,
-                attempts: attempt,
-                failure,
-            }),
-            LastResort::DeadLetter(sink) => {
-                log("writing a dead letter");
-                let (sink, runtime) = (Arc::clone(sink), self.shared.runtime.clone());
-                runtime.spawn(self.write_dead_letter(sink, failure));
-            }
-        }
-    }
-
-    fn retry(mut self, outcome: Outcome) {
-        let Some(work) = self.work.take() else { return };
-        self.shared.with(|state| {
-            state.totals.retries += 1;
-            state.scheduler.settle(work, outcome, actor_kit::now());
-        });
-    }
-
-    async fn write_dead_letter(self, sink: Arc<dyn AnySink>, failure: Failure) {
-        let letter = DeadLetter {
-            record: self.first.clone(),
-            failure,
-            group: self.shared.group().to_owned(),
-        };
-        match self
-            .supervise(async { sink.write_boxed(letter).await }, None)
-            .await
-        {
-            Some(Ok(())) => self.finish(Finish::DeadLettered),
-            Some(Err(cause)) => self.shared.fail(ProcessorError::DeadLetterFailed {
-                partition: self.first.topic_partition().clone(),
-                offset: self.first.offset(),
-                cause,
-            }),
-            None => {}
         }
     }
 }
@@ -255,7 +245,7 @@ impl Drop for Attempt {
             } = &*self.shared;
             // A stopping share group still starts records. These remain unacknowledged, so closing releases them.
             let outcome = if settings.is_share_group && stopping.initialized() {
-                Outcome::Finished
+                Outcome::GivenUp
             } else {
                 Outcome::Abandoned
             };

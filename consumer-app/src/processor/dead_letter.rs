@@ -1,20 +1,25 @@
 //! Records that failed their last attempt, and where they go.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::fmt;
+use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Backoff;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use producer_actor::{Message, ProduceError};
+use record_batch::Record;
 use tokio::time::sleep;
 use tracing::warn;
 
+use super::settings::LastResort;
 use super::shared::Shared;
 use super::{BoxError, Delivery, Failure};
-use crate::ErrorCode;
-use crate::producer::Producer;
+use crate::handle::topics::is_topic_name;
+use crate::{ConsumerHandle, ErrorCode, TopicPartition};
 
 /// The prefix that brokers use for the dead letters of share groups (KIP-1191).
 const HEADER_PREFIX: &str = "__dlq.errors.";
@@ -69,6 +74,43 @@ impl DeadLetter {
     }
 }
 
+/// The original record's location and time, as a dead letter's headers state them.
+#[derive(Debug)]
+pub(super) struct Origin {
+    pub(super) partition: TopicPartition,
+    pub(super) offset: i64,
+    /// The letters that brokers write for share groups have none.
+    pub(super) timestamp: Option<i64>,
+}
+
+impl Origin {
+    /// `None` if a header is missing or malformed. `known` is a previous letter's partition, whose name is shared if it is the same.
+    pub(super) fn of(letter: Record<'_>, known: &mut Option<TopicPartition>) -> Option<Self> {
+        let topic = header(letter, "topic").filter(|topic| is_topic_name(topic))?;
+        let index = number(letter, "partition").filter(|index: &i32| *index >= 0)?;
+        known.take_if(|known| (known.topic(), known.partition()) != (topic, index));
+        Some(Self {
+            partition: known
+                .get_or_insert_with(|| TopicPartition::new(topic, index))
+                .clone(),
+            offset: number(letter, "offset").filter(|offset: &i64| *offset >= 0)?,
+            timestamp: number(letter, "timestamp"),
+        })
+    }
+}
+
+fn header<'a>(letter: Record<'a>, name: &str) -> Option<&'a str> {
+    let headers = letter.headers().into_iter();
+    let named = headers.filter(|header| {
+        header.key().strip_prefix(HEADER_PREFIX.as_bytes()) == Some(name.as_bytes())
+    });
+    str::from_utf8(named.last()?.value()?).ok()
+}
+
+fn number<T: FromStr>(letter: Record<'_>, name: &str) -> Option<T> {
+    header(letter, name)?.parse().ok()
+}
+
 /// The failure's text, capped for headers and logs.
 pub(super) fn summary(failure: &Failure) -> String {
     let mut text = failure.to_string();
@@ -94,51 +136,41 @@ impl<S: DeadLetterSink> AnySink for S {
     }
 }
 
-/// Warns once if the dead-letter topic cannot be used. Otherwise a misspelt name would be noticed only at the first letter, or
-/// never if the broker creates the topic then.
-pub(super) async fn check_topic(shared: &Shared) -> Infallible {
-    const BACKOFF: Backoff = Backoff {
-        base: Duration::from_millis(100),
-        max: Duration::from_secs(30),
-    };
-    if let Some(topic) = shared.settings.dead_letter_topic.as_deref() {
-        let mut attempt = 0;
-        let error = loop {
-            if let Some(status) = shared.consumer.topic_status(topic.into(), attempt).await {
-                break status;
-            }
-            sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
-            attempt = attempt.saturating_add(1);
-        };
-        match error {
-            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
-                let outcome = if shared.consumer.config().allow_auto_create_topics() {
-                    "creates it with the broker's defaults, or stops the processor if the broker does not allow that"
-                } else {
-                    "stops the processor"
-                };
-                warn!(topic, %error, "the dead-letter topic does not exist; create it, or the first dead letter {outcome}");
-            }
-            ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
-                warn!(topic, %error, "the dead-letter topic is not accessible; grant Write on it, or the first dead letter stops the processor");
-            }
-            _ => {}
+#[derive(Clone)]
+pub(super) enum Destination {
+    Topic(Arc<str>),
+    Sink(Arc<dyn AnySink>),
+}
+
+impl LastResort {
+    pub(super) fn sink(sink: impl DeadLetterSink) -> Self {
+        Self::DeadLetter(Destination::Sink(Arc::new(sink)))
+    }
+}
+
+impl fmt::Debug for Destination {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Topic(topic) => f.debug_tuple("Topic").field(topic).finish(),
+            Self::Sink(_) => f.debug_tuple("Sink").finish_non_exhaustive(),
         }
     }
-    std::future::pending().await
 }
 
-pub(super) struct TopicSink {
-    pub(super) producer: Producer,
-    pub(super) topic: Arc<str>,
-}
-
-impl DeadLetterSink for TopicSink {
-    async fn write(&self, letter: DeadLetter) -> Result<(), BoxError> {
-        let record = &letter.record;
+impl Destination {
+    pub(super) async fn write(
+        &self,
+        consumer: &ConsumerHandle,
+        letter: DeadLetter,
+    ) -> Result<(), BoxError> {
+        let topic = match self {
+            Self::Topic(topic) => topic,
+            Self::Sink(sink) => return sink.write_boxed(letter).await,
+        };
+        let (producer, record) = (consumer.producer().await?, &letter.record);
         let message = || {
             Message::new(
-                Arc::clone(&self.topic),
+                Arc::clone(topic),
                 record.partition(),
                 record.key().map(Bytes::copy_from_slice),
                 record.value_bytes(),
@@ -147,12 +179,57 @@ impl DeadLetterSink for TopicSink {
         };
         loop {
             // Each call retries with backoff for `default.api.timeout.ms`.
-            match self.producer.send(message()).await {
+            match producer.send(message()).await {
                 Err(error @ ProduceError::TimedOut { .. }) => {
                     warn!(%error, "cannot write a dead letter; retrying")
                 }
                 result => return Ok(result?),
             }
         }
+    }
+}
+
+/// Warns once for each dead-letter topic that cannot be used. Otherwise a misspelt name would be noticed only at the first letter, or
+/// never if the broker creates the topic then.
+pub(super) async fn check_topics(shared: &Shared) -> Infallible {
+    let routes = shared.settings.routes.iter();
+    let topics: BTreeSet<_> = routes
+        .filter_map(|route| route.policy.dead_letter_topic())
+        .collect();
+    join_all(
+        topics
+            .into_iter()
+            .map(|topic| check_topic(&shared.consumer, topic)),
+    )
+    .await;
+    std::future::pending().await
+}
+
+async fn check_topic(consumer: &ConsumerHandle, topic: &str) {
+    const BACKOFF: Backoff = Backoff {
+        base: Duration::from_millis(100),
+        max: Duration::from_secs(30),
+    };
+    let mut attempt = 0;
+    let error = loop {
+        if let Some(status) = consumer.topic_status(topic.into(), attempt).await {
+            break status;
+        }
+        sleep(BACKOFF.delay(attempt, fastrand::u64(..))).await;
+        attempt = attempt.saturating_add(1);
+    };
+    match error {
+        ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
+            let outcome = if consumer.config().allow_auto_create_topics() {
+                "creates it with the broker's defaults, or stops the processor if the broker does not allow that"
+            } else {
+                "stops the processor"
+            };
+            warn!(topic, %error, "the dead-letter topic does not exist; create it, or the first dead letter {outcome}");
+        }
+        ErrorCode::TOPIC_AUTHORIZATION_FAILED => {
+            warn!(topic, %error, "the dead-letter topic is not accessible; grant Write on it, or the first dead letter stops the processor");
+        }
+        _ => {}
     }
 }

@@ -5,19 +5,12 @@ use std::sync::atomic::AtomicU32;
 
 use bytes::Bytes;
 use record_batch::PackedRecord;
-use tokio::sync::SetOnce;
 
 use super::BoxError;
+use super::assignment::Assignment;
+use super::dead_letter::Origin;
 use crate::decode::decode_field;
 use crate::{Field, Headers, NotDecodable, OwnedRecord, TimestampType, TopicPartition};
-
-/// One period of owning a partition.
-#[derive(Debug)]
-pub(super) struct Assignment {
-    pub(super) partition: TopicPartition,
-    /// Set when its handlers must stop.
-    pub(super) cancelled: SetOnce<()>,
-}
 
 /// A record copied out of its batch, so that a slow record does not retain a whole Fetch response.
 #[derive(Debug)]
@@ -28,9 +21,20 @@ pub(super) struct Received {
     pub(super) lookups: AtomicU32,
     /// In a share group.
     pub(super) delivery_count: Option<u16>,
+    /// Where a dead letter came from, in a redrive.
+    pub(super) origin: Option<Box<Origin>>,
+}
+
+impl Received {
+    /// The offset in the assigned partition, whatever its origin.
+    pub(super) fn offset(&self) -> i64 {
+        self.record.as_record().offset()
+    }
 }
 
 /// An owned record with the accessors of [`Record`](crate::Record). Cloning it copies no data.
+///
+/// In a [redrive](super::Processor::redrive), the topic, partition, offset and timestamp are those of the original record.
 #[derive(Clone)]
 pub struct Delivery {
     pub(super) received: Arc<Received>,
@@ -38,6 +42,24 @@ pub struct Delivery {
 }
 
 impl Delivery {
+    /// A delivery that belongs to no processor.
+    #[cfg(feature = "test-util")]
+    #[expect(dead_code, reason = "temporary")]
+    pub(super) fn detached(partition: TopicPartition, record: PackedRecord, attempt: u32) -> Self {
+        let received = Arc::new(Received {
+            assignment: Assignment::new(partition, super::scheduler::RouteId::ONLY),
+            record,
+            lookups: 0.into(),
+            delivery_count: None,
+            origin: None,
+        });
+        Self { received, attempt }
+    }
+
+    fn origin(&self) -> Option<&Origin> {
+        self.received.origin.as_deref()
+    }
+
     /// The attempt, from 1. The count restarts when the partition is assigned again.
     pub const fn attempt(&self) -> u32 {
         self.attempt
@@ -65,17 +87,20 @@ impl Delivery {
 
     /// Topic and partition.
     pub fn topic_partition(&self) -> &TopicPartition {
-        &self.received.assignment.partition
+        (self.origin()).map_or(&self.received.assignment.partition, |origin| {
+            &origin.partition
+        })
     }
 
     /// The offset in the partition.
     pub fn offset(&self) -> i64 {
-        self.received.record.as_record().offset()
+        (self.origin()).map_or_else(|| self.received.offset(), |origin| origin.offset)
     }
 
     /// Unix time in milliseconds, or -1 if absent.
     pub fn timestamp(&self) -> i64 {
-        self.received.record.as_record().timestamp()
+        let original = self.origin().and_then(|origin| origin.timestamp);
+        original.unwrap_or_else(|| self.received.record.as_record().timestamp())
     }
 
     /// Whether the producer or the broker set the timestamp.
@@ -85,7 +110,8 @@ impl Delivery {
 
     /// The epoch of the leader that appended it, if its format has one.
     pub fn leader_epoch(&self) -> Option<i32> {
-        self.received.record.as_record().leader_epoch()
+        let epoch = self.received.record.as_record().leader_epoch();
+        epoch.filter(|_| self.origin().is_none())
     }
 
     /// The key; `None` is null.
@@ -108,7 +134,7 @@ impl Delivery {
         self.received.record.as_record().headers()
     }
 
-    /// A copy of the record, without its partition.
+    /// A copy of the record, without its partition. In a redrive it has the offset and the timestamp of the dead letter.
     pub fn to_owned(&self) -> OwnedRecord {
         self.received.record.as_record().to_owned()
     }
@@ -161,7 +187,7 @@ impl Delivery {
         decoder: impl FnOnce(&'a [u8]) -> Result<T, E>,
     ) -> Result<Option<T>, NotDecodable> {
         decode_field(
-            self.topic_partition(),
+            &self.received.assignment.partition,
             self.received.record.as_record(),
             field,
             decoder,
@@ -171,12 +197,12 @@ impl Delivery {
     /// Completes when the processor has stopped waiting for this record's partition: it was lost, or has drained for a revocation or
     /// shutdown. Handler futures are dropped at that point. Work that runs elsewhere, as in a stream or an actor, should stop too.
     pub async fn cancelled(&self) {
-        self.received.assignment.cancelled.wait().await;
+        self.received.assignment.cancelled().await;
     }
 
     /// Whether [`cancelled`](Self::cancelled) has completed.
     pub fn is_cancelled(&self) -> bool {
-        self.received.assignment.cancelled.initialized()
+        self.received.assignment.is_cancelled()
     }
 }
 

@@ -13,13 +13,15 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::dead_letter::{self, TopicSink};
 use super::handover::{self, Listener};
 use super::intake::Intake;
-use super::settings::LastResort;
 use super::shared::Shared;
 use super::stuck::StuckWatch;
-use super::{Processor, ProcessorError, commits, fence, log, share_group};
+use super::workers::Worker;
+use super::{
+    Processor, ProcessorError, commits, control, dead_letter, fence, log, share_group, topics,
+    until_end,
+};
 use crate::{Consumer, Error, ShareConsumer};
 
 /// The limit for the final commit after a full drain, and again for leaving the group.
@@ -49,13 +51,17 @@ impl Drop for Running {
 }
 
 impl<S> Processor<S> {
-    /// Returns the shutdown signal too, for the caller to watch.
-    pub(super) async fn start(self) -> Result<(Running, S), ProcessorError> {
+    /// Returns the shutdown signal too, for the caller to watch, and the routes' workers.
+    pub(super) async fn start(self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
         self.try_start().await.inspect_err(log::start_failed)
     }
 
-    async fn try_start(self) -> Result<(Running, S), ProcessorError> {
-        if let Some(rule) = self.settings.violation() {
+    async fn try_start(mut self) -> Result<(Running, S, Vec<Worker>), ProcessorError> {
+        for route in &mut self.settings.routes {
+            route.topics.check()?;
+            route.policy.inherit(&self.settings.policy);
+        }
+        if let Some(rule) = self.settings.violation(self.workers.len()) {
             return Err(ProcessorError::InvalidSetting(rule));
         }
         let runtime = Handle::try_current().map_err(cannot_start)?;
@@ -82,21 +88,24 @@ impl<S> Processor<S> {
         let handle = consumer.handle();
         let member = if let Some(events) = share_events {
             let mut consumer = ShareConsumer::new(consumer, events);
-            consumer.subscribe(&self.settings.topics).await?;
+            consumer
+                .subscribe(self.settings.routes[0].topics.listed())
+                .await?;
             Member::Share(Box::new(consumer))
         } else {
-            consumer.subscribe(&self.settings.topics).await?;
+            topics::subscribe(&handle, &self.settings.routes).await?;
             Member::Consumer(Box::new(consumer))
         };
-        let last_resort = match self.settings.dead_letter_topic.as_deref() {
-            Some(topic) => LastResort::DeadLetter(Arc::new(TopicSink {
-                producer: handle.producer().await?,
-                topic: topic.into(),
-            })),
-            None => self.last_resort,
-        };
-        let shared = Arc::new(Shared::new(self.settings, last_resort, handle, runtime));
-        self.started.send_replace(Some(Arc::clone(&shared)));
+        let shared = Arc::new(Shared::new(self.settings, handle, runtime));
+        {
+            let mut early = self.early.lock();
+            for (route, control) in early.drain(..) {
+                const RULE: &str = "a handle was used for a route that does not exist";
+                control::apply(&shared, route.as_deref(), control)
+                    .or(Err(ProcessorError::InvalidSetting(RULE)))?;
+            }
+            self.started.send_replace(Some(Arc::clone(&shared)));
+        }
         let (end, ended) = oneshot::channel();
         let running = Running {
             shared: Arc::clone(&shared),
@@ -118,7 +127,7 @@ impl<S> Processor<S> {
             });
             spawned.map_err(cannot_start)?;
         }
-        Ok((running, self.shutdown))
+        Ok((running, self.shutdown, self.workers))
     }
 }
 
@@ -143,7 +152,7 @@ async fn drive(shared: &Arc<Shared>, mut member: Member) {
         tokio::select! {
             biased;
             never = log::lifecycle(shared) => match never {},
-            never = dead_letter::check_topic(shared) => match never {},
+            never = dead_letter::check_topics(shared) => match never {},
             never = end_backoffs(shared) => match never {},
             never = stuck.run() => match never {},
             result = run => result,
@@ -180,6 +189,7 @@ async fn run_consumer_group(shared: &Shared, consumer: &mut Consumer) -> Result<
         biased;
         drained = drained => drained,
         never = fence::watch_membership(shared) => match never {},
+        never = until_end::run(shared) => match never {},
         never = commits::commit_periodically(shared) => match never {},
         never = Intake::new(shared).run(consumer) => match never {},
     };

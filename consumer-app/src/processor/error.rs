@@ -5,7 +5,11 @@ use std::error::Error as StdError;
 use std::fmt;
 use std::time::Duration;
 
+use super::settings::FOREVER;
 use crate::{Error, TopicPartition};
+
+/// A server that keeps sending `Retry-After: 0` must not cause a busy loop.
+const SHORTEST_DELAY: Duration = Duration::from_millis(10);
 
 /// Any error of a handler or a dead-letter sink.
 pub type BoxError = Box<dyn StdError + Send + Sync>;
@@ -79,10 +83,22 @@ impl Failure {
 
     /// The outermost mark.
     pub(super) fn mark(&self) -> Option<Mark> {
+        Some(self.find::<Marked>()?.mark)
+    }
+
+    /// The delay that the handler has chosen.
+    pub(super) fn delay(&self) -> Option<Duration> {
+        let of_outage = self.find::<Marked>().and_then(|marked| marked.delay);
+        let delay = of_outage.or_else(|| Some(self.find::<Delayed>()?.1));
+        delay.map(|delay| delay.clamp(SHORTEST_DELAY, FOREVER))
+    }
+
+    /// The outermost error of this type.
+    pub(super) fn find<E: StdError + 'static>(&self) -> Option<&E> {
         let Self::Error(error) = self else {
             return None;
         };
-        chain(&**error).find_map(|error| Some(error.downcast_ref::<Marked>()?.1))
+        chain(&**error).find_map(|error| error.downcast_ref())
     }
 }
 
@@ -127,7 +143,7 @@ pub struct Permanent(#[source] Marked);
 impl Permanent {
     /// Wraps an error or a message.
     pub fn new(error: impl Into<BoxError>) -> Self {
-        Self(Marked(error.into(), Mark::Permanent))
+        Self(Marked::new(error.into(), Mark::Permanent))
     }
 }
 
@@ -140,7 +156,47 @@ pub struct Outage(#[source] Marked);
 impl Outage {
     /// Wraps an error or a message.
     pub fn new(error: impl Into<BoxError>) -> Self {
-        Self(Marked(error.into(), Mark::Outage))
+        Self(Marked::new(error.into(), Mark::Outage))
+    }
+
+    /// Starts no call of this handler for `delay`, as a `Retry-After` header demands of a client. Running calls continue.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// use consumer_app::processor::{BoxError, Outage};
+    ///
+    /// fn too_many_requests(retry_after: Duration) -> BoxError {
+    ///     Outage::new("429 Too Many Requests").retry_after(retry_after).into()
+    /// }
+    /// ```
+    #[must_use]
+    pub const fn retry_after(mut self, delay: Duration) -> Self {
+        self.0.delay = Some(delay);
+        self
+    }
+}
+
+/// An ordinary failure whose retry follows after `delay` instead of the backoff. Other keys continue; to hold them too, use
+/// [`Outage::retry_after`]. If the delay ends after the deadline of [`retry_for`](super::Processor::retry_for), this attempt is the last.
+/// It is recognised like [`Permanent`].
+///
+/// ```
+/// # use std::time::Duration;
+/// use consumer_app::processor::{BoxError, RetryAfter};
+///
+/// fn account_is_locked() -> BoxError {
+///     RetryAfter::new("the account is locked", Duration::from_secs(60)).into()
+/// }
+/// ```
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+#[non_exhaustive]
+pub struct RetryAfter(#[source] Delayed);
+
+impl RetryAfter {
+    /// Wraps an error or a message.
+    pub fn new(error: impl Into<BoxError>, delay: Duration) -> Self {
+        Self(Delayed(error.into(), delay))
     }
 }
 
@@ -152,8 +208,24 @@ pub(super) enum Mark {
 
 /// A boxed `anyhow::Error` hides the type of its outermost error but not of the sources, so the mark is one level down.
 #[derive(Debug, thiserror::Error)]
+#[error("{error}")]
+struct Marked {
+    #[source]
+    error: BoxError,
+    mark: Mark,
+    delay: Option<Duration>,
+}
+
+impl Marked {
+    fn new(error: BoxError, mark: Mark) -> Self {
+        let delay = None;
+        Self { error, mark, delay }
+    }
+}
+
+#[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-struct Marked(#[source] BoxError, Mark);
+struct Delayed(#[source] BoxError, Duration);
 
 /// The error of an adapter whose actor or service can take no more records.
 #[derive(Debug, thiserror::Error)]

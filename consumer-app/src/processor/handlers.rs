@@ -1,15 +1,35 @@
 //! The entry points that call a handler: a function, a batch function, an actor or a service.
 
+#[cfg(feature = "tower")]
 use std::sync::Arc;
 
 use actix::Recipient;
 use futures_util::FutureExt;
-use tokio::task::JoinSet;
 
-use super::attempt::Attempt;
 use super::error::Unavailable;
-use super::time_slice::TimeSlice;
+use super::workers::Worker;
 use super::{BoxError, Delivery, Processor, ProcessorError, log};
+
+/// Passes a clone of `state` to each call of `handler`, for [`Processor::run`], the batch entry points and [routes](super::Route). An
+/// async closure cannot capture state itself, because its calls would borrow from it. Wrap the state in an `Arc` unless its clones are
+/// cheap, as a connection pool's are.
+///
+/// ```
+/// use consumer_app::processor::{BoxError, Delivery, with_state};
+/// # #[derive(Clone)] struct Pool;
+/// # impl Pool { async fn insert(&self, _: Option<&[u8]>) -> Result<(), BoxError> { Ok(()) } }
+///
+/// # async fn example(builder: consumer_app::ConsumerBuilder, pool: Pool) -> Result<(), BoxError> {
+/// let handler = with_state(pool, async |pool, record: Delivery| pool.insert(record.value()).await);
+/// builder.processor(["orders"]).run(handler).await?;
+/// # Ok(()) }
+/// ```
+pub fn with_state<T: Clone, A, F: Future>(
+    state: T,
+    handler: impl Fn(T, A) -> F,
+) -> impl Fn(A) -> F {
+    move |argument| handler(state.clone(), argument)
+}
 
 impl<S: Future> Processor<S> {
     /// Calls `handler` for each record, in tasks on the current tokio runtime, until [shutdown](Self::shutdown_on) or an error. A
@@ -42,12 +62,12 @@ impl<S: Future> Processor<S> {
         F: Future<Output = Result<(), E>> + Send + 'static,
         E: Into<BoxError> + 'static,
     {
-        self.run_workers(move |attempt| handler(attempt.first.clone()))
-            .await
+        self.run_workers(Some(Worker::for_records(handler))).await
     }
 
-    /// Like [`run`](Self::run), with up to `max_records` records of one partition per call, in offset order. It does not wait to fill
-    /// a batch. Under [`Order::Key`](super::Order::Key) a key can occur repeatedly in a batch, but not in two running batches.
+    /// Like [`run`](Self::run), with up to `max_records` records of one partition per call, in offset order. Unlike
+    /// [`run_sink`](Self::run_sink), it does not wait to fill a batch.
+    /// Under [`Order::Key`](super::Order::Key) a key can occur repeatedly in a batch, but not in two running batches.
     ///
     /// The records of a failed batch are retried one by one, each with all its attempts, so that only the faulty ones fail for good. A
     /// batch that returns [`Outage`](super::Outage) is retried whole.
@@ -79,8 +99,7 @@ impl<S: Future> Processor<S> {
         E: Into<BoxError> + 'static,
     {
         self.settings.batch_size = max_records;
-        self.run_workers(move |attempt| handler(attempt.deliveries().collect()))
-            .await
+        self.run_workers(Some(Worker::for_batches(handler))).await
     }
 
     /// Like [`run`](Self::run), with an actor whose reply is the acknowledgement. The processor cannot stop a call that the actor has
@@ -191,39 +210,8 @@ impl<S: Future> Processor<S> {
     pub(super) fn reject_handler_timeout(&self) -> Result<(), ProcessorError> {
         const RULE: &str =
             "handler_timeout cannot cancel the work of a stream or an actor; apply a timeout there";
-        self.settings
-            .handler_timeout
+        (self.settings.policy.handler_timeout)
             .map_or(Ok(()), |_| Err(ProcessorError::InvalidSetting(RULE)))
             .inspect_err(log::start_failed)
-    }
-
-    async fn run_workers<H, F, E>(self, handler: H) -> Result<(), ProcessorError>
-    where
-        H: Fn(&Attempt) -> F + Send + Sync + 'static,
-        F: Future<Output = Result<(), E>> + Send + 'static,
-        E: Into<BoxError> + 'static,
-    {
-        let mut workers = JoinSet::<std::convert::Infallible>::new();
-        let (mut running, shutdown) = self.start().await?;
-        let handler = Arc::new(handler);
-        for _ in 0..running.shared.settings.concurrency {
-            let (shared, handler) = (Arc::clone(&running.shared), Arc::clone(&handler));
-            workers.spawn(async move {
-                let mut slice = TimeSlice::new();
-                loop {
-                    let attempt = Attempt::next(&shared, &mut slice).await;
-                    attempt.run(&*handler, &mut slice).await;
-                }
-            });
-        }
-        let signal = Arc::clone(&running.shared.signal);
-        tokio::select! {
-            biased;
-            result = running.result() => return result,
-            () = signal.watch(shutdown) => running.shared.stop(),
-            // Only a panic outside the handler ends a worker, for example in an error's `Display`.
-            Some(Err(error)) = workers.join_next() => running.shared.fail(ProcessorError::HandlerUnavailable(error.into())),
-        }
-        running.result().await
     }
 }

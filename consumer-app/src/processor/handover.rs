@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use coordinator_actor::RebalanceEvent;
 use futures_util::future::BoxFuture;
-use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
-use super::delivery::Assignment;
+use super::assignment::Assignment;
 use super::metadata::Finished;
+use super::scheduler::RouteId;
+use super::settings::EntryPoint;
 use super::shared::Shared;
 use super::tracker::{Checkpoint, Position, Tracker};
-use super::{ProcessorHandle, commits, log_start};
+use super::{ProcessorError, ProcessorHandle, commits, log_start};
 use crate::group::Callbacks;
 use crate::{
     Error, ErrorCode, GroupError, OffsetAndMetadata, RebalanceContext, Result, TopicPartition,
@@ -37,11 +38,17 @@ impl Callbacks for Listener {
         event: RebalanceEvent,
     ) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            if let Some(shared) = self.processor.shared() {
-                rebalance(&shared, &event).await;
+            let shared = self.processor.shared();
+            if let Some(shared) = &shared {
+                rebalance(shared, &event).await;
             }
+            let is_assigned = matches!(event, RebalanceEvent::Assigned(_));
             if let Some(listener) = self.application.clone() {
                 listener.call(context, event).await;
+            }
+            // Not earlier, because the application's listener may seek.
+            if let Some(shared) = shared.filter(|_| is_assigned) {
+                shared.with(|state| state.is_assignment_settled = true);
             }
         })
     }
@@ -52,7 +59,10 @@ async fn rebalance(shared: &Shared, event: &RebalanceEvent) {
     // A listener call that takes all of this interval costs the membership.
     let interval = shared.consumer.config().max_poll_interval();
     // The poll has no round before this call returns.
-    shared.with(|state| state.scheduler.end_round());
+    shared.with(|state| {
+        state.scheduler.end_round();
+        state.is_assignment_settled &= matches!(event, RebalanceEvent::Checkpoint);
+    });
     match event {
         RebalanceEvent::Checkpoint => {}
         RebalanceEvent::Assigned(partitions) => take_over(shared, partitions, interval / 2).await,
@@ -84,6 +94,13 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
     if partitions.is_empty() {
         return;
     }
+    let routes = partitions
+        .iter()
+        .map(|partition| route_for(shared, partition));
+    let Some(routes) = routes.collect::<Option<Vec<_>>>() else {
+        const RULE: &str = "the group assigned a topic that matches no route; use patterns that mean the same in RE2 and in Rust";
+        return shared.fail(ProcessorError::InvalidSetting(RULE));
+    };
     let fetched = tokio::select! {
         biased;
         _ = shared.stopping.wait() => return,
@@ -96,12 +113,13 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
         warn!("cannot fetch the commit metadata; finished records after the committed offsets will be redelivered");
         Default::default()
     });
-    let trackers = partitions.iter().map(|partition| {
+    let trackers = partitions.iter().zip(&routes).map(|(partition, route)| {
+        let has_deadline = shared.settings.policy_of(*route).retry_for.is_some();
         let committed = committed.get(partition).and_then(Option::as_ref);
         (
             partition.clone(),
             committed
-                .map(|next| restore(partition, next))
+                .map(|next| restore(partition, next, has_deadline))
                 .unwrap_or_default(),
         )
     });
@@ -117,31 +135,42 @@ async fn take_over(shared: &Shared, partitions: &[TopicPartition], limit: Durati
             return;
         }
         state.takeovers += 1;
-        state.scheduler.assign(trackers);
-        for partition in partitions {
-            let assignment = Assignment {
-                partition: partition.clone(),
-                cancelled: SetOnce::new(),
-            };
-            state
-                .assignments
-                .insert(partition.clone(), Arc::new(assignment));
+        let added = trackers.into_iter().zip(&routes);
+        (state.scheduler)
+            .assign(added.map(|((partition, tracker), route)| (partition, *route, tracker)));
+        for (partition, route) in partitions.iter().zip(&routes) {
+            let assignment = Assignment::new(partition.clone(), *route);
+            state.assignments.insert(partition.clone(), assignment);
         }
     });
+    shared.assigned_changed.notify_one();
     // The scheduler starts with no partition paused, whereas the consumer may keep a pause through a rebalance.
     drop(shared.consumer.resume(partitions));
 }
 
-fn restore(partition: &TopicPartition, committed: &OffsetAndMetadata) -> Tracker {
+/// A single handler also gets the topics to which the application has subscribed the consumer itself.
+fn route_for(shared: &Shared, partition: &TopicPartition) -> Option<RouteId> {
+    match shared.settings.entry_point {
+        EntryPoint::Routes => shared.settings.route_for(partition.topic()),
+        _ => Some(RouteId::ONLY),
+    }
+}
+
+fn restore(
+    partition: &TopicPartition,
+    committed: &OffsetAndMetadata,
+    has_deadline: bool,
+) -> Tracker {
     let OffsetAndMetadata {
         offset,
         leader_epoch,
         ..
     } = *committed;
-    let finished = Finished::decode(&committed.metadata, partition, offset).unwrap_or_else(|reason| {
+    let mut finished = Finished::decode(&committed.metadata, partition, offset).unwrap_or_else(|reason| {
         warn!(%partition, offset, "ignoring the commit metadata because {reason}; delivering all records from the committed offset");
         Finished::default()
     });
+    finished.failing_since.take_if(|_| !has_deadline);
     Tracker::restore(Checkpoint {
         position: Position {
             offset,
@@ -172,6 +201,11 @@ pub(super) async fn end_handlers(
     drain_timeout: Duration,
     commit_timeout: Duration,
 ) {
+    shared.with(|state| {
+        partitions
+            .iter()
+            .for_each(|partition| state.scheduler.flush(partition))
+    });
     if !drain(shared, partitions, drain_timeout).await {
         warn!(
             ?drain_timeout,
@@ -187,15 +221,16 @@ pub(super) async fn end_handlers(
     }
 }
 
-/// Waits for running handlers, and returns whether they ended in time. Waiting records start only while the commit metadata cannot
-/// hold all finished offsets, because the next owner would repeat the rest.
+/// Waits for running handlers, and returns whether they ended in time. A sink writes its waiting records. Other waiting records
+/// start only while the commit metadata cannot hold all finished offsets, because the next owner would repeat the rest.
 async fn drain(shared: &Shared, partitions: &[TopicPartition], limit: Duration) -> bool {
     let is_active = |partition: &&TopicPartition| {
         shared.with(|state| {
             let assignment = state.assignments.get(*partition);
             let is_open = !state.is_halted
-                && assignment.is_some_and(|assignment| !assignment.cancelled.initialized())
-                && commits::encode(state, partition).is_some_and(|(_, fits)| !fits);
+                && assignment.is_some_and(|assignment| !assignment.is_cancelled())
+                && (shared.settings.is_sink()
+                    || commits::encode(state, partition).is_some_and(|(_, fits)| !fits));
             state.scheduler.set_open(partition, is_open);
             state.scheduler.is_active(partition)
         })
@@ -215,7 +250,7 @@ pub(super) fn cancel(shared: &Shared, partitions: &[TopicPartition]) {
             state.assignments.get(partition).cloned()
         });
         if let Some(assignment) = assignment {
-            let _ = assignment.cancelled.set(());
+            assignment.cancel();
         }
     }
 }

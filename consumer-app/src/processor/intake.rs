@@ -8,9 +8,12 @@ use std::time::{Duration, Instant};
 use buffer_actor::PartitionState;
 use record_batch::{PackedRecord, Record};
 use tokio::time::sleep;
+use tracing::warn;
 
 use super::Order;
-use super::delivery::{Assignment, Received};
+use super::assignment::Assignment;
+use super::dead_letter::Origin;
+use super::delivery::Received;
 use super::queue::OrderKey;
 use super::scheduler::{Arrival, Oversized};
 use super::shared::{Shared, State};
@@ -34,6 +37,9 @@ pub(super) struct Intake<'a> {
     has_backlog: bool,
     /// The buffer's current wait for memory, and when it was first seen.
     shortage: Option<(u64, Instant)>,
+    /// In a redrive, the latest letter's original partition.
+    last_origin: Option<TopicPartition>,
+    has_reported_missing_origin: bool,
 }
 
 impl<'a> Intake<'a> {
@@ -44,6 +50,8 @@ impl<'a> Intake<'a> {
             next_review: actor_kit::now(),
             has_backlog: false,
             shortage: None,
+            last_origin: None,
+            has_reported_missing_origin: false,
         }
     }
 
@@ -105,13 +113,21 @@ impl<'a> Intake<'a> {
         });
     }
 
-    fn assignment(&self, partition: &PartitionState) -> Option<Arc<Assignment>> {
-        self.shared
-            .with(|state| state.assignments.get(partition.name()).cloned())
+    fn origin(&mut self, letter: Record<'_>, partition: &TopicPartition) -> Option<Box<Origin>> {
+        let origin = Origin::of(letter, &mut self.last_origin);
+        if origin.is_none() && !std::mem::replace(&mut self.has_reported_missing_origin, true) {
+            warn!(%partition, offset = letter.offset(), "a record has no valid dead-letter headers; such records are delivered with their own topic, partition and offset");
+        }
+        origin.map(Box::new)
     }
 
-    fn copy(&self, record: Record<'_>, assignment: &Arc<Assignment>) -> Arrival<Arc<Received>> {
-        let key = match self.shared.settings.order.unwrap_or_default() {
+    fn copy(&mut self, record: Record<'_>, assignment: &Arc<Assignment>) -> Arrival<Arc<Received>> {
+        let settings = &self.shared.settings;
+        let key = match settings
+            .policy_of(assignment.route)
+            .order
+            .unwrap_or_default()
+        {
             Order::Key => Some(OrderKey(self.hasher.hash_one(record.key()))),
             Order::Partition => Some(OrderKey(0)),
             Order::Unordered => None,
@@ -127,6 +143,10 @@ impl<'a> Intake<'a> {
                 record: packed,
                 lookups: 0.into(),
                 delivery_count: None,
+                origin: settings
+                    .is_redrive
+                    .then(|| self.origin(record, &assignment.partition))
+                    .flatten(),
             }),
         }
     }
@@ -147,7 +167,7 @@ impl Sink for Intake<'_> {
     }
 
     fn accept(&mut self, partition: &PartitionState, records: &Records) {
-        let Some(assignment) = self.assignment(partition) else {
+        let Some(assignment) = self.shared.assignment(partition.name()) else {
             return;
         };
         let mut arrivals = Vec::with_capacity(records.len());
@@ -180,7 +200,7 @@ impl Sink for Intake<'_> {
             scheduler.oversized(name, record.offset(), record.leader_epoch(), bytes, now)
         });
         if verdict == Oversized::Overdraw
-            && let Some(assignment) = self.assignment(partition)
+            && let Some(assignment) = self.shared.assignment(name)
         {
             let arrival = self.copy(record, &assignment);
             self.shared

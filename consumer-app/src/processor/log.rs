@@ -15,7 +15,7 @@ use crate::share::ShareError;
 use crate::{Error, GroupError};
 
 /// The number of topics or partitions that one line names.
-const NAMES_SHOWN: usize = 10;
+pub(super) const NAMES_SHOWN: usize = 10;
 
 /// The application may have spawned the processor, and never read its result.
 pub(super) fn start_failed(error: &ProcessorError) {
@@ -25,10 +25,15 @@ pub(super) fn start_failed(error: &ProcessorError) {
 /// Logs the start, and later the beginning of the shutdown.
 pub(super) async fn lifecycle(shared: &Shared) -> Infallible {
     let (group, settings) = (shared.group(), &shared.settings);
+    let topics: Vec<_> = settings.routes.iter().map(|route| &route.topics).collect();
+    let slots = settings
+        .routes
+        .iter()
+        .map(|route| route.policy.concurrency());
     info!(
         group,
-        topics = %abridged(&settings.topics, NAMES_SHOWN),
-        concurrency = settings.concurrency,
+        topics = %abridged(&topics, NAMES_SHOWN),
+        concurrency = slots.sum::<usize>(),
         "processor started"
     );
     shared.stopping.wait().await;

@@ -1,6 +1,7 @@
-//! The commit metadata: which offsets after the committed one are already finished.
+//! The commit metadata: which offsets after the committed one are already finished, and since when its record has been failing.
 //!
-//! This is a stored format, specified in `docs/decisions/processor.md`. Every later release must read version 1.
+//! This is a stored format, specified in `docs/decisions/processor.md`. Every later release must read all versions. Version 2 is
+//! written only if there is a time of failure, because earlier releases ignore it and then repeat the finished records.
 
 use std::ops::Range;
 
@@ -8,11 +9,27 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kafka_types::TopicPartition;
 
+use super::wall_time::WallTime;
+
 /// The brokers' default `offset.metadata.max.bytes`. Longer metadata is neither written nor read.
 pub(super) const MAX_LENGTH: usize = 4096;
 
-const PREFIX: &str = "done.v1:";
 const CHECKSUM_BYTES: usize = 4;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Version {
+    V1,
+    V2,
+}
+
+impl Version {
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::V1 => "done.v1:",
+            Self::V2 => "done.v2:",
+        }
+    }
+}
 
 /// Offsets that need no further delivery.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -21,6 +38,8 @@ pub(super) struct Finished {
     pub(super) ranges: Vec<Range<i64>>,
     /// No record in the ranges had a higher leader epoch.
     pub(super) leader_epoch: Option<i32>,
+    /// The first failure of the record at the committed offset, if it has a retry deadline.
+    pub(super) failing_since: Option<WallTime>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -39,12 +58,23 @@ impl Finished {
         committed: i64,
         limit: usize,
     ) -> (String, usize) {
-        let capacity = limit.min(MAX_LENGTH).saturating_sub(PREFIX.len()) * 3 / 4;
+        let prefix = Version::V1.prefix();
+        let capacity = limit.min(MAX_LENGTH).saturating_sub(prefix.len()) * 3 / 4;
         let mut body = Vec::new();
+        if let Some(since) = self.failing_since {
+            put_varint(&mut body, since.as_nanos());
+        }
+        let time_bytes = body.len();
         let epoch = self
             .leader_epoch
             .and_then(|epoch| u64::try_from(epoch).ok());
         put_varint(&mut body, epoch.map_or(0, |epoch| epoch + 1));
+        let version = if time_bytes > 0 && body.len() + CHECKSUM_BYTES <= capacity {
+            Version::V2
+        } else {
+            body.drain(..time_bytes);
+            Version::V1
+        };
         let (mut position, mut count) = (committed, 0);
         for range in &self.ranges {
             let length = body.len();
@@ -57,10 +87,10 @@ impl Finished {
             position = range.end;
             count += 1;
         }
-        if count == 0 {
+        if count == 0 && version == Version::V1 {
             return (String::new(), 0);
         }
-        (seal(body, partition, committed), count)
+        (seal(version, body, partition, committed), count)
     }
 
     pub(super) fn decode(
@@ -71,7 +101,10 @@ impl Finished {
         if text.is_empty() {
             return Ok(Self::default());
         }
-        let encoded = text.strip_prefix(PREFIX).ok_or(Unreadable::Foreign)?;
+        let (version, encoded) = [Version::V1, Version::V2]
+            .into_iter()
+            .find_map(|version| Some((version, text.strip_prefix(version.prefix())?)))
+            .ok_or(Unreadable::Foreign)?;
         if text.len() > MAX_LENGTH {
             return Err(Unreadable::Damaged);
         }
@@ -80,12 +113,16 @@ impl Finished {
             .or(Err(Unreadable::Damaged))?;
         bytes
             .split_last_chunk()
-            .filter(|(body, sum)| **sum == checksum(body, partition, committed))
-            .and_then(|(body, _)| Self::parse(body, committed))
+            .filter(|(body, sum)| **sum == checksum(version, body, partition, committed))
+            .and_then(|(body, _)| Self::parse(version, body, committed))
             .ok_or(Unreadable::Damaged)
     }
 
-    fn parse(mut body: &[u8], committed: i64) -> Option<Self> {
+    fn parse(version: Version, mut body: &[u8], committed: i64) -> Option<Self> {
+        let failing_since = match version {
+            Version::V1 => None,
+            Version::V2 => Some(WallTime::from_nanos(take_varint(&mut body)?)),
+        };
         let epoch = take_varint(&mut body)?.checked_sub(1);
         let leader_epoch = epoch.map(i32::try_from).transpose().ok()?;
         let mut position = committed;
@@ -100,19 +137,34 @@ impl Finished {
         Some(Self {
             ranges,
             leader_epoch,
+            failing_since,
         })
     }
 }
 
 /// Adds the checksum and the prefix.
-pub(super) fn seal(mut body: Vec<u8>, partition: &TopicPartition, committed: i64) -> String {
-    body.extend(checksum(&body, partition, committed));
-    PREFIX.to_owned() + &URL_SAFE_NO_PAD.encode(body)
+pub(super) fn seal(
+    version: Version,
+    mut body: Vec<u8>,
+    partition: &TopicPartition,
+    committed: i64,
+) -> String {
+    body.extend(checksum(version, &body, partition, committed));
+    version.prefix().to_owned() + &URL_SAFE_NO_PAD.encode(body)
 }
 
 /// Covers the partition and the offset too, because tools that move or translate offsets may keep their metadata.
-fn checksum(body: &[u8], partition: &TopicPartition, committed: i64) -> [u8; CHECKSUM_BYTES] {
+fn checksum(
+    version: Version,
+    body: &[u8],
+    partition: &TopicPartition,
+    committed: i64,
+) -> [u8; CHECKSUM_BYTES] {
     let mut crc = crc32fast::Hasher::new();
+    // Without this, a changed prefix would shift the fields of a body that still verifies.
+    if version != Version::V1 {
+        crc.update(version.prefix().as_bytes());
+    }
     crc.update(partition.topic().as_bytes());
     crc.update(&partition.partition().to_be_bytes());
     crc.update(&committed.to_be_bytes());

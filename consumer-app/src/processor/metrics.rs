@@ -2,12 +2,15 @@
 
 #[cfg(feature = "metrics")]
 mod export;
+mod handler_time;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
 
+pub use self::handler_time::HandlerTime;
+use super::control::EarlyControls;
 use super::shared::Shared;
 use crate::{ConsumerHandle, Error, TopicPartition};
 
@@ -37,6 +40,32 @@ pub struct ProcessorMetrics {
     pub last_consumer_error: Option<Error>,
     /// The lowest unfinished record of each partition that has one. Commits cannot pass it.
     pub oldest_unfinished: Vec<UnfinishedRecord>,
+    /// The durations of the handler calls.
+    pub handler_time: HandlerTime,
+    /// Whether the processor or one of its routes is [paused](ProcessorHandle::pause).
+    pub is_paused: bool,
+    /// Whether the [circuit breaker](super::Processor::circuit_breaker) of the processor or of a route is open.
+    pub is_breaker_open: bool,
+    /// The keys whose latest call returned an [`Outage`](super::Outage), or failed while the breaker was open.
+    pub failing_keys: usize,
+    /// The state of each [route](super::Route). A processor without routes has one, with an empty name.
+    pub routes: Vec<RouteMetrics>,
+}
+
+/// A snapshot of one handler's slots and controls.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RouteMetrics {
+    /// The route's topic or pattern.
+    pub name: String,
+    /// Its slots.
+    pub concurrency: usize,
+    /// The slots in use.
+    pub running: usize,
+    /// Whether it is paused.
+    pub is_paused: bool,
+    /// Whether its circuit breaker is open.
+    pub is_breaker_open: bool,
 }
 
 /// The record at which a partition's commits stop.
@@ -51,11 +80,19 @@ pub struct UnfinishedRecord {
     pub age: Duration,
     /// Whether the partition takes no more records, because its unfinished ones fill its memory or the processor has paused it.
     pub is_partition_full: bool,
+    /// The text of its latest failure, cut at 1,024 bytes. It may quote the record. One error is kept per partition, so a record
+    /// that has just become the lowest has none until it fails again.
+    pub last_error: Option<String>,
 }
 
-/// Observes a processor; see [`Processor::handle`](super::Processor::handle). Cheap to clone.
+/// Observes and controls a processor; see [`Processor::handle`](super::Processor::handle). Cheap to clone.
 #[derive(Clone)]
-pub struct ProcessorHandle(pub(super) watch::Receiver<Option<Arc<Shared>>>);
+pub struct ProcessorHandle {
+    pub(super) started: watch::Receiver<Option<Arc<Shared>>>,
+    pub(super) early: EarlyControls,
+    /// The route to which its controls are confined.
+    pub(super) route: Option<Arc<str>>,
+}
 
 impl ProcessorHandle {
     /// Returns a snapshot: all zeros before the processor starts, and the final totals after it stops.
@@ -87,12 +124,12 @@ impl ProcessorHandle {
     /// # Ok(()) }
     /// ```
     pub async fn consumer(&self) -> Option<ConsumerHandle> {
-        self.0.clone().wait_for(Option::is_some).await.ok()?;
+        self.started.clone().wait_for(Option::is_some).await.ok()?;
         Some(self.shared()?.consumer.clone())
     }
 
     pub(super) fn shared(&self) -> Option<Arc<Shared>> {
-        self.0.borrow().clone()
+        self.started.borrow().clone()
     }
 }
 

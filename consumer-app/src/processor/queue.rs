@@ -2,9 +2,12 @@
 //!
 //! The collections release their memory as they shrink, so a burst in one partition leaves no capacity behind that the budget does not count.
 
+mod writes;
+
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
+pub(super) use self::writes::{Room, UNLIMITED};
 use super::sorted::SortedMap;
 use super::tracker::Receipt;
 
@@ -45,6 +48,12 @@ pub(super) struct Job<T> {
     pub(super) is_isolated: bool,
     /// It counts as a failing key of its topic.
     pub(super) is_in_outage: bool,
+    /// The handler chose its latest backoff.
+    pub(super) has_delay: bool,
+    /// The most records of a sink's write that includes it.
+    pub(super) batch_limit: u32,
+    /// The number of its first failed call, for the circuit breaker; 0 if there was none.
+    pub(super) first_failure: u64,
 }
 
 /// The records of one handler call, in offset order.
@@ -66,6 +75,30 @@ impl<T> Batch<T> {
         1 + self.rest.len()
     }
 
+    pub(super) fn from_jobs(jobs: impl IntoIterator<Item = Job<T>>) -> Option<Self> {
+        let mut jobs = jobs.into_iter();
+        Some(Self {
+            first: jobs.next()?,
+            rest: jobs.collect(),
+        })
+    }
+
+    /// Separates the job at `offset` from the others. The next job of its key takes the key over.
+    pub(super) fn without(self, offset: i64) -> Option<(Job<T>, Option<Self>)> {
+        let mut jobs: Vec<_> = self.into_jobs().collect();
+        let index = jobs.iter().position(|job| job.receipt.offset == offset)?;
+        let mut job = jobs.remove(index);
+        let mut later = jobs[index..].iter_mut();
+        if let Some(next) = later.find(|next| job.key.is_some() && next.key == job.key) {
+            next.holds_key = std::mem::take(&mut job.holds_key);
+        }
+        Some((job, Self::from_jobs(jobs)))
+    }
+
+    pub(super) fn jobs(&self) -> impl Iterator<Item = &Job<T>> {
+        std::iter::once(&self.first).chain(&self.rest)
+    }
+
     pub(super) fn jobs_mut(&mut self) -> impl Iterator<Item = &mut Job<T>> {
         std::iter::once(&mut self.first).chain(&mut self.rest)
     }
@@ -84,17 +117,22 @@ pub(super) struct Queue<T> {
     retried_records: usize,
     blocked: BTreeMap<(OrderKey, u64), Job<T>>,
     /// Keys with a job that is ready, running or in backoff.
-    held_keys: HashSet<OrderKey, BuildHasherDefault<Identity>>,
+    held_keys: Keys,
+    /// For a sink, whose jobs take their keys only [when they are written](writes): the bytes of the fresh ones.
+    sink_bytes: Option<u64>,
 }
 
+type Keys = HashSet<OrderKey, BuildHasherDefault<Identity>>;
+
 impl<T> Queue<T> {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(is_sink: bool) -> Self {
         Self {
             fresh: SortedMap::default(),
             retries: VecDeque::new(),
             retried_records: 0,
             blocked: BTreeMap::new(),
-            held_keys: HashSet::default(),
+            held_keys: Keys::default(),
+            sink_bytes: is_sink.then_some(0),
         }
     }
 
@@ -114,6 +152,7 @@ impl<T> Queue<T> {
     /// Adds a job that does not hold its key.
     pub(super) fn push(&mut self, job: Job<T>) {
         match job.key {
+            _ if self.sink_bytes.is_some() => self.push_unclaimed(job),
             Some(key) if !self.held_keys.insert(key) => {
                 self.blocked.insert((key, job.sequence), job);
             }
@@ -131,6 +170,40 @@ impl<T> Queue<T> {
         self.retries.push_back(batch);
     }
 
+    pub(super) fn next_retry(&self) -> Option<&Job<T>> {
+        Some(&self.retries.front()?.first)
+    }
+
+    /// Takes the waiting call that has the record at `offset`. This takes linear time.
+    pub(super) fn take_containing(&mut self, offset: i64) -> Option<Batch<T>> {
+        let is_wanted = |job: &Job<T>| job.receipt.offset == offset;
+        if let Some(index) = (self.retries.iter()).position(|batch| batch.jobs().any(is_wanted)) {
+            let batch = self.retries.remove(index)?;
+            self.retried_records -= batch.len();
+            return Some(batch);
+        }
+        let index = self.fresh.iter().position(|(_, job)| is_wanted(job));
+        let job = match index {
+            Some(index) => self.take_fresh(index)?,
+            None => {
+                self.blocked
+                    .extract_if(.., |_, job| is_wanted(job))
+                    .next()?
+                    .1
+            }
+        };
+        Some(Batch::single(job))
+    }
+
+    fn take_fresh(&mut self, index: usize) -> Option<Job<T>> {
+        let job = match index {
+            0 => self.fresh.pop_first()?,
+            _ => self.fresh.remove_nth(index)?,
+        };
+        self.sink_bytes = self.sink_bytes.map(|bytes| bytes - job.bytes);
+        Some(job)
+    }
+
     pub(super) fn pop_retry(&mut self) -> Option<Batch<T>> {
         let batch = self.retries.pop_front()?;
         self.retried_records -= batch.len();
@@ -142,7 +215,7 @@ impl<T> Queue<T> {
 
     /// Takes the fresh job that has `index` older ones.
     pub(super) fn pop_nth(&mut self, index: usize) -> Option<Batch<T>> {
-        self.fresh.remove_nth(index).map(Batch::single)
+        self.take_fresh(index).map(Batch::single)
     }
 
     /// Takes the oldest fresh job, and others that may follow it in a batch of `size`, oldest first.
@@ -182,6 +255,9 @@ impl<T> Queue<T> {
         let Some(key) = job.key.filter(|_| job.holds_key) else {
             return;
         };
+        if self.sink_bytes.is_some() {
+            self.unblock(key);
+        }
         let sequence = self.successor(key).map(|next| next.sequence);
         if let Some(next) = sequence.and_then(|sequence| self.blocked.remove(&(key, sequence))) {
             self.make_ready(next);
@@ -196,6 +272,7 @@ impl<T> Queue<T> {
     /// Removes all waiting jobs. Their keys stay held until they are released.
     pub(super) fn take_all(&mut self) -> impl Iterator<Item = Job<T>> + use<T> {
         self.retried_records = 0;
+        self.sink_bytes = self.sink_bytes.map(|_| 0);
         let mut fresh = std::mem::take(&mut self.fresh);
         let retries = std::mem::take(&mut self.retries);
         std::iter::from_fn(move || fresh.pop_first())

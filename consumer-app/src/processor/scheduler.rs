@@ -1,32 +1,51 @@
 //! Decides which record starts next. A pure state machine.
 //!
-//! The caller [admits](admission) records, calls [`Scheduler::start`] while it returns work, and passes each call's outcome to
-//! [`Scheduler::settle`]. It calls [`Scheduler::end_backoffs`] at [`Scheduler::next_retry`], and applies the [pauses].
+//! The caller [admits](admission) records, calls [`Scheduler::start`] for each [route] while it returns work, and passes each call's
+//! outcome to [`Scheduler::settle`]. It calls [`Scheduler::end_backoffs`] at [`Scheduler::next_retry`], and applies the [pauses].
 //!
-//! A free slot goes to the partition with the fewest running calls, and among those to the one that has used the least slot time. A
-//! partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest ready
-//! record goes first, which advances the committed offset and keeps a busy key running.
+//! A route's free slot goes to its partition with the fewest running calls, and among those to the one that has used the least slot
+//! time. A partition with slow calls therefore gets no more of the handlers than one with fast calls. Within a partition the oldest
+//! ready record goes first, which advances the committed offset and keeps a busy key running. A sink's [writes] span partitions.
 
 mod admission;
+mod breaker;
+mod ends;
 mod outage;
 mod partition;
 mod pauses;
+mod rate;
+mod report;
 mod retries;
+mod route;
+mod withdrawal;
+mod work;
+mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use actor_kit::{Backoff, Jitter};
+use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 use slab::Slab;
 
 use self::admission::Overdraft;
 pub(super) use self::admission::{Arrival, Oversized};
+pub(super) use self::breaker::{Blame, Subject};
+pub(super) use self::ends::Progress;
 use self::outage::Topic;
 use self::partition::{Partition, Turn};
+use self::rate::Limiter;
+pub(super) use self::rate::Rate;
 use self::retries::Backoffs;
+use self::route::Route;
+pub(super) use self::route::{Control, MAX_ROUTES, RouteId, RouteLimits};
+pub(super) use self::withdrawal::Withdrawal;
+use self::work::{Call, Owner, Purpose, Stage};
+pub(super) use self::work::{Outcome, Retry, Work};
+use self::writes::Collector;
+pub(super) use self::writes::WriteLimits;
 use super::budget::Budget;
-use super::metrics::{ProcessorMetrics, UnfinishedRecord};
+use super::metrics::HandlerTime;
 use super::queue::{Batch, Job};
 use super::tracker::Tracker;
 
@@ -35,44 +54,18 @@ const HEAD_START: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
-    pub(super) concurrency: usize,
     pub(super) batch_size: usize,
     /// The records that a partition takes from the consumer at a time.
     pub(super) poll_records: usize,
     pub(super) bytes: u64,
-    pub(super) backoff: Backoff,
+    /// The limit for the calls of all routes together.
+    pub(super) rate: Option<Rate>,
+    /// Set for a sink.
+    pub(super) writes: Option<WriteLimits>,
+    /// Each partition stops at an [end](ends).
+    pub(super) is_bounded: bool,
     /// Every admitted record has spent a delivery attempt, so an outage does not delay its first call.
     pub(super) is_share_group: bool,
-}
-
-/// The records of one handler call. It occupies a slot until it is passed to [`Scheduler::settle`].
-#[derive(Debug)]
-pub(super) struct Work<T> {
-    partition: usize,
-    revocations: u64,
-    started: Instant,
-    purpose: Purpose,
-    pub(super) first: Job<T>,
-    pub(super) rest: Vec<Job<T>>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Purpose {
-    FirstAttempt,
-    /// A first attempt in a partition that an outage has stopped.
-    Probe,
-    Retry,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outcome {
-    Finished,
-    /// A record may be at fault, so each is retried alone.
-    Failed,
-    /// No record is at fault, so the call is retried whole.
-    Outage,
-    /// The call ended without a result. It is retried after the longest backoff.
-    Abandoned,
 }
 
 #[derive(Debug)]
@@ -81,10 +74,9 @@ pub(super) struct Scheduler<T> {
     partitions: Slab<Partition<T>>,
     by_name: BTreeMap<TopicPartition, usize>,
     topics: Slab<Topic>,
-    /// The partitions that claim a slot, in order.
-    turns: BTreeSet<Turn>,
-    /// The highest slot time of a partition at one of its starts.
-    slot_time: Duration,
+    routes: Vec<Route>,
+    limiter: Option<Limiter>,
+    collector: Option<Collector>,
     backoffs: Backoffs<T>,
     /// When each topic in an outage is probed next.
     rounds: BTreeSet<(Instant, usize)>,
@@ -94,23 +86,28 @@ pub(super) struct Scheduler<T> {
     /// The partitions to pause (`true`) and to resume (`false`).
     pauses: Vec<(TopicPartition, bool)>,
     sequence: u64,
-    running: usize,
+    /// The number of the latest call or lookup.
+    calls: u64,
     running_records: usize,
-    /// Records that may start their first attempt.
-    fresh: usize,
+    handler_time: HandlerTime,
     is_intake_due: bool,
     is_suspended: bool,
 }
 
 impl<T> Scheduler<T> {
-    pub(super) fn new(limits: Limits, jitter: Jitter) -> Self {
+    pub(super) fn new(
+        limits: Limits,
+        routes: impl IntoIterator<Item = RouteLimits>,
+        jitter: Jitter,
+    ) -> Self {
         Self {
             limits,
             partitions: Slab::new(),
             by_name: BTreeMap::new(),
             topics: Slab::new(),
-            turns: BTreeSet::new(),
-            slot_time: Duration::ZERO,
+            routes: routes.into_iter().map(Route::new).collect(),
+            limiter: limits.rate.map(Limiter::new),
+            collector: limits.writes.map(Collector::new),
             backoffs: Backoffs::default(),
             rounds: BTreeSet::new(),
             jitter,
@@ -118,36 +115,43 @@ impl<T> Scheduler<T> {
             overdraft: None,
             pauses: Vec::new(),
             sequence: 0,
-            running: 0,
+            calls: 0,
             running_records: 0,
-            fresh: 0,
+            handler_time: HandlerTime::default(),
             is_intake_due: false,
             is_suspended: false,
         }
     }
 
     /// Adds partitions that are not assigned.
-    pub(super) fn assign(&mut self, added: impl IntoIterator<Item = (TopicPartition, Tracker)>) {
-        for (name, tracker) in added {
+    pub(super) fn assign(
+        &mut self,
+        added: impl IntoIterator<Item = (TopicPartition, RouteId, Tracker)>,
+    ) {
+        for (name, route, tracker) in added {
             let id = match self.by_name.get(&name) {
                 Some(id) => *id,
-                None => self.insert(name),
+                None => self.insert(name, route),
             };
             self.partitions[id].tracker = Some(tracker);
             self.partitions[id].is_open = true;
+            self.reset_end(id);
             self.apply_outage(id);
         }
         self.budget = self.divide_budget();
     }
 
-    fn insert(&mut self, name: TopicPartition) -> usize {
+    fn insert(&mut self, name: TopicPartition, route: RouteId) -> usize {
         let first = TopicPartition::new(name.topic(), i32::MIN);
         let sibling = self.by_name.range(first..).next();
         let topic = match sibling.filter(|(other, _)| other.topic() == name.topic()) {
             Some((_, id)) => self.partitions[*id].topic,
-            None => self.topics.insert(Topic::default()),
+            None => self.topics.insert(Topic::new(route)),
         };
-        let id = self.partitions.insert(Partition::new(name.clone(), topic));
+        let is_sink = self.collector.is_some();
+        let id = self
+            .partitions
+            .insert(Partition::new(name.clone(), topic, route, is_sink));
         self.topics[topic].partitions.push(id);
         self.by_name.insert(name, id);
         id
@@ -163,7 +167,9 @@ impl<T> Scheduler<T> {
             }
         }
         let partitions = &self.partitions;
-        let backoffs = self.backoffs.extract(|id| partitions[id].tracker.is_none());
+        let backoffs = self
+            .backoffs
+            .extract(|id, _| partitions[id].tracker.is_none());
         for (id, batch) in backoffs {
             discarded.extend(batch.into_jobs().map(|job| (id, job)));
         }
@@ -203,30 +209,39 @@ impl<T> Scheduler<T> {
         }
     }
 
-    /// Whether a record of the partition is running, or will start later.
+    /// Whether a record of the partition is running, or will start later. A sink's records count only if no backoff delays them.
     pub(super) fn is_active(&self, name: &TopicPartition) -> bool {
         self.get(name).is_some_and(|partition| {
-            partition.running > 0 || (partition.is_open && partition.jobs > 0)
+            let route = &self.routes[partition.route.0];
+            let will_start = match &self.collector {
+                None => partition.is_open && partition.jobs > 0,
+                Some(collector) => {
+                    partition.is_ready && (collector.outages == 0 || route.held_until.is_none())
+                }
+            };
+            partition.running > 0 || (will_start && !route.is_paused)
         })
     }
 
-    /// How many more records could start at once, with room kept for those that wait or are in backoff.
+    /// How many more records of a share group could start at once, with room kept for those that wait or are in backoff.
     pub(super) fn vacancies(&self) -> usize {
+        let route = &self.routes[RouteId::ONLY.0];
         let (mut waiting, mut retries) = (0, self.backoffs.calls());
         for (_, partition) in &self.partitions {
             waiting += partition.queue.len();
             retries += partition.brake.as_ref().map_or(0, |brake| brake.calls());
         }
-        let slots = (self.limits.concurrency - self.running).saturating_sub(retries);
-        slots
+        let slots = route.concurrency.saturating_sub(route.running + retries);
+        (slots.min(self.allowed_calls(route)))
             .saturating_mul(self.limits.batch_size)
             .saturating_sub(waiting)
     }
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
     pub(super) fn stream_vacancies(&self) -> usize {
-        if self.turns.is_empty() {
-            self.vacancies().min(self.running.max(1))
+        let route = &self.routes[RouteId::ONLY.0];
+        if route.turns.is_empty() {
+            self.vacancies().min(route.running.max(1))
         } else {
             0
         }
@@ -238,14 +253,8 @@ impl<T> Scheduler<T> {
 
     /// Whether a record is running or ready to start.
     pub(super) fn is_busy(&self) -> bool {
-        self.running > 0 || !self.turns.is_empty()
-    }
-
-    /// A partition whose next records are about to be admitted keeps its turn, or a slow one would take its slot.
-    pub(super) fn can_start(&self) -> bool {
-        !self.is_suspended
-            && self.running < self.limits.concurrency
-            && (self.turns.first()).is_some_and(|turn| self.partitions[turn.partition].is_ready)
+        let is_ready = |route: &Route| !route.turns.is_empty() && !route.is_paused;
+        self.running_records > 0 || self.routes.iter().any(is_ready)
     }
 
     /// Forbids or allows all starts. Returns the previous value.
@@ -253,11 +262,15 @@ impl<T> Scheduler<T> {
         std::mem::replace(&mut self.is_suspended, is_suspended)
     }
 
-    pub(super) fn start(&mut self, now: Instant) -> Option<Work<T>> {
-        if !self.can_start() {
+    pub(super) fn start(&mut self, route: RouteId, now: Instant) -> Option<Work<T>> {
+        self.end_waits(route, now);
+        if !self.can_start(route) {
             return None;
         }
-        let id = self.turns.first()?.partition;
+        if self.collector.is_some() {
+            return self.start_write(now);
+        }
+        let id = self.routes[route.0].turns.first()?.partition;
         let is_exempt = self.holds_overdraft(id);
         let partition = &mut self.partitions[id];
         let (batch, purpose) =
@@ -265,52 +278,112 @@ impl<T> Scheduler<T> {
         if purpose == Purpose::FirstAttempt && batch.first.retries == 0 {
             partition.advanced_at = Some(now);
         }
-        let revocations = partition.revocations;
-        partition.running += 1;
-        self.slot_time = self.slot_time.max(partition.slot_time);
-        self.running += 1;
-        self.running_records += batch.len();
-        self.refresh(id);
-        Some(Work {
-            partition: id,
-            revocations,
+        let call = self.begin_call(route, purpose, batch.len(), now);
+        Some(Work::new(call, self.run(id, &batch), batch))
+    }
+
+    /// Takes a slot.
+    fn begin_call(&mut self, id: RouteId, purpose: Purpose, records: usize, now: Instant) -> Call {
+        self.calls += 1;
+        let route = &mut self.routes[id.0];
+        route.running += 1;
+        route.first_attempts += usize::from(purpose != Purpose::Retry);
+        route.last_call = self.calls;
+        Call {
+            route: id,
+            number: self.calls,
             started: now,
             purpose,
-            first: batch.first,
-            rest: batch.rest,
-        })
+            records,
+            stage: Stage::InHandler,
+            is_metered: self.reserve_call(id),
+            retry: Retry::Backoff,
+        }
+    }
+
+    /// Counts records that have left the partition's queue as running.
+    fn run(&mut self, id: usize, batch: &Batch<T>) -> Owner {
+        let partition = &mut self.partitions[id];
+        let route = &mut self.routes[partition.route.0];
+        let revocations = partition.revocations;
+        partition.running += 1;
+        route.slot_time = route.slot_time.max(partition.slot_time);
+        self.running_records += batch.len();
+        self.refresh(id);
+        Owner {
+            partition: id,
+            revocations,
+        }
+    }
+
+    /// Reports that the handler has returned. Without this call, the time until [`settle`](Self::settle) counts as handler time.
+    pub(super) fn returned(&mut self, work: &mut Work<T>, now: Instant) {
+        self.end_handler(&mut work.call, now);
+    }
+
+    fn end_handler(&mut self, call: &mut Call, now: Instant) {
+        if call.stage == Stage::InHandler {
+            call.stage = Stage::Returned;
+            self.routes[call.route.0].first_attempts -= usize::from(call.purpose != Purpose::Retry);
+            self.handler_time
+                .add(now.saturating_duration_since(call.started));
+        }
+    }
+
+    /// Returns the slot.
+    fn end_call(&mut self, call: &mut Call, outcome: Outcome, now: Instant) {
+        self.end_handler(call, now);
+        if std::mem::replace(&mut call.stage, Stage::WithoutSlot) == Stage::Returned {
+            self.routes[call.route.0].running -= 1;
+            self.pace_writes(call, outcome, now);
+            if outcome == Outcome::Succeeded {
+                self.call_succeeded(call, now);
+            }
+        }
     }
 
     pub(super) fn settle(&mut self, work: Work<T>, outcome: Outcome, now: Instant) {
-        let Work {
-            partition: id,
-            started,
-            purpose,
-            first,
-            rest,
-            ..
-        } = work;
-        let batch = Batch { first, rest };
-        self.running -= 1;
+        let mut call = work.call;
+        let is_write = self.collector.is_some() && call.stage != Stage::WithoutSlot;
+        self.end_call(&mut call, outcome, now);
+        for (owner, batch) in work.into_parts() {
+            self.settle_part(owner, batch, &call, outcome, now);
+        }
+        if is_write {
+            self.collect_again();
+        }
+    }
+
+    fn settle_part(
+        &mut self,
+        owner: Owner,
+        batch: Batch<T>,
+        call: &Call,
+        outcome: Outcome,
+        now: Instant,
+    ) {
+        let id = owner.partition;
         self.running_records -= batch.len();
         // Another partition may be waiting for the overdraft.
         self.is_intake_due |= self.holds_overdraft(id);
         let partition = &mut self.partitions[id];
-        partition.end_call(now.saturating_duration_since(started));
-        if partition.revocations != work.revocations {
+        partition.end_call(now.saturating_duration_since(call.started));
+        if partition.revocations != owner.revocations {
             for mut job in batch.into_jobs() {
                 self.remove(id, &mut job);
             }
-        } else if outcome == Outcome::Finished {
+        } else if matches!(outcome, Outcome::Succeeded | Outcome::GivenUp) {
             for mut job in batch.into_jobs() {
                 self.partitions[id].finish(job.receipt, now);
                 self.remove(id, &mut job);
             }
-            self.succeeded(id, purpose, started, now);
-        } else {
-            self.back_off(id, batch, outcome, now);
-            if outcome == Outcome::Outage {
-                self.met_outage(id, purpose, now);
+            if call.purpose != Purpose::Dismissal {
+                self.succeeded(id, call.purpose, call.started, now);
+            }
+        } else if let Some(batch) = self.return_to_queue(id, batch, call, outcome) {
+            self.back_off(id, batch, outcome, call.retry, now);
+            if outcome == Outcome::Outage && self.collector.is_none() {
+                self.met_outage(id, call.purpose, now);
             }
         }
         self.end_outage_if_over(self.partitions[id].topic);
@@ -332,14 +405,16 @@ impl<T> Scheduler<T> {
         let is_exempt = self.holds_overdraft(id);
         let partition = &mut self.partitions[id];
         let fresh = partition.startable_fresh(is_exempt);
-        self.fresh = self.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
+        let route = &mut self.routes[partition.route.0];
+        route.fresh = route.fresh - std::mem::replace(&mut partition.counted_fresh, fresh) + fresh;
         partition.is_ready = partition.is_open && (fresh > 0 || partition.queue.has_retry());
         let is_expected = self.request_records(id);
 
         let partition = &mut self.partitions[id];
+        let route = &mut self.routes[partition.route.0];
         let has_turn = partition.is_ready || is_expected;
         if !std::mem::replace(&mut partition.is_active, has_turn || partition.running > 0) {
-            let earliest = self.slot_time.saturating_sub(HEAD_START);
+            let earliest = route.slot_time.saturating_sub(HEAD_START);
             partition.slot_time = partition.slot_time.max(earliest);
         }
         let turn = has_turn.then_some(Turn {
@@ -349,43 +424,10 @@ impl<T> Scheduler<T> {
         });
         if turn != partition.turn {
             if let Some(old) = std::mem::replace(&mut partition.turn, turn) {
-                self.turns.remove(&old);
+                route.turns.remove(&old);
             }
-            self.turns.extend(turn);
+            route.turns.extend(turn);
         }
-    }
-
-    /// Whether records after the partition's oldest unfinished one have finished, and others still can.
-    pub(super) fn is_overtaken(&self, name: &TopicPartition, since: Instant) -> bool {
-        self.by_name.get(name).is_some_and(|&id| {
-            let partition = &self.partitions[id];
-            let oldest = partition.tracker.as_ref().and_then(Tracker::oldest);
-            let is_stopped = self.is_full(id) || partition.is_braked();
-            partition.last_finish.is_some_and(|(offset, at)| {
-                oldest.is_some_and(|(oldest, _)| oldest < offset) && (!is_stopped || at >= since)
-            })
-        })
-    }
-
-    /// Fills in the gauges.
-    pub(super) fn measure(&self, metrics: &mut ProcessorMetrics, now: Instant) {
-        let partitions = || self.by_name.values().map(|id| (*id, &self.partitions[*id]));
-        metrics.in_flight = self.running_records;
-        metrics.waiting = partitions().map(|(_, found)| found.queue.len()).sum();
-        let unfinished: usize = partitions()
-            .map(|(_, found)| found.jobs + usize::from(found.deferred.is_some()))
-            .sum();
-        metrics.retrying = unfinished - metrics.in_flight - metrics.waiting;
-        metrics.held_bytes = self.budget.used() + self.overdraft.map_or(0, |record| record.bytes);
-        let oldest = partitions().filter_map(|(id, partition)| {
-            let (offset, since) = partition.tracker.as_ref()?.oldest()?;
-            Some(UnfinishedRecord {
-                partition: partition.name.clone(),
-                offset,
-                age: now.saturating_duration_since(since),
-                is_partition_full: self.is_full(id) || partition.is_paused,
-            })
-        });
-        metrics.oldest_unfinished = oldest.collect();
+        self.collect(id);
     }
 }

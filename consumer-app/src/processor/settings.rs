@@ -1,11 +1,13 @@
-//! The processor's settings and their limits.
+//! The processor's settings, their defaults and their limits.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use actor_kit::Backoff;
 
-use super::dead_letter::AnySink;
+use super::dead_letter::Destination;
+use super::scheduler::{MAX_ROUTES, Rate, RouteId, RouteLimits};
+use super::topics::Topics;
 use crate::handle::topics::is_topic_name;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
@@ -25,92 +27,322 @@ pub enum Order {
 }
 
 /// The action after a record's last failed attempt.
+#[derive(Debug, Clone)]
 pub(super) enum LastResort {
     Stop,
     Skip,
-    DeadLetter(Arc<dyn AnySink>),
+    DeadLetter(Destination),
 }
 
-#[derive(Debug)]
-pub(super) struct Settings {
-    pub(super) topics: Vec<String>,
+/// How the records reach the application.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum EntryPoint {
+    Handler,
+    Stream,
+    Sink { wait: Duration },
+    Routes,
+}
+
+/// The settings that a route can override. `None` means the processor's value, or the default.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Policy {
     pub(super) order: Option<Order>,
-    pub(super) is_share_group: bool,
-    pub(super) is_stream: bool,
-    pub(super) concurrency: usize,
-    pub(super) batch_size: usize,
-    pub(super) max_attempts: u32,
-    pub(super) backoff: Backoff,
+    pub(super) concurrency: Option<usize>,
+    pub(super) max_attempts: Option<u32>,
+    pub(super) retry_for: Option<Duration>,
+    pub(super) backoff: Option<Backoff>,
     pub(super) handler_timeout: Option<Duration>,
-    pub(super) commit_interval: Duration,
-    pub(super) drain_timeout: Duration,
-    pub(super) dead_letter_topic: Option<String>,
-    pub(super) is_local: bool,
+    pub(super) has_breaker: bool,
+    pub(super) last_resort: Option<LastResort>,
 }
 
-impl Settings {
-    pub(super) fn new(topics: Vec<String>) -> Self {
-        Self {
-            topics,
-            order: None,
-            is_share_group: false,
-            is_stream: false,
-            concurrency: 16,
-            batch_size: 1,
-            max_attempts: 5,
-            backoff: Backoff {
-                base: Duration::from_millis(200),
-                max: Duration::from_secs(30),
-            },
-            handler_timeout: None,
-            commit_interval: Duration::from_secs(1),
-            drain_timeout: Duration::from_secs(15),
-            dead_letter_topic: None,
-            is_local: false,
+impl Policy {
+    pub(super) fn set_backoff(&mut self, initial: Duration, max: Duration) {
+        self.backoff = Some(Backoff {
+            base: initial.min(FOREVER),
+            max: max.min(FOREVER),
+        });
+    }
+
+    pub(super) fn set_dead_letter_topic(&mut self, topic: &str) {
+        self.last_resort = Some(LastResort::DeadLetter(Destination::Topic(topic.into())));
+    }
+
+    /// Fills in what is not set. The attempts and the deadline are inherited together, since either one limits the other.
+    pub(super) fn inherit(&mut self, processor: &Self) {
+        if self.max_attempts.is_none() && self.retry_for.is_none() {
+            (self.max_attempts, self.retry_for) = (processor.max_attempts, processor.retry_for);
+        }
+        self.order = self.order.or(processor.order);
+        self.concurrency = self.concurrency.or(processor.concurrency);
+        self.backoff = self.backoff.or(processor.backoff);
+        self.handler_timeout = self.handler_timeout.or(processor.handler_timeout);
+        self.has_breaker |= processor.has_breaker;
+        self.last_resort = self
+            .last_resort
+            .take()
+            .or_else(|| processor.last_resort.clone());
+    }
+
+    pub(super) fn concurrency(&self) -> usize {
+        self.concurrency.unwrap_or(16)
+    }
+
+    pub(super) fn max_attempts(&self) -> u32 {
+        let default = if self.retry_for.is_some() {
+            u32::MAX
+        } else {
+            5
+        };
+        self.max_attempts.unwrap_or(default)
+    }
+
+    fn backoff(&self) -> Backoff {
+        self.backoff.unwrap_or(Backoff {
+            base: Duration::from_millis(200),
+            max: Duration::from_secs(30),
+        })
+    }
+
+    pub(super) fn last_resort(&self) -> &LastResort {
+        self.last_resort.as_ref().unwrap_or(&LastResort::Stop)
+    }
+
+    pub(super) fn dead_letter_topic(&self) -> Option<&Arc<str>> {
+        match self.last_resort() {
+            LastResort::DeadLetter(Destination::Topic(topic)) => Some(topic),
+            _ => None,
         }
     }
 
-    /// The first rule that the settings break.
-    pub(super) fn violation(&self) -> Option<&'static str> {
-        let dead_letters = self.dead_letter_topic.as_ref();
-        let rules = [
-            (!self.topics.is_empty(), "at least one topic is required"),
+    fn violation(&self) -> Option<&'static str> {
+        first_broken([
             (
-                self.topics
-                    .iter()
-                    .chain(dead_letters)
-                    .all(|topic| is_topic_name(topic)),
-                "a topic name must have 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'",
+                self.dead_letter_topic()
+                    .is_none_or(|topic| is_topic_name(topic)),
+                TOPIC_NAME_RULE,
+            ),
+            (is_concurrency(self.concurrency()), CONCURRENCY_RULE),
+            (self.max_attempts() > 0, "max_attempts must be at least 1"),
+            (
+                self.retry_for != Some(Duration::ZERO),
+                "retry_for must not be zero",
             ),
             (
-                dead_letters.is_none_or(|topic| !self.topics.contains(topic)),
-                "dead_letter_topic must not be one of the processed topics",
-            ),
-            (
-                (1..=100_000).contains(&self.concurrency),
-                "concurrency must be from 1 to 100000",
-            ),
-            (
-                !self.is_share_group || self.order.is_none_or(|order| order == Order::Unordered),
-                "a share group delivers in no order; use Order::Unordered, or a consumer group",
-            ),
-            (self.batch_size > 0, "the batch size must be at least 1"),
-            (self.max_attempts > 0, "max_attempts must be at least 1"),
-            (
-                self.backoff.base <= self.backoff.max,
+                self.backoff().base <= self.backoff().max,
                 "the initial retry_backoff must not exceed the maximum",
             ),
             (
                 self.handler_timeout != Some(Duration::ZERO),
                 "handler_timeout must not be zero",
             ),
+        ])
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct RouteSettings {
+    pub(super) topics: Topics,
+    pub(super) policy: Policy,
+    /// In addition to the processor's limit.
+    pub(super) rate: Option<Rate>,
+}
+
+impl RouteSettings {
+    pub(super) fn new(topics: Topics) -> Self {
+        Self {
+            topics,
+            policy: Policy::default(),
+            rate: None,
+        }
+    }
+
+    pub(super) fn limits(&self) -> RouteLimits {
+        RouteLimits {
+            concurrency: self.policy.concurrency(),
+            backoff: self.policy.backoff(),
+            rate: self.rate,
+            has_breaker: self.policy.has_breaker,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Settings {
+    /// The topics of the processor's own handler come first, unless it has only routes.
+    pub(super) routes: Vec<RouteSettings>,
+    /// What the routes inherit at the start.
+    pub(super) policy: Policy,
+    pub(super) rate: Option<Rate>,
+    pub(super) entry_point: EntryPoint,
+    pub(super) is_share_group: bool,
+    pub(super) batch_size: usize,
+    pub(super) batch_bytes: Option<u64>,
+    pub(super) commit_interval: Duration,
+    pub(super) drain_timeout: Duration,
+    pub(super) is_bounded: bool,
+    pub(super) is_redrive: bool,
+    pub(super) is_local: bool,
+}
+
+impl Settings {
+    pub(super) fn new(topics: Option<Topics>) -> Self {
+        Self {
+            routes: topics.map(RouteSettings::new).into_iter().collect(),
+            policy: Policy::default(),
+            rate: None,
+            entry_point: EntryPoint::Handler,
+            is_share_group: false,
+            batch_size: 1,
+            batch_bytes: None,
+            commit_interval: Duration::from_secs(1),
+            drain_timeout: Duration::from_secs(15),
+            is_bounded: false,
+            is_redrive: false,
+            is_local: false,
+        }
+    }
+
+    pub(super) fn policy_of(&self, route: RouteId) -> &Policy {
+        &self.routes[route.0].policy
+    }
+
+    pub(super) const fn is_sink(&self) -> bool {
+        matches!(self.entry_point, EntryPoint::Sink { .. })
+    }
+
+    /// The name by which a handle and the metrics identify a route: its topic or pattern, or nothing in a processor without routes.
+    pub(super) fn name_of(&self, route: RouteId) -> String {
+        match self.entry_point {
+            EntryPoint::Routes => self.routes[route.0].topics.to_string(),
+            _ => String::new(),
+        }
+    }
+
+    /// The first route that names the topic, or else the first whose pattern matches it.
+    pub(super) fn route_for(&self, topic: &str) -> Option<RouteId> {
+        let find = |has: fn(&Topics, &str) -> bool| {
+            self.routes
+                .iter()
+                .position(|route| has(&route.topics, topic))
+        };
+        find(Topics::names)
+            .or_else(|| find(Topics::matches))
+            .map(RouteId)
+    }
+
+    /// The first rule that the settings break. `routed` is the number of routes that have their own handler.
+    pub(super) fn violation(&self, routed: usize) -> Option<&'static str> {
+        let all = |holds: &dyn Fn(&RouteSettings) -> bool| self.routes.iter().all(holds);
+        let is_processed = |topic: &Arc<str>| self.route_for(topic).is_some();
+        let mut names: Vec<_> = self
+            .routes
+            .iter()
+            .map(|route| route.topics.to_string())
+            .collect();
+        names.sort_unstable();
+        let has_routes = self.entry_point == EntryPoint::Routes;
+        let general = first_broken([
+            (
+                if has_routes {
+                    routed == self.routes.len()
+                } else {
+                    routed == 0
+                },
+                "routes begin with router() and end with run_routes()",
+            ),
+            (
+                !self.routes.is_empty() && all(&|route| !route.topics.is_empty()),
+                "at least one topic is required",
+            ),
+            (
+                self.routes.len() <= MAX_ROUTES,
+                "a processor has at most 64 routes",
+            ),
+            (
+                names.windows(2).all(|pair| pair[0] != pair[1]),
+                "two routes have the same topic or pattern",
+            ),
+            (
+                all(&|route| route.topics.has_valid_names()),
+                TOPIC_NAME_RULE,
+            ),
+            (
+                self.is_redrive
+                    || all(&|route| !route.policy.dead_letter_topic().is_some_and(is_processed)),
+                "dead_letter_topic must not be one of the processed topics",
+            ),
+            (
+                is_rate(self.rate) && all(&|route| is_rate(route.rate)),
+                RATE_RULE,
+            ),
+            (self.batch_size > 0, "the batch size must be at least 1"),
+            (
+                self.batch_bytes != Some(0),
+                "max_batch_bytes must be at least 1",
+            ),
+            (
+                self.batch_bytes.is_none() || self.is_sink(),
+                "max_batch_bytes applies only to run_sink",
+            ),
             (
                 !self.commit_interval.is_zero(),
                 "commit_interval must not be zero",
             ),
-        ];
-        rules
-            .into_iter()
-            .find_map(|(holds, rule)| (!holds).then_some(rule))
+        ]);
+        let in_share_group = || {
+            first_broken([
+                (
+                    self.policy
+                        .order
+                        .is_none_or(|order| order == Order::Unordered),
+                    "a share group delivers in no order; use Order::Unordered, or a consumer group",
+                ),
+                (
+                    !has_routes,
+                    "a share group cannot acquire records for one route; use a processor for each topic, or a consumer group",
+                ),
+                (
+                    all(&|route| !route.topics.is_pattern()),
+                    "a share group cannot subscribe to a pattern; name the topics, or use a consumer group",
+                ),
+                (
+                    !self.is_bounded,
+                    "a share group has no position that could reach an end; until_end and redrive need a consumer group",
+                ),
+            ])
+        };
+        general
+            .or_else(|| {
+                self.routes
+                    .iter()
+                    .find_map(|route| route.policy.violation())
+            })
+            .or_else(|| self.is_share_group.then(in_share_group)?)
     }
+}
+
+const TOPIC_NAME_RULE: &str =
+    "a topic name must have 1 to 249 of the characters a-z, A-Z, 0-9, '.', '_' and '-'";
+pub(super) const CONCURRENCY_RULE: &str = "concurrency must be from 1 to 100000";
+pub(super) const RATE_RULE: &str =
+    "a rate limit needs at least 1 call, and a period that is not zero";
+
+pub(super) fn is_concurrency(calls: usize) -> bool {
+    (1..=100_000).contains(&calls)
+}
+
+pub(super) fn rate(calls: u32, period: Duration) -> Option<Rate> {
+    let period = period.min(FOREVER);
+    Some(Rate { calls, period })
+}
+
+pub(super) fn is_rate(rate: Option<Rate>) -> bool {
+    rate.is_none_or(|rate| rate.calls > 0 && !rate.period.is_zero())
+}
+
+fn first_broken<const N: usize>(rules: [(bool, &'static str); N]) -> Option<&'static str> {
+    rules
+        .into_iter()
+        .find_map(|(holds, rule)| (!holds).then_some(rule))
 }

@@ -9,15 +9,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use record_batch::PackedRecord;
-use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::warn;
 
-use super::delivery::{Assignment, Received};
+use super::assignment::Assignment;
+use super::delivery::Received;
 use super::driver::CLOSE_TIMEOUT;
 use super::handover::{self, CANCEL_TIMEOUT, DRAIN_CHECK_INTERVAL};
 use super::intake::RECORD_OVERHEAD;
-use super::scheduler::Arrival;
+use super::scheduler::{Arrival, RouteId};
+use super::settings::EntryPoint;
 use super::shared::{Shared, State};
 use super::tracker::Tracker;
 use crate::share::{Receipt, ShareRecord, ShareRecords, Unconfirmed};
@@ -28,7 +29,7 @@ const BUSY_POLL: Duration = Duration::from_millis(100);
 const IDLE_POLL: Duration = Duration::from_millis(500);
 
 /// The memory of a record's entries in [`Feed::receipts`] and in the share actor.
-const LOCK_OVERHEAD: u64 = 256;
+pub(super) const LOCK_OVERHEAD: u64 = 256;
 
 /// Kafka's default `share.delivery.count.limit`; a member cannot learn its group's. The broker makes the last delivery singly, so
 /// that a record that kills its consumer is dropped alone. Acquiring more beside it would undo that.
@@ -156,7 +157,7 @@ impl Feed<'_> {
     /// The number of records that can start and are expected to fit into memory.
     fn demand(&self) -> usize {
         self.shared.with(|State { scheduler, .. }| {
-            let vacancies = match self.shared.settings.is_stream {
+            let vacancies = match self.shared.settings.entry_point == EntryPoint::Stream {
                 false => scheduler.vacancies(),
                 true if self.shared.is_stream_waiting.load(Ordering::Relaxed) => {
                     scheduler.stream_vacancies()
@@ -233,6 +234,7 @@ impl Feed<'_> {
             record,
             lookups: 0.into(),
             delivery_count: Some(delivered.delivery_count()),
+            origin: None,
         });
         self.receipts
             .insert(id, (Arc::clone(&record), delivered.receipt()));
@@ -250,10 +252,7 @@ impl Feed<'_> {
             .shared
             .with(|state| std::mem::take(&mut state.acknowledgements))
         {
-            let id = (
-                finished.record.as_record().offset(),
-                finished.assignment.partition.clone(),
-            );
+            let id = (finished.offset(), finished.assignment.partition.clone());
             if let Entry::Occupied(entry) = self.receipts.entry(id)
                 && Arc::ptr_eq(&entry.get().0, &finished)
             {
@@ -286,12 +285,9 @@ fn assignment(state: &mut State, partition: &TopicPartition) -> Arc<Assignment> 
             .or_insert_with(|| {
                 state
                     .scheduler
-                    .assign([(partition.clone(), Tracker::unordered())]);
+                    .assign([(partition.clone(), RouteId::ONLY, Tracker::unordered())]);
                 state.scheduler.set_open(partition, !state.is_halted);
-                Arc::new(Assignment {
-                    partition: partition.clone(),
-                    cancelled: SetOnce::new(),
-                })
+                Assignment::new(partition.clone(), RouteId::ONLY)
             }),
     )
 }

@@ -10,12 +10,15 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, SetOnce};
 use tracing::error;
 
+use super::assignment::Assignment;
 use super::commits::CommitState;
-use super::delivery::{Assignment, Received};
+use super::delivery::Received;
+use super::intake::RECORD_OVERHEAD;
 use super::log::ErrorLog;
 use super::outage_log::OutageLog;
-use super::scheduler::{Limits, Outcome, Scheduler, Work};
-use super::settings::{LastResort, Settings};
+use super::scheduler::{Limits, Outcome, RouteId, Scheduler, Work, WriteLimits};
+use super::settings::{EntryPoint, RouteSettings, Settings};
+use super::share_group::LOCK_OVERHEAD;
 use super::time_slice::{Signal, TimeSlice};
 use super::{ProcessorError, ProcessorMetrics};
 use crate::share::AcknowledgeType;
@@ -23,7 +26,6 @@ use crate::{ConsumerHandle, Error, TopicPartition};
 
 pub(super) struct Shared {
     pub(super) settings: Settings,
-    pub(super) last_resort: LastResort,
     pub(super) consumer: ConsumerHandle,
     /// The application's runtime.
     pub(super) runtime: Handle,
@@ -33,9 +35,13 @@ pub(super) struct Shared {
     pub(super) intake_changed: Notify,
     /// The earliest backoff has changed.
     pub(super) retry_changed: Notify,
+    pub(super) concurrency_changed: Notify,
+    /// Partitions were assigned.
+    pub(super) assigned_changed: Notify,
     /// The application waits for the next item of the stream.
     pub(super) is_stream_waiting: AtomicBool,
-    work_ready: Notify,
+    /// For each route.
+    work_ready: Vec<Notify>,
     error_log: ErrorLog,
     state: Mutex<State>,
 }
@@ -45,6 +51,8 @@ pub(super) struct State {
     pub(super) assignments: BTreeMap<TopicPartition, Arc<Assignment>>,
     /// How often partitions were assigned. A removal that was observed earlier does not concern them.
     pub(super) takeovers: u64,
+    /// The latest rebalance has ended with an assignment, and the listeners have returned.
+    pub(super) is_assignment_settled: bool,
     pub(super) commits: CommitState,
     /// In a share group, the finished records that the consumer has yet to acknowledge.
     pub(super) acknowledgements: Vec<(Arc<Received>, AcknowledgeType)>,
@@ -70,35 +78,45 @@ impl State {
             // A reject could make the broker write a second dead letter.
             Finish::DeadLettered => (&mut self.totals.dead_letters, AcknowledgeType::Accept),
         };
-        *total += 1 + work.rest.len() as u64;
+        *total += work.len() as u64;
         if work.first.record.delivery_count.is_some() {
-            let jobs = std::iter::once(&work.first).chain(&work.rest);
-            self.acknowledgements
-                .extend(jobs.map(|job| (Arc::clone(&job.record), kind)));
+            let records = work.jobs().map(|job| (Arc::clone(&job.record), kind));
+            self.acknowledgements.extend(records);
         }
-        self.scheduler.settle(work, Outcome::Finished, now);
+        let outcome = match how {
+            Finish::Succeeded => Outcome::Succeeded,
+            Finish::Skipped | Finish::DeadLettered => Outcome::GivenUp,
+        };
+        self.scheduler.settle(work, outcome, now);
     }
 }
 
 impl Shared {
-    pub(super) fn new(
-        settings: Settings,
-        last_resort: LastResort,
-        consumer: ConsumerHandle,
-        runtime: Handle,
-    ) -> Self {
+    pub(super) fn new(settings: Settings, consumer: ConsumerHandle, runtime: Handle) -> Self {
+        let writes = match settings.entry_point {
+            EntryPoint::Sink { wait } => Some(WriteLimits {
+                wait,
+                bytes: settings.batch_bytes.unwrap_or(u64::MAX),
+                record_overhead: RECORD_OVERHEAD
+                    + u64::from(settings.is_share_group) * LOCK_OVERHEAD,
+            }),
+            _ => None,
+        };
         let limits = Limits {
-            concurrency: settings.concurrency,
             batch_size: settings.batch_size,
             poll_records: usize::try_from(consumer.config().max_poll_records()).unwrap_or(1),
-            backoff: settings.backoff,
+            rate: settings.rate,
+            writes,
+            is_bounded: settings.is_bounded,
             is_share_group: settings.is_share_group,
             // The consumer was started with one half of the configured budget; this is the other.
             bytes: consumer.config().buffer_memory(),
         };
+        let routes = settings.routes.iter().map(RouteSettings::limits);
+        let scheduler = Scheduler::new(limits, routes, Jitter::new(fastrand::u64(..)));
         Self {
+            work_ready: settings.routes.iter().map(|_| Notify::new()).collect(),
             settings,
-            last_resort,
             consumer,
             runtime,
             signal: Arc::default(),
@@ -106,12 +124,14 @@ impl Shared {
             intake_changed: Notify::new(),
             retry_changed: Notify::new(),
             is_stream_waiting: false.into(),
-            work_ready: Notify::new(),
+            concurrency_changed: Notify::new(),
+            assigned_changed: Notify::new(),
             error_log: ErrorLog::default(),
             state: Mutex::new(State {
-                scheduler: Scheduler::new(limits, Jitter::new(fastrand::u64(..))),
+                scheduler,
                 assignments: BTreeMap::new(),
                 takeovers: 0,
+                is_assignment_settled: false,
                 commits: CommitState::default(),
                 acknowledgements: Vec::new(),
                 totals: ProcessorMetrics::default(),
@@ -124,6 +144,10 @@ impl Shared {
 
     pub(super) fn group(&self) -> &str {
         self.consumer.config().group_id().unwrap_or_default()
+    }
+
+    pub(super) fn routes(&self) -> impl Iterator<Item = RouteId> + use<> {
+        (0..self.settings.routes.len()).map(RouteId)
     }
 
     /// Accesses the state, then wakes the tasks that a change concerns. A worker that takes a record thereby wakes the next one.
@@ -142,10 +166,10 @@ impl Shared {
         let (was_due, old_retry) = signals(&state);
         let result = access(&mut state);
         let (is_due, retry) = signals(&state);
-        let can_start = state.scheduler.can_start();
+        let startable = state.scheduler.startable();
         drop(state);
-        if can_start {
-            self.work_ready.notify_one();
+        for route in startable {
+            self.work_ready[route.0].notify_one();
         }
         if is_due && !was_due {
             self.intake_changed.notify_one();
@@ -157,13 +181,17 @@ impl Shared {
     }
 
     /// Waits for a free slot and a ready record. Cancel-safe.
-    pub(super) async fn next_work(&self, slice: &mut TimeSlice) -> Work<Arc<Received>> {
+    pub(super) async fn next_work(
+        &self,
+        route: RouteId,
+        slice: &mut TimeSlice,
+    ) -> Work<Arc<Received>> {
         loop {
             let now = slice.yield_if_over(&self.signal).await;
-            if let Some(work) = self.with(|state| state.scheduler.start(now)) {
+            if let Some(work) = self.with(|state| state.scheduler.start(route, now)) {
                 return work;
             }
-            self.work_ready.notified().await;
+            self.work_ready[route.0].notified().await;
             slice.restart(actor_kit::now());
         }
     }
@@ -173,6 +201,7 @@ impl Shared {
         let _ = self.stopping.set(());
         self.with(|state| {
             state.scheduler.end_round();
+            state.scheduler.set_flushing(true);
             // A share group's waiting records have spent a delivery attempt, so they still start.
             if self.settings.is_share_group && !state.is_halted {
                 return;
@@ -223,11 +252,19 @@ impl Shared {
         self.with(|state| state.assignments.keys().cloned().collect())
     }
 
+    pub(super) fn assignment(&self, partition: &TopicPartition) -> Option<Arc<Assignment>> {
+        self.with(|state| state.assignments.get(partition).cloned())
+    }
+
     pub(super) fn metrics(&self) -> ProcessorMetrics {
-        self.with(|state| {
+        let mut metrics = self.with(|state| {
             let mut metrics = state.totals.clone();
             state.scheduler.measure(&mut metrics, actor_kit::now());
             metrics
-        })
+        });
+        for (route, measured) in self.routes().zip(&mut metrics.routes) {
+            measured.name = self.settings.name_of(route);
+        }
+        metrics
     }
 }

@@ -71,6 +71,11 @@ impl<K: Ord + Copy, V> SortedMap<K, V> {
         }
     }
 
+    pub(super) fn get(&self, key: K) -> Option<&V> {
+        let index = self.tail.binary_search_by_key(&key, |(key, _)| *key);
+        index.map_or_else(|_| self.head.get(&key), |index| Some(&self.tail[index].1))
+    }
+
     pub(super) fn first(&self) -> Option<(&K, &V)> {
         self.head
             .first_key_value()
@@ -128,6 +133,7 @@ mod tests {
                 }
             }
             assert!(ours.iter().eq(&model));
+            assert_eq!(ours.get(key - 1), model.get(&(key - 1)));
             assert_eq!(
                 (ours.len(), ours.first()),
                 (model.len(), model.first_key_value())

@@ -9,19 +9,28 @@ use super::attempt::Attempt;
 pub(super) fn process(attempt: &Attempt) -> Span {
     let (record, shared) = (&attempt.first, &attempt.shared);
     let single = Some(record).filter(|_| attempt.len() == 1);
+    // A sink's write may span partitions and topics.
+    let partition = attempt
+        .other_assignments()
+        .next()
+        .is_none()
+        .then(|| record.partition());
+    let is_one_topic =
+        (attempt.other_assignments()).all(|other| other.partition.topic() == record.topic());
+    let topic = is_one_topic.then(|| record.topic());
     let span = info_span!(
         target: "consumer_app::processor",
         parent: None,
         "process",
-        otel.name = format!("process {}", record.topic()),
+        otel.name = topic.map_or_else(|| "process".to_owned(), |topic| format!("process {topic}")),
         otel.kind = "consumer",
         otel.status_code = Empty,
         "error.type" = Empty,
         messaging.system = "kafka",
         messaging.operation.name = "process",
         "messaging.operation.type" = "process",
-        messaging.destination.name = record.topic(),
-        messaging.destination.partition.id = %record.partition(),
+        messaging.destination.name = topic,
+        messaging.destination.partition.id = partition.map(display),
         messaging.consumer.group.name = shared.group(),
         messaging.client.id = shared.consumer.config().client_id(),
         messaging.batch.message_count = (shared.settings.batch_size > 1).then_some(attempt.len() as i64),

@@ -8,6 +8,8 @@ use futures_util::stream::{self, Stream, StreamExt};
 use tracing::Span;
 
 use super::attempt::Attempt;
+use super::scheduler::RouteId;
+use super::settings::EntryPoint;
 use super::shared::Finish;
 use super::time_slice::TimeSlice;
 use super::{BoxError, Delivery, Failure, Processor, ProcessorError};
@@ -47,8 +49,8 @@ impl<S: Future + Send + 'static> Processor<S> {
         ProcessorError,
     > {
         self.reject_handler_timeout()?;
-        self.settings.is_stream = true;
-        let (running, shutdown) = self.start().await?;
+        self.settings.entry_point = EntryPoint::Stream;
+        let (running, shutdown, _) = self.start().await?;
         let shared = Arc::clone(&running.shared);
         // A task, because the stream is not polled while the application is busy.
         tokio::spawn(async move {
@@ -67,7 +69,8 @@ impl<S: Future + Send + 'static> Processor<S> {
             }
             tokio::select! {
                 biased;
-                attempt = Attempt::next(&shared, &mut slice) => {
+                mut attempt = Attempt::next(&shared, RouteId::ONLY, &mut slice) => {
+                    attempt.meter = None;
                     shared.is_stream_waiting.store(false, Ordering::Relaxed);
                     let pending = PendingDelivery { record: attempt.first.clone(), span: attempt.span.clone(), attempt: Some(attempt) };
                     Some((Ok(pending), Some((running, slice))))

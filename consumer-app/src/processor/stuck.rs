@@ -46,6 +46,11 @@ impl StuckWatch {
             quiet_intervals = quiet_intervals.saturating_add(1);
             let (mut next, mut stuck) = (Intervals::new(), Vec::new());
             for record in self.shared.metrics().oldest_unfinished {
+                if (self.shared)
+                    .with(|state| state.scheduler.is_waiting_by_design(&record.partition))
+                {
+                    continue;
+                }
                 let id = (record.partition.clone(), record.offset);
                 let intervals = self.intervals().get(&id).map_or(0, |count| count + 1);
                 next.insert(id, intervals);

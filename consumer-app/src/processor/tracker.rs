@@ -6,7 +6,7 @@
 //! The consumer owns the position. The tracker follows it through the records that were delivered and the jumps that the consumer
 //! reports between them, and never infers a jump from an offset.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Instant;
 
@@ -14,6 +14,7 @@ use buffer_actor::{CommittedOffset, JumpCause};
 
 use super::metadata::Finished;
 use super::sorted::SortedMap;
+use super::wall_time::WallTime;
 
 /// An offset to read next, with the leader epoch of the record before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +60,8 @@ pub(super) struct Tracker {
     /// The offset ranges that an earlier owner finished at or after the position.
     restored: VecDeque<Range<i64>>,
     restored_epoch: Option<i32>,
+    /// When each record with a retry deadline first failed, possibly under an earlier owner.
+    failing_since: BTreeMap<i64, WallTime>,
     rewinds: u64,
     /// The position at a change of the topic id that kept it. What finished below it may belong to the previous topic.
     foreign_end: i64,
@@ -80,6 +83,9 @@ impl Tracker {
             position: Some(position),
             restored: finished.ranges.into(),
             restored_epoch: finished.leader_epoch,
+            failing_since: (finished.failing_since.iter())
+                .map(|since| (position.offset, *since))
+                .collect(),
             ..Self::default()
         }
     }
@@ -111,6 +117,8 @@ impl Tracker {
         if is_rewind || cause != JumpCause::Lookup {
             self.restored.clear();
         }
+        self.failing_since
+            .retain(|offset, _| self.unfinished.get(*offset).is_some());
         self.position = None;
         self.advance(to);
     }
@@ -187,7 +195,31 @@ impl Tracker {
             && record.rewinds != receipt.rewinds
         {
             self.unfinished.insert(receipt.offset, record);
+        } else {
+            self.failing_since.remove(&receipt.offset);
         }
+    }
+
+    /// Registers a failure of an unfinished record, and returns the time of its first. Another host's clock may be ahead.
+    pub(super) fn failed(&mut self, offset: i64, now: WallTime) -> WallTime {
+        let since = self.failing_since.entry(offset).or_insert(now);
+        *since = now.min(*since);
+        *since
+    }
+
+    /// When the record's first failure was registered.
+    pub(super) fn failing_since(&self, offset: i64) -> Option<WallTime> {
+        self.failing_since.get(&offset).copied()
+    }
+
+    /// When the record was received, if it is unfinished.
+    pub(super) fn received_at(&self, offset: i64) -> Option<Instant> {
+        Some(self.unfinished.get(offset)?.since)
+    }
+
+    /// The offset after the received records.
+    pub(super) fn next_offset(&self) -> Option<i64> {
+        Some(self.position?.offset)
     }
 
     /// The lowest unfinished offset, and when its record was received.
@@ -234,6 +266,7 @@ impl Tracker {
             finished: Finished {
                 ranges,
                 leader_epoch,
+                failing_since: self.failing_since(position.offset),
             },
         })
     }

@@ -1,6 +1,7 @@
 //! The processor against the test broker. `docs/decisions/processor.md` defines the hazards P01 to P12.
 
 mod blocking;
+mod breaker;
 mod commit_failures;
 mod commits;
 mod dead_letters;
@@ -9,14 +10,19 @@ mod failures;
 mod fairness;
 mod fence;
 mod field_reports;
+mod flow;
 mod logs;
 mod memory;
 mod observability;
+mod operator;
 mod outages;
 mod positions;
 mod rebalances;
+mod replays;
+mod routes;
 mod share_attempts;
 mod share_group;
+mod sink;
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -26,11 +32,18 @@ use consumer_app::processor::{BoxError, Delivery, Processor, ProcessorError, Pro
 use test_broker::{ProducerRecord, TestBroker};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, spawn_local};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::support::{broker, builder};
 
 const SECOND: Duration = Duration::from_secs(1);
+
+/// Eager, cooperative and KIP-848 rebalances.
+const PROTOCOLS: [(&str, &str); 3] = [
+    ("partition.assignment.strategy", "range"),
+    ("partition.assignment.strategy", "cooperative-sticky"),
+    ("group.protocol", "consumer"),
+];
 
 type Handled = Result<(), BoxError>;
 
@@ -64,6 +77,16 @@ fn append_to(
         .into_iter()
         .map(|key| ProducerRecord::new(vec![0_u8; size]).key(key.to_string()));
     broker.produce(topic, partition, records).unwrap();
+}
+
+/// Adds the topic `dead`.
+fn with_dead_letters(broker: TestBroker) -> TestBroker {
+    broker.create_topic("dead", 1).unwrap();
+    broker
+}
+
+fn letters(broker: &TestBroker) -> i64 {
+    broker.offsets("dead", 0).unwrap().high_watermark
 }
 
 fn member(broker: &TestBroker) -> ConsumerBuilder {
@@ -103,6 +126,14 @@ async fn succeed(_: Delivery) -> Handled {
 async fn hang_if(condition: bool) -> Handled {
     if condition {
         std::future::pending().await
+    } else {
+        Ok(())
+    }
+}
+
+async fn fail_if(condition: bool) -> Handled {
+    if condition {
+        Err("declined".into())
     } else {
         Ok(())
     }

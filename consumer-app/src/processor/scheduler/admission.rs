@@ -13,7 +13,8 @@ use buffer_actor::JumpCause;
 use kafka_types::TopicPartition;
 
 use super::Scheduler;
-use crate::processor::queue::{Job, OrderKey};
+use super::route::Route;
+use crate::processor::queue::{Job, OrderKey, UNLIMITED};
 use crate::processor::tracker::{Position, Receipt};
 use crate::reader::Quota;
 
@@ -64,26 +65,27 @@ pub(super) struct Deferred {
     receipt: Receipt,
     failures: u32,
     retries: u32,
+    first_failure: u64,
     /// `None` once its backoff has ended.
     pub(super) retry_at: Option<Instant>,
 }
 
 impl<T> Scheduler<T> {
-    /// The fresh records that keep all handlers busy until the next round.
-    const fn enough(&self) -> usize {
-        (self.limits.batch_size).saturating_mul(2 * self.limits.concurrency)
+    /// The fresh records that keep all handlers of a route busy until the next round.
+    const fn enough(&self, route: &Route) -> usize {
+        (self.limits.batch_size).saturating_mul(2 * route.concurrency)
     }
 
     /// A partition takes records while it has fewer fresh ones. A whole poll lets the copying overlap with the handling.
-    fn low_water(&self) -> usize {
-        self.enough().max(self.limits.poll_records)
+    fn low_water(&self, id: usize) -> usize {
+        self.enough(self.route_of(id)).max(self.limits.poll_records)
     }
 
     /// Whether the partition has less than its part of [`enough`](Self::enough).
     pub(super) fn is_running_low(&self, id: usize) -> bool {
-        let fresh = self.partitions[id].queue.fresh();
+        let (fresh, route) = (self.partitions[id].queue.fresh(), self.route_of(id));
         fresh < self.limits.batch_size
-            || fresh.saturating_mul(self.turns.len().max(1)) < self.enough()
+            || fresh.saturating_mul(route.turns.len().max(1)) < self.enough(route)
     }
 
     /// The bytes that the partition may add from its share, and from the pool. Reading ahead is no reason to use the pool.
@@ -134,7 +136,8 @@ impl<T> Scheduler<T> {
     pub(super) fn wants_records(&self, id: usize) -> bool {
         let partition = &self.partitions[id];
         partition.is_open
-            && (partition.queue.fresh() < self.low_water() || partition.is_braked())
+            && partition.may_read()
+            && (partition.queue.fresh() < self.low_water(id) || partition.is_braked())
             && !self.is_full(id)
     }
 
@@ -152,7 +155,7 @@ impl<T> Scheduler<T> {
         }
         let is_empty = partition.queue.len() == 0;
         // Otherwise the handlers have enough to do until the next periodic round.
-        self.is_intake_due |= is_empty || self.fresh < self.low_water();
+        self.is_intake_due |= is_empty || self.route_of(id).fresh < self.low_water(id);
         is_empty && !partition.is_braked()
     }
 
@@ -162,8 +165,10 @@ impl<T> Scheduler<T> {
     }
 
     /// Whether the handlers have more records than they can start.
-    pub(in crate::processor) const fn is_saturated(&self) -> bool {
-        self.fresh >= self.enough()
+    pub(in crate::processor) fn is_saturated(&self) -> bool {
+        self.routes
+            .iter()
+            .any(|route| route.fresh >= self.enough(route) || route.is_paused)
     }
 
     /// Begins the turn of a partition that has leased records, and has begun a batch of `batch_bytes`.
@@ -226,6 +231,8 @@ impl<T> Scheduler<T> {
         let Some(tracker) = &mut partition.tracker else {
             return;
         };
+        let is_rewind = tracker.next_offset() > Some(to.offset)
+            || matches!(cause, JumpCause::NewTopic | JumpCause::TopicIdChange);
         tracker.follow(to, cause);
         // The consumer never delivered this record. It has now skipped it, or will offer it as a new one.
         if let Some(deferred) = partition.deferred.take() {
@@ -234,6 +241,10 @@ impl<T> Scheduler<T> {
         partition.needed = None;
         partition.claim = None;
         partition.last_finish = None;
+        partition.last_error = None;
+        if is_rewind {
+            self.reset_end(id);
+        }
         if let Some(overdraft) = self
             .overdraft
             .as_mut()
@@ -248,8 +259,10 @@ impl<T> Scheduler<T> {
     pub(in crate::processor) fn advance(&mut self, name: &TopicPartition, to: Position) {
         if let Some(&id) = self.by_name.get(name)
             && let partition = &mut self.partitions[id]
+            && let offset = to.offset.min(partition.bound())
             && let Some(tracker) = &mut partition.tracker
         {
+            let to = Position { offset, ..to };
             tracker.advance(to);
             // Compaction has removed it.
             if let Some(gone) = partition
@@ -278,7 +291,7 @@ impl<T> Scheduler<T> {
             .is_some_and(|record| record.receipt.offset == offset);
         let is_known = (partition.tracker.as_ref())
             .is_some_and(|tracker| tracker.is_known(offset, leader_epoch));
-        if (is_known && !is_deferred) || self.fits(id, bytes) {
+        if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
             return Oversized::Deliver;
         }
         if partition.jobs == 0 {
@@ -327,6 +340,7 @@ impl<T> Scheduler<T> {
                     receipt: job.receipt,
                     failures: job.failures,
                     retries: job.retries,
+                    first_failure: job.first_failure,
                     retry_at: overdraft.retry_at,
                 });
             }
@@ -383,21 +397,26 @@ impl<T> Scheduler<T> {
     /// Returns whether the record became a job.
     fn enqueue(&mut self, id: usize, arrival: Arrival<T>, now: Instant) -> bool {
         let partition = &mut self.partitions[id];
-        let Some(tracker) = &mut partition.tracker else {
+        let is_wanted = arrival.offset < partition.bound();
+        let Some(tracker) = partition.tracker.as_mut().filter(|_| is_wanted) else {
             return false;
         };
         partition.claim = None;
         let deferred = partition
             .deferred
             .take_if(|record| record.receipt.offset <= arrival.offset);
-        let (receipt, failures, retries) = match deferred {
-            Some(record) if record.receipt.offset == arrival.offset => {
-                (Some(record.receipt), record.failures, record.retries)
-            }
+        let (receipt, failures, retries, first_failure) = match deferred {
+            Some(record) if record.receipt.offset == arrival.offset => (
+                Some(record.receipt),
+                record.failures,
+                record.retries,
+                record.first_failure,
+            ),
             compacted => {
                 compacted.inspect(|record| tracker.finish(record.receipt));
                 (
                     tracker.receive(arrival.offset, arrival.leader_epoch, now),
+                    0,
                     0,
                     0,
                 )
@@ -421,6 +440,9 @@ impl<T> Scheduler<T> {
             holds_key: false,
             is_isolated: failures > 0,
             is_in_outage: false,
+            has_delay: false,
+            batch_limit: if failures > 0 { 1 } else { UNLIMITED },
+            first_failure,
         });
         true
     }

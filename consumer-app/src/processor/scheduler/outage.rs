@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use actor_kit::Jitter;
 
-use super::{Purpose, Scheduler};
+use super::work::Purpose;
+use super::{RouteId, Scheduler};
 use crate::processor::queue::{Batch, Job};
 
 /// An outage begins with this many failing keys in a topic, and ends below half as many.
@@ -32,12 +33,24 @@ const MAX_CREDIT: usize = 256;
 const SUCCESSES_PER_RETRY: usize = 32;
 const MAX_SAVED_RETRIES: usize = 64;
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Topic {
+    pub(super) route: RouteId,
     pub(super) partitions: Vec<usize>,
     /// The keys whose latest call returned `Outage`.
     failing_keys: usize,
     outage: Option<Outage>,
+}
+
+impl Topic {
+    pub(super) const fn new(route: RouteId) -> Self {
+        Self {
+            route,
+            partitions: Vec::new(),
+            failing_keys: 0,
+            outage: None,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -135,18 +148,29 @@ impl<T> Brake<T> {
         self.retries.remove(&key)
     }
 
+    pub(super) fn take_retry_if(
+        &mut self,
+        is_wanted: impl Fn(&Batch<T>) -> bool,
+    ) -> Option<Batch<T>> {
+        let mut wanted = self.retries.extract_if(.., |_, batch| is_wanted(batch));
+        Some(wanted.next()?.1)
+    }
+
     pub(super) fn into_retries(self) -> impl Iterator<Item = Batch<T>> {
         self.retries.into_values()
     }
 }
 
 impl<T> Scheduler<T> {
-    /// The keys of all topics whose latest call returned `Outage`.
+    /// The keys of all topics whose latest call met an outage. A sink's batch counts as one.
     pub(in crate::processor) fn failing_keys(&self) -> usize {
-        self.topics
+        let is_sink_down = (self.collector.as_ref()).is_some_and(|collector| collector.outages > 0);
+        let keys: usize = self
+            .topics
             .iter()
             .map(|(_, topic)| topic.failing_keys)
-            .sum()
+            .sum();
+        keys.max(is_sink_down.into())
     }
 
     pub(super) fn set_in_outage(&mut self, id: usize, job: &mut Job<T>, is_in_outage: bool) {
@@ -224,7 +248,7 @@ impl<T> Scheduler<T> {
         brake.credit = (brake.credit).map(|credit| MAX_CREDIT.min(credit + CREDIT_PER_SUCCESS));
         let earned = match purpose {
             Purpose::Retry => GROWTH * SUCCESSES_PER_RETRY,
-            Purpose::FirstAttempt | Purpose::Probe => 1,
+            Purpose::FirstAttempt | Purpose::Probe | Purpose::Dismissal => 1,
         };
         brake.earned = (brake.earned + earned).min(MAX_SAVED_RETRIES * SUCCESSES_PER_RETRY);
         // The older records may use up the new credit without a success. The next probe then follows at once.
@@ -277,9 +301,10 @@ impl<T> Scheduler<T> {
     }
 
     fn schedule_round(&mut self, index: usize, now: Instant) {
+        let backoff = self.routes[self.topics[index].route.0].backoff;
         if let Some(outage) = &mut self.topics[index].outage {
             self.rounds.remove(&(outage.next_round, index));
-            let delay = self.limits.backoff.delay(outage.rounds, self.jitter.next());
+            let delay = backoff.delay(outage.rounds, self.jitter.next());
             outage.next_round = now + delay.max(SHORTEST_ROUND);
             self.rounds.insert((outage.next_round, index));
         }
@@ -333,9 +358,14 @@ impl<T> Scheduler<T> {
     }
 
     pub(super) fn end_outage_if_over(&mut self, index: usize) {
+        if self.topics[index].failing_keys < FAILING_KEYS / 2 {
+            self.end_outage(index);
+        }
+    }
+
+    pub(super) fn end_outage(&mut self, index: usize) {
         let topic = &mut self.topics[index];
-        let is_over = topic.failing_keys < FAILING_KEYS / 2;
-        if let Some(outage) = topic.outage.take_if(|_| is_over) {
+        if let Some(outage) = topic.outage.take() {
             self.rounds.remove(&(outage.next_round, index));
             for id in topic.partitions.clone() {
                 self.partitions[id].release_brake();

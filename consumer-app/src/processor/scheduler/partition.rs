@@ -5,9 +5,12 @@ use std::time::{Duration, Instant};
 use actor_kit::Jitter;
 use kafka_types::TopicPartition;
 
-use super::Purpose;
+use super::RouteId;
 use super::admission::{Backlog, Deferred};
+use super::ends::End;
 use super::outage::Brake;
+use super::work::Purpose;
+use super::writes::Collected;
 use crate::processor::queue::{Batch, Job, Queue};
 use crate::processor::tracker::{Receipt, Tracker};
 
@@ -27,6 +30,7 @@ pub(super) struct Turn {
 pub(super) struct Partition<T> {
     pub(super) name: TopicPartition,
     pub(super) topic: usize,
+    pub(super) route: RouteId,
     /// `None` while it is not assigned.
     pub(super) tracker: Option<Tracker>,
     pub(super) revocations: u64,
@@ -40,6 +44,11 @@ pub(super) struct Partition<T> {
     /// Its records may start.
     pub(super) is_open: bool,
     pub(super) is_paused: bool,
+    /// It is being handed back, so a sink writes its records without waiting.
+    pub(super) is_flushing: bool,
+    pub(super) end: End,
+    /// The offset and the error of its lowest failing record.
+    pub(super) last_error: Option<(i64, String)>,
     pub(super) backlog: Backlog,
     /// The fetched size of the batch that the consumer has partly delivered.
     pub(super) batch_bytes: u64,
@@ -63,24 +72,29 @@ pub(super) struct Partition<T> {
     pub(super) is_ready: bool,
     /// It has a turn or a running call.
     pub(super) is_active: bool,
-    /// Its part of `Scheduler::fresh`.
+    /// Its part of `Route::fresh`.
     pub(super) counted_fresh: usize,
+    pub(super) collected: Collected,
 }
 
 impl<T> Partition<T> {
-    pub(super) fn new(name: TopicPartition, topic: usize) -> Self {
+    pub(super) fn new(name: TopicPartition, topic: usize, route: RouteId, is_sink: bool) -> Self {
         Self {
             name,
             topic,
+            route,
             tracker: None,
             revocations: 0,
-            queue: Queue::new(),
+            queue: Queue::new(is_sink),
             brake: None,
             jobs: 0,
             bytes: 0,
             running: 0,
             is_open: false,
             is_paused: false,
+            is_flushing: false,
+            end: End::Unbounded,
+            last_error: None,
             backlog: Backlog::None,
             batch_bytes: 0,
             needed: None,
@@ -95,6 +109,7 @@ impl<T> Partition<T> {
             is_ready: false,
             is_active: false,
             counted_fresh: 0,
+            collected: Collected::default(),
         }
     }
 
@@ -104,6 +119,9 @@ impl<T> Partition<T> {
         self.revocations += 1;
         self.is_open = false;
         self.is_paused = false;
+        self.is_flushing = false;
+        self.end = End::Unbounded;
+        self.last_error = None;
         self.backlog = Backlog::None;
         self.needed = None;
         self.claim = None;
@@ -174,6 +192,8 @@ impl<T> Partition<T> {
         if let Some(tracker) = &mut self.tracker {
             tracker.finish(receipt);
         }
+        self.last_error
+            .take_if(|(offset, _)| *offset == receipt.offset);
         let highest = self
             .last_finish
             .map_or(receipt.offset, |(offset, _)| offset);

@@ -106,8 +106,13 @@ impl<T> Scheduler<T> {
             let is_in_backoff = partition
                 .deferred
                 .is_some_and(|record| record.retry_at.is_some());
-            // The overdraft goes round the partitions that have a lease, so one that waits for it must keep its own.
-            if partition.jobs == 0 && !is_in_backoff && !is_overdraft_stalled {
+            if partition.has_ended() {
+                // The records after its end would occupy the buffer for good.
+                if partition.backlog != Backlog::None {
+                    self.set_paused(id, true);
+                }
+            } else if partition.jobs == 0 && !is_in_backoff && !is_overdraft_stalled {
+                // The overdraft goes round the partitions that have a lease, so one that waits for it must keep its own.
                 self.set_paused(id, false);
             } else if partition.is_open
                 && partition.backlog != Backlog::None
@@ -138,9 +143,14 @@ impl<T> Scheduler<T> {
         shortage: Duration,
         is_caught_up: impl Fn(&TopicPartition) -> bool,
     ) -> Starved {
-        let has_idle_slots = self.running < self.limits.concurrency && self.turns.is_empty();
         let mut starved = Starved::default();
         for (index, topic) in &self.topics {
+            let route = &self.routes[topic.route.0];
+            // The records of a paused route would only wait.
+            if route.is_paused {
+                continue;
+            }
+            let has_idle_slots = route.running < route.concurrency && route.turns.is_empty();
             let call_times = topic
                 .partitions
                 .iter()
@@ -159,7 +169,10 @@ impl<T> Scheduler<T> {
                 if !lacks_records {
                     continue;
                 }
-                let call_time = partition.call_time.or(topic_call_time);
+                let call_time = partition
+                    .call_time
+                    .or(topic_call_time)
+                    .map(|time| time.max(route.pace()));
                 let patience = match (is_caught_up(&partition.name), call_time) {
                     (false, _) if has_idle_slots => {
                         starved.wastes_slots = true;
@@ -196,6 +209,7 @@ impl<T> Scheduler<T> {
             Some(mean) if silence < STALL => mean,
             _ => silence,
         };
+        let call_time = call_time.max(self.route_of(id).pace());
         let is_slower = starved
             .fastest
             .is_some_and(|fastest| call_time >= fastest.saturating_mul(SLOWER.0))

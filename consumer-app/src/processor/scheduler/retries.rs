@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use super::{Outcome, Scheduler};
+use super::route::earlier;
+use super::{Outcome, Retry, RouteId, Scheduler};
 use crate::processor::queue::Batch;
 
 /// Calls and their partitions, by the end of the backoff and the sequence number of the first job.
@@ -25,9 +26,14 @@ impl<T> Backoffs<T> {
         Some(self.0.remove(&(due, sequence))?.1)
     }
 
-    /// Removes the calls of the partitions that `is_removed` selects.
-    pub(super) fn extract(&mut self, is_removed: impl Fn(usize) -> bool) -> Vec<(usize, Batch<T>)> {
-        let removed = self.0.extract_if(.., |_, (id, _)| is_removed(*id));
+    /// Removes the calls that `is_removed` selects by their partition and their records.
+    pub(super) fn extract(
+        &mut self,
+        is_removed: impl Fn(usize, &Batch<T>) -> bool,
+    ) -> Vec<(usize, Batch<T>)> {
+        let removed = self
+            .0
+            .extract_if(.., |_, (id, batch)| is_removed(*id, batch));
         removed.map(|(_, entry)| entry).collect()
     }
 
@@ -43,16 +49,23 @@ impl<T> Scheduler<T> {
         id: usize,
         mut batch: Batch<T>,
         outcome: Outcome,
+        retry: Retry,
         now: Instant,
     ) {
-        let backoff = self.limits.backoff;
+        let backoff = self.route_of(id).backoff;
+        let backoff = match outcome {
+            Outcome::Abandoned => backoff.longest(self.jitter.next()),
+            _ => backoff.delay(batch.first.retries, self.jitter.next()),
+        };
         let due = now
-            + match outcome {
-                Outcome::Abandoned => backoff.max,
-                _ => backoff.delay(batch.first.retries, self.jitter.next()),
+            + match retry {
+                Retry::Backoff => backoff,
+                Retry::Within(limit) => backoff.min(limit),
+                Retry::After(delay) => delay,
             };
         for job in batch.jobs_mut() {
             job.retries = job.retries.saturating_add(1);
+            job.has_delay = matches!(retry, Retry::After(_));
             self.set_in_outage(id, job, outcome == Outcome::Outage && job.holds_key);
         }
         if let Some(overdraft) = self
@@ -81,10 +94,10 @@ impl<T> Scheduler<T> {
     pub(in crate::processor) fn next_retry(&self) -> Option<Instant> {
         let retry = self.backoffs.0.keys().next().map(|(due, _)| *due);
         let round = self.rounds.first().map(|(due, _)| *due);
-        retry.into_iter().chain(round).min()
+        earlier(earlier(retry, round), self.next_wait_end())
     }
 
-    /// Ends the backoffs that are due, and probes the topics that are in an outage.
+    /// Ends the backoffs and other waits that are due, and probes the topics that are in an outage.
     pub(in crate::processor) fn end_backoffs(&mut self, now: Instant) {
         while let Some((id, batch)) = self.backoffs.pop_due(now) {
             let partition = &mut self.partitions[id];
@@ -98,5 +111,8 @@ impl<T> Scheduler<T> {
             self.refresh(id);
         }
         self.begin_rounds(now);
+        for route in 0..self.routes.len() {
+            self.end_waits(RouteId(route), now);
+        }
     }
 }

@@ -1,22 +1,34 @@
 use fastrand::Rng;
 
 use crate::TopicPartition;
-use crate::processor::metadata::{Finished, MAX_LENGTH, Unreadable, seal};
+use crate::processor::metadata::{Finished, MAX_LENGTH, Unreadable, Version, seal};
+use crate::processor::wall_time::WallTime;
 
-fn fixtures() -> Vec<(TopicPartition, i64, &'static str, Finished)> {
-    let lines = include_str!("metadata-v1.txt")
-        .lines()
+type Fixture = (TopicPartition, i64, &'static str, Finished);
+
+fn fixtures() -> Vec<Fixture> {
+    let files = [
+        include_str!("metadata-v1.txt"),
+        include_str!("metadata-v2.txt"),
+    ];
+    let lines = files
+        .into_iter()
+        .flat_map(str::lines)
         .filter(|line| !line.starts_with('#'));
     let parse = |line: &'static str| {
         let fields: Vec<_> = line.split(' ').collect();
         let ranges = fields[5..]
             .iter()
-            .map(|range| range.split_once("..").unwrap());
+            .filter_map(|range| range.split_once(".."));
+        let since = fields[5..]
+            .iter()
+            .find_map(|field| field.strip_prefix("since="));
         let finished = Finished {
             ranges: ranges
                 .map(|(start, end)| start.parse().unwrap()..end.parse().unwrap())
                 .collect(),
             leader_epoch: fields[3].parse().ok(),
+            failing_since: since.map(|nanos| WallTime::from_nanos(nanos.parse().unwrap())),
         };
         (
             TopicPartition::new(fields[0], fields[1].parse().unwrap()),
@@ -29,8 +41,8 @@ fn fixtures() -> Vec<(TopicPartition, i64, &'static str, Finished)> {
 }
 
 #[test]
-fn version_1_fixtures_are_read_and_written() {
-    assert_eq!(fixtures().len(), 4);
+fn the_fixtures_of_all_versions_are_read_and_written() {
+    assert_eq!(fixtures().len(), 7);
     for (partition, offset, text, finished) in fixtures() {
         assert_eq!(finished.encode(&partition, offset, MAX_LENGTH).0, text);
         assert_eq!(Finished::decode(text, &partition, offset), Ok(finished));
@@ -58,9 +70,12 @@ fn damaged_moved_and_foreign_metadata_is_rejected() {
                 Err(Unreadable::Damaged)
             );
         }
-        assert_eq!(decode(&text.replace("v1", "v2")), Err(Unreadable::Foreign));
         assert_eq!(
-            decode(&seal(vec![1; 4001], &partition, offset)),
+            decode(&format!("done.v3{}", &text[7..])),
+            Err(Unreadable::Foreign)
+        );
+        assert_eq!(
+            decode(&seal(Version::V1, vec![1; 4001], &partition, offset)),
             Err(Unreadable::Damaged)
         );
     }
@@ -80,6 +95,7 @@ fn a_length_limit_drops_only_the_highest_ranges() {
         let finished = Finished {
             ranges: (0..count).map(|_| step()..step()).collect(),
             leader_epoch: Some(3),
+            failing_since: rng.bool().then(|| WallTime::from_nanos(rng.u64(..1 << 63))),
         };
         let (text, kept) = finished.encode(&partition, 5, limit);
         let unused = limit
@@ -105,7 +121,13 @@ fn fuzzed_bodies_never_cover_the_committed_offset() {
         let committed = rng.choice([0, 1 << 40, i64::MAX - 100, i64::MAX]).unwrap();
         let body =
             (0..rng.usize(..40)).map(|_| [rng.u8(..), rng.u8(..4), 0xff, 0x80][rng.usize(..4)]);
-        let text = seal(body.collect(), &partition, committed);
+        let body = body.collect();
+        let text = seal(
+            rng.choice([Version::V1, Version::V2]).unwrap(),
+            body,
+            &partition,
+            committed,
+        );
         let Ok(finished) = Finished::decode(&text, &partition, committed) else {
             continue;
         };

@@ -7,7 +7,10 @@ use fastrand::Rng;
 use crate::TopicPartition;
 use crate::processor::ProcessorMetrics;
 use crate::processor::queue::OrderKey;
-use crate::processor::scheduler::{Arrival, Limits, Outcome, Oversized, Scheduler, Work};
+use crate::processor::scheduler::{
+    Arrival, Limits, Outcome, Oversized, RouteId, RouteLimits, Scheduler, Withdrawal, Work,
+    WriteLimits,
+};
 use crate::processor::tracker::{Position, Tracker};
 
 const RECORDS: i64 = 60;
@@ -34,6 +37,7 @@ struct Model {
     seed: u64,
     rng: Rng,
     limits: Limits,
+    concurrency: usize,
     scheduler: Scheduler<Item>,
     logs: Vec<Log>,
     running: Vec<Work<Item>>,
@@ -47,26 +51,35 @@ fn name(partition: usize) -> TopicPartition {
 }
 
 fn items(work: &Work<Item>) -> Vec<Item> {
-    [&work.first]
-        .into_iter()
-        .chain(&work.rest)
-        .map(|job| job.record)
-        .collect()
+    work.jobs().map(|job| job.record).collect()
 }
 
 impl Model {
     fn new(seed: u64) -> Self {
         let mut rng = Rng::with_seed(seed);
+        let writes = WriteLimits {
+            wait: Duration::from_millis(rng.u64(..50)),
+            bytes: rng.u64(1..1000),
+            record_overhead: 0,
+        };
+        let writes = (seed % 2 == 1).then_some(writes);
         let limits = Limits {
-            concurrency: rng.usize(1..8),
-            batch_size: rng.usize(1..5),
+            batch_size: rng.usize(1..if writes.is_some() { 40 } else { 5 }),
             poll_records: rng.usize(1..20),
             bytes: rng.u64(50..5000),
+            rate: None,
+            writes,
+            is_bounded: false,
+            is_share_group: false,
+        };
+        let route = RouteLimits {
+            concurrency: rng.usize(1..8),
             backoff: Backoff {
                 base: Duration::from_millis(1),
                 max: Duration::from_millis(50),
             },
-            is_share_group: false,
+            rate: None,
+            has_breaker: false,
         };
         let keys = [0, 1, 3, 7, 50][rng.usize(..5)];
         let logs = (0..3).map(|_| Log {
@@ -79,12 +92,14 @@ impl Model {
             ..Log::default()
         });
         let logs = logs.collect();
-        let mut scheduler = Scheduler::new(limits, Jitter::new(seed));
-        scheduler.assign((0..3).map(|partition| (name(partition), Tracker::default())));
+        let mut scheduler = Scheduler::new(limits, [route], Jitter::new(seed));
+        scheduler
+            .assign((0..3).map(|partition| (name(partition), RouteId::ONLY, Tracker::default())));
         Self {
             seed,
             rng,
             limits,
+            concurrency: route.concurrency,
             scheduler,
             logs,
             running: Vec::new(),
@@ -143,14 +158,25 @@ impl Model {
     }
 
     fn start(&mut self) {
-        let Some(work) = self.scheduler.start(self.now) else {
+        let Some(work) = self.scheduler.start(RouteId::ONLY, self.now) else {
             return;
         };
         let (seed, batch) = (self.seed, items(&work));
+        let is_ordered =
+            batch.is_sorted_by(|a, b| a.partition != b.partition || a.offset < b.offset);
         assert!(
-            batch.len() <= self.limits.batch_size && batch.is_sorted_by_key(|item| item.offset),
+            batch.len() <= self.limits.batch_size && is_ordered,
             "seed {seed}"
         );
+        if let Some(writes) = self.limits.writes {
+            let sizes = batch
+                .iter()
+                .map(|item| self.logs[item.partition].sizes[item.offset as usize]);
+            assert!(
+                batch.len() == 1 || sizes.sum::<u64>() <= writes.bytes,
+                "seed {seed}"
+            );
+        }
         for item in &batch {
             let log = &self.logs[item.partition];
             assert!(
@@ -161,7 +187,9 @@ impl Model {
                 |offset: &i64| !log.keys.is_empty() && log.keys[offset] == log.keys[&item.offset];
             let mut earlier = log.unfinished.range(..item.offset).copied().filter(has_key);
             assert!(
-                earlier.all(|offset| batch.iter().any(|other| other.offset == offset)),
+                earlier.all(|offset| batch
+                    .iter()
+                    .any(|other| (other.partition, other.offset) == (item.partition, offset))),
                 "seed {seed}: out of order"
             );
             let mut others = self.running.iter().flat_map(items);
@@ -171,13 +199,20 @@ impl Model {
             );
         }
         self.running.push(work);
-        assert!(self.running.len() <= self.limits.concurrency, "seed {seed}");
+        assert!(self.running.len() <= self.concurrency, "seed {seed}");
     }
 
     fn settle(&mut self) {
         let work = self
             .running
             .swap_remove(self.rng.usize(..self.running.len()));
+        if self.limits.writes.is_some() && self.failures == 2 && self.rng.u8(..5) == 0 {
+            for single in self.scheduler.divide(work, Outcome::Failed, self.now) {
+                let outcome = [Outcome::Named, Outcome::Abandoned][self.rng.usize(..2)];
+                self.scheduler.settle(single, outcome, self.now);
+            }
+            return;
+        }
         if self.rng.u8(..10) < self.failures {
             let outcomes = [
                 Outcome::Failed,
@@ -193,13 +228,31 @@ impl Model {
             };
             return self.scheduler.settle(work, outcome, self.now);
         }
+        self.finish(work, Outcome::Succeeded);
+    }
+
+    fn give_up(&mut self, partition: usize) {
+        let offset = self.rng.i64(0..RECORDS);
+        if let Withdrawal::Taken(work) = self.scheduler.withdraw(&name(partition), offset, self.now)
+        {
+            assert!(
+                self.logs[partition].unfinished.contains(&offset),
+                "seed {}",
+                self.seed
+            );
+            assert_eq!((work.len(), work.first.record.offset), (1, offset));
+            self.finish(*work, Outcome::GivenUp);
+        }
+    }
+
+    fn finish(&mut self, work: Work<Item>, outcome: Outcome) {
         for item in items(&work) {
             let log = &mut self.logs[item.partition];
             if item.assignment == log.assignment {
                 log.unfinished.remove(&item.offset);
             }
         }
-        self.scheduler.settle(work, Outcome::Finished, self.now);
+        self.scheduler.settle(work, outcome, self.now);
     }
 
     fn reassign(&mut self, partition: usize) {
@@ -223,13 +276,13 @@ impl Model {
         );
         self.scheduler.revoke(&[name(partition)]);
         self.scheduler
-            .assign([(name(partition), Tracker::restore(checkpoint))]);
+            .assign([(name(partition), RouteId::ONLY, Tracker::restore(checkpoint))]);
     }
 }
 
 #[test]
 fn p10_order_and_limits_hold_through_retries_and_reassignments() {
-    for seed in 0..300 {
+    for seed in 0..400 {
         let mut model = Model::new(seed);
         let mut metrics = ProcessorMetrics::default();
         let mut steps = 0..50_000;
@@ -248,6 +301,7 @@ fn p10_order_and_limits_hold_through_retries_and_reassignments() {
                 }
                 6..24 if !model.running.is_empty() => model.settle(),
                 24..50 => model.start(),
+                50..53 => model.give_up(partition),
                 _ => model.admit(),
             }
             model.now += Duration::from_millis(1);

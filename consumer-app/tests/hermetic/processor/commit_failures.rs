@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use test_broker::{ApiKey, Fault, ResponseError};
-use tokio::time::Instant;
 
 use super::*;
 use crate::group::support::{Protocol, automatic, each, each_of, member_id};

@@ -10,10 +10,6 @@ async fn decline(_: Delivery) -> Handled {
     Err("declined".into())
 }
 
-fn letters(broker: &TestBroker) -> i64 {
-    broker.offsets("dead", 0).unwrap().high_watermark
-}
-
 #[test]
 fn an_acknowledgement_after_the_api_timeout_causes_no_second_letter() {
     // The second case uses up most of the delivery timeout before the Produce request.

@@ -1,7 +1,6 @@
 //! Records start while the coordinator confirms the membership, and only then.
 
 use test_broker::{ApiKey, Fault, GroupState};
-use tokio::time::Instant;
 
 use super::*;
 use crate::support::log::logged;

@@ -2,17 +2,9 @@
 
 use consumer_app::processor::Permanent;
 use test_broker::{ApiKey, Fault, ResponseError};
-use tokio::time::Instant;
 
 use super::*;
 use crate::support::run;
-
-/// Eager, cooperative and KIP-848 rebalances.
-const PROTOCOLS: [(&str, &str); 3] = [
-    ("partition.assignment.strategy", "range"),
-    ("partition.assignment.strategy", "cooperative-sticky"),
-    ("group.protocol", "consumer"),
-];
 
 /// The records per partition of [`backlog`].
 const BACKLOG: i64 = 1000;

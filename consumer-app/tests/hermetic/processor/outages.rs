@@ -1,7 +1,6 @@
 //! An `Outage` of many keys is probed, and does not hold up the keys that succeed.
 
 use consumer_app::health::HealthStatus;
-use tokio::time::Instant;
 
 use super::*;
 use crate::support::log::logged;

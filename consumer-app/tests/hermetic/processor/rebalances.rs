@@ -1,7 +1,6 @@
 use consumer_app::{RebalanceContext, RebalanceListener, TopicPartition};
 use futures_util::StreamExt;
 use test_broker::{ApiKey, Fault, ResponseError};
-use tokio::time::Instant;
 
 use super::*;
 use crate::support::run;

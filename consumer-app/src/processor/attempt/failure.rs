@@ -1,0 +1,296 @@
+//! Decides what follows a failed call: a retry, a skip, a dead letter or a stop.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
+use tracing::warn;
+
+use super::Attempt;
+use crate::processor::dead_letter::{Destination, summary};
+use crate::processor::error::Mark;
+use crate::processor::outage_log::Line;
+use crate::processor::scheduler::{Blame, Outcome, Retry, Subject};
+use crate::processor::settings::LastResort;
+use crate::processor::shared::Finish;
+use crate::processor::sink::Named;
+use crate::processor::wall_time::WallTime;
+use crate::processor::{DeadLetter, Failure, ProcessorError, span};
+
+impl Attempt {
+    pub(in crate::processor) fn fail(mut self, mut failure: Failure) {
+        span::failed(&self.span, &failure);
+        if self.is_cancelled() {
+            return;
+        }
+        if self.shared.settings.is_sink()
+            && let Some(named) = failure.find::<Named>()
+            && let Some(mut errors) = errors_by_index(named, self.len())
+        {
+            match errors.remove(&0) {
+                Some(own) if self.len() == 1 => failure = own,
+                first => {
+                    errors.extend(first.map(|error| (0, error)));
+                    return self.fail_named(errors, named.are_others_written, &summary(&failure));
+                }
+            }
+        }
+        let (mark, delay, error) = (failure.mark(), failure.delay(), summary(&failure));
+        let (subject, is_batch, now) = (self.subject(), self.len() > 1, actor_kit::now());
+        let shared = Arc::clone(&self.shared);
+        let (Some(work), received) = (&mut self.work, &self.first.received) else {
+            return;
+        };
+        let (route, offset) = (work.route(), received.offset());
+        let policy = shared.settings.policy_of(route);
+        let deadline = policy
+            .retry_for
+            .filter(|_| !is_batch)
+            .map(|limit| (limit, WallTime::now()));
+        let (blame, is_last, time_left) = shared.with(|state| {
+            let (scheduler, partition) = (&mut state.scheduler, &received.assignment.partition);
+            scheduler.returned(work, now);
+            scheduler.note_error(work, &error);
+            let time_left = deadline.map(|(limit, now)| {
+                let since = scheduler
+                    .tracker(partition)
+                    .and_then(|tracker| tracker.failing_since(offset));
+                limit.saturating_sub(now.since(since.unwrap_or(now)))
+            });
+            let is_last = mark == Some(Mark::Permanent)
+                || self.first.attempt >= policy.max_attempts()
+                || time_left.is_some_and(|left| left.is_zero() || delay > Some(left));
+            let blame = match mark {
+                Some(Mark::Outage) => Blame::Outage,
+                Some(Mark::Permanent) => Blame::Record,
+                None => scheduler.blame(work, subject, is_last, now),
+            };
+            if let (Some(Mark::Outage), Some(delay)) = (mark, delay) {
+                scheduler.hold(route, now + delay);
+            }
+            if let (Blame::Record, Some((_, now))) = (blame, deadline)
+                && let Some(tracker) = scheduler.tracker(partition)
+            {
+                tracker.failed(offset, now);
+            }
+            (blame, is_last, time_left)
+        });
+        let retry = match (delay, time_left) {
+            // The hold delays this record too, and a resume can end it.
+            (Some(delay), _) if mark == Some(Mark::Outage) => Retry::Within(delay),
+            (Some(delay), _) => Retry::After(delay),
+            (None, Some(left)) if blame == Blame::Record => Retry::Within(left),
+            (None, _) => Retry::Backoff,
+        };
+        work.set_retry(retry);
+        match blame {
+            Blame::Outage => {
+                self.log_outage(&error, mark.is_none());
+                self.retry(Outcome::Outage);
+            }
+            _ if is_batch => {
+                self.log(
+                    &error,
+                    match shared.settings.is_sink() {
+                        true => "retrying the batch in halves",
+                        false => "retrying the records of the batch one by one",
+                    },
+                );
+                self.retry(Outcome::Failed);
+            }
+            Blame::Undecided => {
+                self.log(
+                    &error,
+                    "retrying once other records have shown whether this is an outage",
+                );
+                self.retry(Outcome::Failed);
+            }
+            Blame::Record if is_last => self.give_up(failure, &error),
+            Blame::Record => {
+                work.first.failures = self.first.attempt;
+                self.log(&error, "retrying with backoff");
+                self.retry(Outcome::Failed);
+            }
+        }
+    }
+
+    /// Settles each record of a sink's write by itself.
+    fn fail_named(
+        mut self,
+        mut errors: BTreeMap<usize, Failure>,
+        are_others_written: bool,
+        error: &str,
+    ) {
+        let is_outage = errors
+            .values()
+            .any(|error| error.mark() == Some(Mark::Outage));
+        if is_outage {
+            self.log_outage(error, false);
+        } else {
+            self.log(error, "retrying or giving up the records that it names");
+        }
+        let Some(mut work) = self.work.take() else {
+            return;
+        };
+        let (shared, now) = (&self.shared, actor_kit::now());
+        // A record that stops the processor must not be overtaken by later ones of its key, so it is written alone first.
+        let may_give_up = !matches!(
+            shared.settings.policy_of(work.route()).last_resort(),
+            LastResort::Stop
+        );
+        let marks: BTreeMap<_, _> = errors
+            .iter()
+            .map(|(index, error)| (*index, error.mark()))
+            .collect();
+        let delay = errors.values().filter_map(Failure::delay).max();
+        work.set_retry(delay.map_or(Retry::Backoff, Retry::After));
+        let outcome = match (is_outage, are_others_written) {
+            (true, _) => Outcome::Outage,
+            (false, true) => Outcome::Succeeded,
+            (false, false) => Outcome::Failed,
+        };
+        let given_up = shared.with(|state| {
+            state.totals.retries += 1;
+            state.scheduler.note_error(&work, error);
+            let mut given_up = Vec::new();
+            for (index, single) in state
+                .scheduler
+                .divide(work, outcome, now)
+                .into_iter()
+                .enumerate()
+            {
+                match marks.get(&index) {
+                    None if are_others_written => state.finish(single, Finish::Succeeded, now),
+                    None | Some(Some(Mark::Outage)) => {
+                        state.scheduler.settle(single, Outcome::Abandoned, now)
+                    }
+                    Some(Some(Mark::Permanent)) if may_give_up => given_up.push((index, single)),
+                    Some(_) => state.scheduler.settle(single, Outcome::Named, now),
+                }
+            }
+            given_up
+        });
+        let given_up = given_up
+            .into_iter()
+            .map(|(index, work)| (index, Self::new(shared, work)));
+        for (index, attempt) in Vec::from_iter(given_up) {
+            if let Some(failure) = errors.remove(&index) {
+                let error = summary(&failure);
+                attempt.give_up(failure, &error);
+            }
+        }
+    }
+
+    fn subject(&self) -> Subject {
+        let (hasher, received) = (
+            BuildHasherDefault::<DefaultHasher>::new(),
+            &self.first.received,
+        );
+        Subject(match self.first.key() {
+            Some(key) => hasher.hash_one((&received.assignment.partition, key)),
+            None => hasher.hash_one((&received.assignment.partition, received.offset())),
+        })
+    }
+
+    fn log(&self, error: &str, action: &str) {
+        let (received, attempt) = (&self.first.received, self.first.attempt);
+        let (partition, offset) = (&received.assignment.partition, received.offset());
+        warn!(%partition, offset, attempt, error, "handler failed; {action}");
+    }
+
+    fn log_outage(&self, error: &str, is_breaker: bool) {
+        let received = &self.first.received;
+        match self
+            .shared
+            .with(|state| state.outage_log.failed(actor_kit::now()))
+        {
+            Some(Line::Call) if is_breaker => {
+                self.log(
+                    error,
+                    "the circuit breaker is open; retrying with backoff until a call succeeds",
+                );
+            }
+            Some(Line::Call) => self.log(error, "retrying with backoff until the outage ends"),
+            Some(Line::Summary { failed_calls }) => warn!(
+                failed_calls,
+                partition = %received.assignment.partition,
+                offset = received.offset(),
+                error,
+                "handlers keep reporting an outage; probing with backoff until it ends"
+            ),
+            None => {}
+        }
+    }
+
+    fn retry(mut self, outcome: Outcome) {
+        let Some(work) = self.work.take() else { return };
+        self.shared.with(|state| {
+            state.totals.retries += 1;
+            state.scheduler.settle(work, outcome, actor_kit::now());
+        });
+    }
+
+    fn give_up(self, failure: Failure, error: &str) {
+        let received = &self.first.received;
+        match self
+            .shared
+            .settings
+            .policy_of(received.assignment.route)
+            .last_resort()
+        {
+            // A delivery may be dropped before the application has seen it.
+            LastResort::Skip if !matches!(failure, Failure::Dropped) => {
+                self.log(error, "skipping the record");
+                self.finish(Finish::Skipped);
+            }
+            LastResort::Stop | LastResort::Skip => self.shared.fail(ProcessorError::RecordFailed {
+                partition: received.assignment.partition.clone(),
+                offset: received.offset(),
+                attempts: self.first.attempt,
+                failure,
+            }),
+            LastResort::DeadLetter(destination) => {
+                self.log(error, "writing a dead letter");
+                let (destination, runtime) = (destination.clone(), self.shared.runtime.clone());
+                runtime.spawn(self.write_dead_letter(destination, failure));
+            }
+        }
+    }
+
+    /// Returns whether the letter was written.
+    pub(in crate::processor) async fn write_dead_letter(
+        mut self,
+        destination: Destination,
+        failure: Failure,
+    ) -> bool {
+        let letter = DeadLetter {
+            record: self.first.clone(),
+            failure,
+            group: self.shared.group().to_owned(),
+        };
+        let write = destination.write(&self.shared.consumer, letter);
+        match self.supervise(write, None).await {
+            Some(Ok(())) => {
+                self.finish(Finish::DeadLettered);
+                return true;
+            }
+            Some(Err(cause)) => self.shared.fail(ProcessorError::DeadLetterFailed {
+                partition: self.first.received.assignment.partition.clone(),
+                offset: self.first.received.offset(),
+                cause,
+            }),
+            None => self.interrupted(),
+        }
+        false
+    }
+}
+
+/// `None` unless the error names at least one record, and only records of the write.
+fn errors_by_index(named: &Named, records: usize) -> Option<BTreeMap<usize, Failure>> {
+    let errors = named.errors.iter().map(|(index, error)| {
+        (*index < records).then(|| (*index, Failure::Error(Box::new(Arc::clone(error)))))
+    });
+    errors
+        .collect::<Option<BTreeMap<_, _>>>()
+        .filter(|errors| !errors.is_empty())
+}

@@ -1,0 +1,145 @@
+//! Decides whether an ordinary failure is its record's fault, or part of an outage that the handler has not marked.
+//!
+//! The evidence is the order in which calls started. Failures on different keys with no later success open the breaker, and a later
+//! success closes it. A record that such a success has overtaken is *singled out*: the dependency worked while it failed. Its retries
+//! do not open the breaker, or the poison records that remain after a backlog would keep each other from becoming dead letters.
+
+use std::time::{Duration, Instant};
+
+use super::work::Call;
+use super::{RouteId, Scheduler, Work};
+
+/// The failing keys that open the breaker. With default settings, they occur within one record's attempts even at one record per second.
+const KEYS: usize = 3;
+
+/// If the breaker was open for this long, the failures until then single no record out.
+const LONG_OUTAGE: Duration = Duration::from_secs(10);
+
+/// Identifies a record's key, or the record itself if it has none.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::processor) struct Subject(pub(in crate::processor) u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::processor) enum Blame {
+    /// The failure uses an attempt.
+    Record,
+    /// It would use the last attempt, but other records are about to show whether this is an outage.
+    Undecided,
+    Outage,
+}
+
+/// All numbers are those of calls, which start at 1.
+#[derive(Debug, Default)]
+pub(super) struct Breaker {
+    /// The latest failure of each key that no success has followed; at most [`KEYS`].
+    run: Vec<(Subject, u64)>,
+    opened_at: Option<Instant>,
+    last_success: u64,
+    /// The success that ended the latest long outage.
+    recovery: u64,
+}
+
+impl Breaker {
+    pub(super) const fn is_open(&self) -> bool {
+        self.opened_at.is_some()
+    }
+
+    /// `first_failure` is the record's first failed call since the latest long outage.
+    fn failed(
+        &mut self,
+        subject: Subject,
+        call: u64,
+        first_failure: &mut u64,
+        now: Instant,
+    ) -> Blame {
+        if call <= self.recovery {
+            return Blame::Outage;
+        }
+        if *first_failure <= self.recovery {
+            *first_failure = call;
+        }
+        if self.is_open() {
+            return Blame::Outage;
+        }
+        if *first_failure < self.last_success {
+            return Blame::Record;
+        }
+        self.run.retain(|(other, _)| *other != subject);
+        self.run.push((subject, call));
+        if self.run.len() < KEYS {
+            return Blame::Undecided;
+        }
+        self.opened_at = Some(now);
+        Blame::Outage
+    }
+
+    /// Returns whether a long outage has ended.
+    fn succeeded(&mut self, call: u64, now: Instant) -> bool {
+        self.last_success = self.last_success.max(call);
+        self.run.retain(|(_, failure)| *failure > call);
+        let opened_at = self.opened_at.take_if(|_| self.run.len() < KEYS);
+        let was_long = opened_at.is_some_and(|at| now >= at + LONG_OUTAGE);
+        if was_long {
+            self.recovery = call;
+        }
+        was_long
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Judges the ordinary failure of a call that has [returned](Self::returned). `is_last` says that blaming the record would give it up.
+    pub(in crate::processor) fn blame(
+        &mut self,
+        work: &mut Work<T>,
+        subject: Subject,
+        is_last: bool,
+        now: Instant,
+    ) -> Blame {
+        let route = &mut self.routes[work.call.route.0];
+        let Some(breaker) = &mut route.breaker else {
+            return Blame::Record;
+        };
+        // A batch is no evidence, because one record can make it fail.
+        let blame = match work.call.records {
+            1 => breaker.failed(
+                subject,
+                work.call.number,
+                &mut work.first.first_failure,
+                now,
+            ),
+            _ if breaker.is_open() => Blame::Outage,
+            _ => Blame::Record,
+        };
+        match blame {
+            Blame::Undecided if !is_last || route.fresh + route.first_attempts == 0 => {
+                Blame::Record
+            }
+            blame => blame,
+        }
+    }
+
+    pub(super) fn call_succeeded(&mut self, call: &Call, now: Instant) {
+        if let Some(breaker) = &mut self.routes[call.route.0].breaker
+            && breaker.succeeded(call.number, now)
+        {
+            self.retry_all(call.route);
+        }
+    }
+
+    /// Retries what failed during the outage at once. Poison records are singled out only while others are still succeeding.
+    fn retry_all(&mut self, route: RouteId) {
+        let partitions = &self.partitions;
+        let waiting = self.backoffs.extract(|id, batch| {
+            partitions[id].route == route && batch.first.is_in_outage && !batch.first.has_delay
+        });
+        for (id, batch) in waiting {
+            self.partitions[id].queue.push_retry(batch);
+            self.refresh(id);
+        }
+        for index in Vec::from_iter(self.topics.iter().map(|(index, _)| index)) {
+            if self.topics[index].route == route {
+                self.end_outage(index);
+            }
+        }
+    }
+}

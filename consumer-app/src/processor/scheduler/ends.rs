@@ -1,0 +1,105 @@
+//! Stops each partition at the end offset that it had when it was assigned, for `until_end`.
+
+use kafka_types::TopicPartition;
+
+use super::Scheduler;
+use super::partition::Partition;
+use crate::processor::tracker::Tracker;
+
+/// Changes with each reassignment and rewind, which make the result of an earlier lookup stale.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::processor) struct Lookup(u64);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum End {
+    Unbounded,
+    /// The partition takes no records yet.
+    Unknown(Lookup),
+    At(i64, Lookup),
+}
+
+/// How far a partition is from its end. Later variants are closer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::processor) enum Progress {
+    Reading,
+    /// All its records have been admitted, and some are unfinished.
+    Handling,
+    /// It started beyond its end, which may mean that its committed offset is out of range.
+    Beyond,
+    Finished,
+}
+
+impl<T> Partition<T> {
+    fn position(&self) -> Option<i64> {
+        self.tracker.as_ref().and_then(Tracker::next_offset)
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.end, End::At(end, _) if self.position() >= Some(end) && self.deferred.is_none())
+    }
+
+    pub(super) fn may_read(&self) -> bool {
+        !matches!(self.end, End::Unknown(_)) && !self.has_ended()
+    }
+
+    /// The offset at which it takes no more records.
+    pub(super) const fn bound(&self) -> i64 {
+        match self.end {
+            End::At(end, _) => end,
+            End::Unbounded | End::Unknown(_) => i64::MAX,
+        }
+    }
+}
+
+impl<T> Scheduler<T> {
+    /// Forgets the partition's end. After a truncation or in a recreated topic, the position might never reach it.
+    pub(super) fn reset_end(&mut self, id: usize) {
+        if self.limits.is_bounded {
+            self.calls += 1;
+            self.partitions[id].end = End::Unknown(Lookup(self.calls));
+        }
+    }
+
+    /// The partitions whose end is unknown, and those that the consumer has read to the log end before it: their log has shrunk.
+    pub(in crate::processor) fn ends_to_look_up(
+        &self,
+        is_at_log_end: impl Fn(&TopicPartition) -> bool,
+    ) -> Vec<(TopicPartition, Lookup)> {
+        let wanted = self.partitions.iter().filter_map(|(_, partition)| {
+            let lookup = match partition.end {
+                End::Unknown(lookup) => lookup,
+                End::At(_, lookup) if partition.may_read() && is_at_log_end(&partition.name) => {
+                    lookup
+                }
+                End::Unbounded | End::At(..) => return None,
+            };
+            Some((partition.name.clone(), lookup))
+        });
+        wanted.collect()
+    }
+
+    /// A known end can only move back.
+    pub(in crate::processor) fn set_end(
+        &mut self,
+        name: &TopicPartition,
+        lookup: Lookup,
+        end: i64,
+    ) {
+        if let Some(&id) = self.by_name.get(name)
+            && let partition = &mut self.partitions[id]
+            && matches!(partition.end, End::Unknown(own) | End::At(_, own) if own == lookup)
+        {
+            partition.end = End::At(end.min(partition.bound()), lookup);
+            self.refresh(id);
+        }
+    }
+
+    pub(in crate::processor) fn progress(&self, name: &TopicPartition) -> Progress {
+        match self.get(name).filter(|partition| partition.has_ended()) {
+            None => Progress::Reading,
+            Some(partition) if partition.jobs > 0 => Progress::Handling,
+            Some(partition) if partition.position() > Some(partition.bound()) => Progress::Beyond,
+            Some(_) => Progress::Finished,
+        }
+    }
+}

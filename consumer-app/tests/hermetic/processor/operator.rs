@@ -1,0 +1,129 @@
+//! An operator skips one stuck record, or writes it as a dead letter.
+
+use consumer_app::processor::{ControlError, Outage};
+use futures_util::StreamExt;
+use test_broker::ShareRecordState::{Accepted, Rejected};
+
+use super::share_group::worker;
+use super::*;
+use crate::share::in_state;
+use crate::support::{run, tp};
+
+#[test]
+fn a_record_is_given_up_whether_it_hangs_backs_off_or_waits() {
+    for (hangs, is_letter, is_paused) in [
+        (true, false, false),
+        (true, true, true),
+        (false, true, false),
+        (false, false, true),
+    ] {
+        run(async {
+            let broker = with_dead_letters(keyed(1, 12, 3));
+            let service = Service::start(
+                processor(&broker).dead_letter_topic("dead"),
+                move |record| async move {
+                    hang_if(hangs && record.offset() == 1).await?;
+                    down_if(record.offset() == 1).await
+                },
+            );
+            let handle = &service.handle;
+            sleep(SECOND * 100).await;
+            let stuck = &handle.metrics().oldest_unfinished[0];
+            assert_eq!(
+                (stuck.offset, stuck.last_error.as_deref()),
+                (1, (!hangs).then_some("down"))
+            );
+            if is_paused {
+                handle.pause().unwrap();
+            }
+            for offset in [7, 1] {
+                match is_letter {
+                    true => handle.dead_letter(&tp(0), offset).await.unwrap(),
+                    false => handle.skip(&tp(0), offset).await.unwrap(),
+                }
+            }
+            for (partition, offset) in [(0, 1), (0, 2), (0, 12), (0, -1), (1, 1)] {
+                let result = handle.skip(&tp(partition), offset).await;
+                assert!(matches!(result, Err(ControlError::NotUnfinished { .. })));
+            }
+            handle.resume().unwrap();
+            until(|| committed(&broker, 0) == 12).await;
+            let metrics = handle.metrics();
+            let expected = if is_letter { (2, 0) } else { (0, 2) };
+            assert_eq!((letters(&broker), metrics.skipped), expected);
+            assert_eq!(
+                (
+                    metrics.held_bytes,
+                    metrics.failing_keys,
+                    metrics.routes[0].running
+                ),
+                (0, 0, 0)
+            );
+            let mut offsets = service.journal.offsets(0);
+            offsets.sort_unstable();
+            assert_eq!(offsets, [0, 2, 3, 4, 5, 6, 8, 9, 10, 11]);
+        });
+    }
+}
+
+#[test]
+fn one_record_of_a_stuck_batch_is_skipped_and_the_others_keep_their_order() {
+    for (is_sink, hangs) in [(false, false), (false, true), (true, false), (true, true)] {
+        run(async {
+            let (broker, journal) = (keyed(1, 10, 1), Journal::default());
+            let (processor, entries) = (processor(&broker), journal.clone());
+            let handle = processor.handle();
+            let handler = move |rows: Vec<Delivery>| {
+                let entries = entries.clone();
+                async move {
+                    let is_stuck = rows.iter().any(|row| row.offset() == 0);
+                    hang_if(is_stuck && hangs).await?;
+                    if is_stuck {
+                        return Err(Outage::new("down").into());
+                    }
+                    rows.iter().for_each(|row| entries.add(row));
+                    Handled::Ok(())
+                }
+            };
+            let _task = match is_sink {
+                true => spawn_local(processor.run_sink(10, SECOND, handler)),
+                false => spawn_local(processor.run_batches(10, handler)),
+            };
+            sleep(SECOND * 100).await;
+            let refused = handle.dead_letter(&tp(0), 0).await;
+            assert_eq!(refused, Err(ControlError::NoDeadLetters));
+            handle.skip(&tp(0), 0).await.unwrap();
+            until(|| committed(&broker, 0) == 10).await;
+            assert_eq!(journal.offsets(0), Vec::from_iter(1..10_i64));
+        });
+    }
+}
+
+#[test]
+fn a_share_group_rejects_a_skipped_record() {
+    run(async {
+        let broker = keyed(1, 3, 1);
+        let service = Service::start(worker(&broker), |record| hang_if(record.offset() == 1));
+        until(|| in_state(&broker, Accepted) == [0, 2]).await;
+        service.handle.skip(&tp(0), 1).await.unwrap();
+        until(|| in_state(&broker, Rejected) == [1]).await;
+    });
+}
+
+#[test]
+fn a_delivery_that_a_stream_holds_cannot_be_skipped() {
+    run(async {
+        let broker = keyed(1, 1, 1);
+        let processor = processor(&broker);
+        let handle = processor.handle();
+        let mut stream = processor.stream().await.unwrap();
+        let held = stream.next().await.unwrap().unwrap();
+        let result = handle.skip(&tp(0), 0).await;
+        assert!(matches!(
+            result,
+            Err(ControlError::StillRunning { offset: 0, .. })
+        ));
+        held.ack();
+        until(|| committed(&broker, 0) == 1).await;
+    });
+}

@@ -1,0 +1,213 @@
+//! Patterns, and a handler for each topic.
+
+use consumer_app::processor::{Order, Route, with_state};
+
+use super::*;
+use crate::support::run;
+
+fn topics(names: &[&str], records: i64) -> TestBroker {
+    let broker = with_dead_letters(broker(1));
+    for name in names {
+        broker.create_topic(name, 1).unwrap();
+        append_to(&broker, name, 0, 0..records, 1);
+    }
+    broker
+}
+
+fn counting(counter: &Counter) -> impl Fn(Delivery) -> std::future::Ready<Handled> + use<> {
+    with_state(counter.clone(), |counter, _| {
+        counter.count_if(true);
+        std::future::ready(Ok(()))
+    })
+}
+
+#[test]
+fn each_route_has_its_own_handler_slots_order_and_last_resort() {
+    for (key, value) in PROTOCOLS {
+        println!("{key}={value}");
+        run(async {
+            let broker = topics(&["ev.slow", "evxslow", "ev.a", "bad", "lossy"], 100);
+            let events = Counter::default();
+            let router = member(&broker)
+                .set(key, value)
+                .set("metadata.max.age.ms", "10000")
+                .router()
+                .max_attempts(1)
+                .route(Route::pattern(r"ev\..*", counting(&events)))
+                .route(Route::topic("ev.slow", |_| hang_if(true)).concurrency(3))
+                .route(Route::topic("bad", |_| fail_if(true)).dead_letter_topic("dead"))
+                .route(
+                    Route::topic("lossy", async |record: Delivery| {
+                        hang_if(record.offset() == 50).await?;
+                        fail_if(true).await
+                    })
+                    .order(Order::Partition)
+                    .skip_failed(),
+                );
+            let handle = router.handle();
+            let _task = spawn_local(router.local().run_routes());
+            sleep(SECOND * 30).await;
+            broker.create_topic("ev.b", 1).unwrap();
+            append_to(&broker, "ev.b", 0, 0..100, 1);
+            sleep(SECOND * 90).await;
+            let metrics = handle.metrics();
+            assert_eq!(
+                (events.get(), letters(&broker), metrics.skipped),
+                (200, 100, 50)
+            );
+            let running = metrics
+                .routes
+                .iter()
+                .map(|route| (route.name.as_str(), route.running));
+            assert_eq!(
+                Vec::from_iter(running),
+                [(r"ev\..*", 0), ("ev.slow", 3), ("bad", 0), ("lossy", 1)]
+            );
+            assert_eq!(broker.group("g").unwrap().members.len(), 1);
+        });
+    }
+}
+
+#[test]
+fn routes_share_the_processors_rate_limit_equally_and_keep_their_own() {
+    run(async {
+        let broker = topics(&["a", "b", "c"], 2000);
+        let counters = [(); 3].map(|()| Counter::default());
+        let router = member(&broker)
+            .router()
+            .rate_limit(22, SECOND)
+            .route(Route::topic("a", counting(&counters[0])))
+            .route(Route::topic("b", counting(&counters[1])))
+            .route(Route::topic("c", counting(&counters[2])).rate_limit(2, SECOND));
+        let _task = spawn_local(router.local().run_routes());
+        until(|| counters[2].get() == 100).await;
+        let [a, b, _] = counters.map(|counter| counter.get());
+        assert!(
+            (480..=520).contains(&a) && (480..=520).contains(&b),
+            "{a} {b}"
+        );
+    });
+}
+
+#[test]
+fn the_backlog_of_a_paused_or_limited_route_does_not_starve_another() {
+    for is_paused in [true, false] {
+        run(async {
+            let broker = broker(8);
+            broker.create_topic("fast", 1).unwrap();
+            for batch in 0..160 {
+                append(&broker, batch % 8, 0..20, 5000);
+            }
+            let (slow, fast) = (Counter::default(), Counter::default());
+            let router = member(&broker)
+                .set("buffer.memory", "4194304")
+                .router()
+                .route(Route::topic("t", counting(&slow)).rate_limit(1, SECOND))
+                .route(Route::topic("fast", counting(&fast)));
+            if is_paused {
+                router.handle().route("t").pause().unwrap();
+            }
+            let _task = spawn_local(router.local().run_routes());
+            sleep(SECOND * 10).await;
+            (0..100).for_each(|_| append_to(&broker, "fast", 0, 0..20, 5000));
+            sleep(SECOND * 15).await;
+            assert_eq!((fast.get(), slow.get() == 0), (2000, is_paused));
+        });
+    }
+}
+
+#[test]
+fn a_pattern_finds_its_topics() {
+    run(async {
+        let broker = topics(&["ev-a", "ev-b", "my-ev-c"], 10);
+        let processor = member(&broker).processor_matching("ev-.").until_end();
+        let handled = Counter::default();
+        processor.local().run(counting(&handled)).await.unwrap();
+        assert_eq!(handled.get(), 20);
+    });
+}
+
+#[test]
+fn unusable_combinations_are_rejected_at_the_start() {
+    run(async {
+        let broker = broker(1);
+        let (member, route) = (|| member(&broker), |topic| Route::topic(topic, succeed));
+        let many = (0..65).fold(member().router(), |router, index| {
+            router.route(Route::topic(&format!("t{index}"), succeed))
+        });
+        let misnamed = member().router().route(route("t"));
+        misnamed.handle().route("u").pause().unwrap();
+        let routed = [
+            (member().router(), "at least one topic"),
+            (
+                member().processor(["t"]).route(route("u")),
+                "begin with router()",
+            ),
+            (
+                member().router().route(route("t")).route(route("t")),
+                "the same topic",
+            ),
+            (
+                member()
+                    .router()
+                    .route(route("t").dead_letter_topic("u"))
+                    .route(route("u")),
+                "must not be one of the processed",
+            ),
+            (
+                member().router().route(route("t").concurrency(0)),
+                "concurrency",
+            ),
+            (
+                member().router().route(route("t")).share_group(),
+                "share group cannot acquire",
+            ),
+            (many, "at most 64"),
+            (misnamed, "route that does not exist"),
+        ];
+        for (processor, expected) in routed {
+            let error = processor
+                .local()
+                .run_routes()
+                .await
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+        let single = [
+            (member().router().route(route("t")), "end with run_routes()"),
+            (
+                member()
+                    .processor_matching("t.*")
+                    .dead_letter_topic("t.dlq"),
+                "must not be one of the processed",
+            ),
+            (member().processor_matching("t("), "pattern t( is not valid"),
+            (
+                member().processor_matching("t.*").share_group(),
+                "cannot subscribe to a pattern",
+            ),
+            (
+                processor(&broker).share_group().until_end(),
+                "need a consumer group",
+            ),
+            (
+                processor(&broker).share_group().redrive(),
+                "need a consumer group",
+            ),
+            (processor(&broker).rate_limit(0, SECOND), "at least 1 call"),
+            (processor(&broker).rate_limit(1, Duration::ZERO), "not zero"),
+            (processor(&broker).retry_for(Duration::ZERO), "retry_for"),
+            (processor(&broker).max_batch_bytes(1), "only to run_sink"),
+        ];
+        for (processor, expected) in single {
+            let error = processor
+                .local()
+                .run(succeed)
+                .await
+                .unwrap_err()
+                .to_string();
+            assert!(error.contains(expected), "{error}");
+        }
+    });
+}
