@@ -215,12 +215,16 @@ impl<T> Scheduler<T> {
             let route = &self.routes[partition.route.0];
             let will_start = match &self.collector {
                 None => partition.is_open && partition.jobs > 0,
-                Some(collector) => {
-                    partition.is_ready && (collector.outages == 0 || route.held_until.is_none())
-                }
+                Some(_) => partition.is_ready,
             };
-            partition.running > 0 || (will_start && !route.is_paused)
+            partition.running > 0 || (will_start && self.is_worth_draining(route))
         })
+    }
+
+    /// A drain waits neither for a resume nor for the end of a sink's outage.
+    fn is_worth_draining(&self, route: &Route) -> bool {
+        let is_sink_down = (self.collector.as_ref()).is_some_and(|collector| collector.outages > 0);
+        !(route.is_paused || (is_sink_down && route.held_until.is_some()))
     }
 
     /// How many more records of a share group could start at once, with room kept for those that wait or are in backoff.
@@ -231,10 +235,17 @@ impl<T> Scheduler<T> {
             waiting += partition.queue.len();
             retries += partition.brake.as_ref().map_or(0, |brake| brake.calls());
         }
-        let slots = route.concurrency.saturating_sub(route.running + retries);
+        // A sink has one slot by default, so a record in backoff takes a place in the batch instead.
+        let (retried_calls, retried_records) = match self.collector {
+            None => (retries, 0),
+            Some(_) => (0, retries.min(self.limits.batch_size / 2)),
+        };
+        let slots = route
+            .concurrency
+            .saturating_sub(route.running + retried_calls);
         (slots.min(self.allowed_calls(route)))
             .saturating_mul(self.limits.batch_size)
-            .saturating_sub(waiting)
+            .saturating_sub(waiting + retried_records)
     }
 
     /// The vacancies of a stream that waits for an item. Its real concurrency is unknown, so this at most doubles what it runs.
@@ -253,7 +264,7 @@ impl<T> Scheduler<T> {
 
     /// Whether a record is running or ready to start.
     pub(super) fn is_busy(&self) -> bool {
-        let is_ready = |route: &Route| !route.turns.is_empty() && !route.is_paused;
+        let is_ready = |route: &Route| !route.turns.is_empty() && self.is_worth_draining(route);
         self.running_records > 0 || self.routes.iter().any(is_ready)
     }
 

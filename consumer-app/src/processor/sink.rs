@@ -72,7 +72,7 @@ impl<S: Future> Processor<S> {
 /// Names the records that made a [sink's](Processor::run_sink) write fail, which saves the search for them. It is recognized like
 /// [`Permanent`](super::Permanent).
 ///
-/// A record whose error is `Permanent` is given up at once, and one whose error is an [`Outage`](super::Outage) joins the next batch
+/// A record whose error is `Permanent` is given up as soon as the order allows, and one whose error is an [`Outage`](super::Outage) joins the next batch
 /// after a backoff. Any other is retried alone. If no record is named, or an index is not in the batch, the batch is halved as usual.
 ///
 /// ```

@@ -164,7 +164,12 @@ impl Attempt {
                     None | Some(Some(Mark::Outage)) => {
                         state.scheduler.settle(single, Outcome::Abandoned, now)
                     }
-                    Some(Some(Mark::Permanent)) if may_give_up => given_up.push((index, single)),
+                    // Unless it holds its key, later records of the key could be written before its dead letter.
+                    Some(Some(Mark::Permanent))
+                        if may_give_up && (are_others_written || single.first.holds_key) =>
+                    {
+                        given_up.push((index, single))
+                    }
                     Some(_) => state.scheduler.settle(single, Outcome::Named, now),
                 }
             }

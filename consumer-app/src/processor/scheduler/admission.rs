@@ -88,9 +88,10 @@ impl<T> Scheduler<T> {
             || fresh.saturating_mul(route.turns.len().max(1)) < self.enough(route)
     }
 
-    /// The bytes that the partition may add from its share, and from the pool. Reading ahead is no reason to use the pool.
+    /// The bytes that the partition may add from its share, and from the pool. Reading ahead is no reason to use the pool, and
+    /// a stopped route would only keep it from the others.
     fn room(&self, id: usize) -> (u64, u64) {
-        let pool = if self.is_running_low(id) {
+        let pool = if self.is_running_low(id) && !self.route_of(id).is_stopped() {
             self.budget.pool_free()
         } else {
             0
@@ -107,11 +108,12 @@ impl<T> Scheduler<T> {
         self.overdraft.is_some_and(|record| record.partition == id)
     }
 
-    /// Whether there is no overdraft, or one that is in backoff.
+    /// Whether there is no overdraft, or one that is in backoff or whose route is stopped.
     fn can_overdraw(&self) -> bool {
         self.overdraft.is_none_or(|record| {
             let partition = &self.partitions[record.partition];
-            partition.running == 0 && partition.queue.len() == 0
+            partition.running == 0
+                && (partition.queue.len() == 0 || self.route_of(record.partition).is_stopped())
         })
     }
 
@@ -127,7 +129,7 @@ impl<T> Scheduler<T> {
             return true;
         }
         partition.needed.is_some_and(|needed| match partition.jobs {
-            0 => !self.fits(id, needed) && !self.can_overdraw(),
+            0 => !self.fits(id, needed) && (self.route_of(id).is_stopped() || !self.can_overdraw()),
             _ => !self.fits(id, needed.max(self.budget.share() / 4)),
         })
     }
@@ -228,9 +230,23 @@ impl<T> Scheduler<T> {
             return;
         };
         let partition = &mut self.partitions[id];
+        let bound = partition.bound();
         let Some(tracker) = &mut partition.tracker else {
             return;
         };
+        // The consumer may have delivered records after the end, which were dropped. Following it would commit them.
+        if tracker.next_offset() == Some(bound)
+            && to.offset >= bound
+            && matches!(cause, JumpCause::Lookup | JumpCause::TopicIdChange)
+        {
+            return tracker.follow(
+                Position {
+                    offset: bound,
+                    ..to
+                },
+                cause,
+            );
+        }
         let is_rewind = tracker.next_offset() > Some(to.offset)
             || matches!(cause, JumpCause::NewTopic | JumpCause::TopicIdChange);
         tracker.follow(to, cause);
@@ -294,7 +310,7 @@ impl<T> Scheduler<T> {
         if (is_known && !is_deferred) || offset >= partition.bound() || self.fits(id, bytes) {
             return Oversized::Deliver;
         }
-        if partition.jobs == 0 {
+        if partition.jobs == 0 && !self.route_of(id).is_stopped() {
             self.sequence += 1;
             let claim = *self.partitions[id].claim.get_or_insert(self.sequence);
             if self.can_overdraw() && !self.has_claim_before(claim) {
@@ -319,7 +335,7 @@ impl<T> Scheduler<T> {
         })
     }
 
-    /// Drops the copy of the overdraft if it is in backoff, and keeps its attempts.
+    /// Drops the copy of the overdraft if it cannot start, and keeps its attempts.
     pub(super) fn defer_overdraft(&mut self) {
         let Some(overdraft) = self.overdraft.filter(|_| self.can_overdraw()) else {
             return;
@@ -327,7 +343,9 @@ impl<T> Scheduler<T> {
         let id = overdraft.partition;
         let batch = (overdraft.retry_at)
             .and_then(|due| self.backoffs.remove(due, overdraft.sequence))
-            .or_else(|| self.partitions[id].brake.as_mut()?.take_retry());
+            .or_else(|| self.partitions[id].brake.as_mut()?.take_retry())
+            .or_else(|| self.partitions[id].queue.pop_retry())
+            .or_else(|| self.partitions[id].queue.pop_nth(0));
         let Some(mut job) = batch.map(|batch| batch.first) else {
             return;
         };

@@ -111,7 +111,11 @@ impl<T> Scheduler<T> {
                 if partition.backlog != Backlog::None {
                     self.set_paused(id, true);
                 }
-            } else if partition.jobs == 0 && !is_in_backoff && !is_overdraft_stalled {
+            } else if partition.jobs == 0
+                && !self.route_of(id).is_stopped()
+                && !is_in_backoff
+                && !is_overdraft_stalled
+            {
                 // The overdraft goes round the partitions that have a lease, so one that waits for it must keep its own.
                 self.set_paused(id, false);
             } else if partition.is_open

@@ -101,9 +101,14 @@ impl Route {
         self.held_until = self.held_until.max(Some(until));
     }
 
+    /// Whether it starts no call, however long its records wait for a slot or the rate limit.
+    pub(super) const fn is_stopped(&self) -> bool {
+        self.is_paused || self.held_until.is_some()
+    }
+
     /// The least time between two calls of one partition, on average, that its limits allow.
     pub(super) fn pace(&self) -> Duration {
-        if self.is_paused || self.held_until.is_some() {
+        if self.is_stopped() {
             return STOPPED_PACE;
         }
         let partitions = u32::try_from(self.turns.len().max(1)).unwrap_or(u32::MAX);
@@ -146,7 +151,7 @@ impl<T> Scheduler<T> {
 
     /// The calls that pauses, holds and rate limits allow now, whether or not they have slots.
     pub(super) fn allowed_calls(&self, route: &Route) -> usize {
-        if route.is_paused || route.held_until.is_some() {
+        if route.is_stopped() {
             return 0;
         }
         let available = |limiter: &Option<Limiter>| {

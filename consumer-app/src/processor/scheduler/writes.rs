@@ -22,6 +22,7 @@ pub(in crate::processor) struct WriteLimits {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Due {
+    /// Its records are flushed, or were in a failed write.
     Now,
     At(Instant),
 }
@@ -41,6 +42,8 @@ pub(super) struct Collector {
     due: BTreeSet<(Due, usize)>,
     /// The partitions with a single record whose backoff has ended.
     retries: BTreeSet<usize>,
+    /// The partitions with records to write and no room for more. They make a write due, but do not get ahead of the others.
+    full: BTreeSet<usize>,
     records: usize,
     bytes: u64,
     clock: Option<Instant>,
@@ -59,6 +62,7 @@ impl Collector {
             limits,
             due: BTreeSet::new(),
             retries: BTreeSet::new(),
+            full: BTreeSet::new(),
             records: 0,
             bytes: 0,
             clock: None,
@@ -106,6 +110,7 @@ impl<T> Scheduler<T> {
         !collector.due.is_empty()
             && (collector.next_due().is_none()
                 || collector.is_flushing
+                || !collector.full.is_empty()
                 || collector.records >= self.limits.batch_size
                 || collector.bytes >= collector.limits.bytes
                 || self.budget.free() == 0)
@@ -119,8 +124,7 @@ impl<T> Scheduler<T> {
         let partition = &self.partitions[id];
         let oldest = partition.queue.first_fresh().filter(|_| partition.is_open);
         let new = oldest.map_or_else(Collected::default, |oldest| {
-            let is_urgent =
-                partition.is_flushing || oldest.batch_limit != UNLIMITED || self.is_full(id);
+            let is_urgent = partition.is_flushing || oldest.batch_limit != UNLIMITED;
             let tracker = partition.tracker.as_ref().filter(|_| !is_urgent);
             let received = tracker.and_then(|tracker| tracker.received_at(oldest.receipt.offset));
             let records = partition.queue.fresh();
@@ -131,6 +135,7 @@ impl<T> Scheduler<T> {
                 bytes: partition.queue.fresh_bytes().saturating_sub(overhead),
             }
         });
+        let is_full = new.due.is_some() && self.is_full(id);
         let has_retry = partition.is_open && partition.queue.has_retry();
         let old = std::mem::replace(&mut self.partitions[id].collected, new);
         let Some(collector) = &mut self.collector else {
@@ -144,10 +149,15 @@ impl<T> Scheduler<T> {
             }
             collector.due.extend(new.due.map(|due| (due, id)));
         }
-        if has_retry {
-            collector.retries.insert(id);
-        } else {
-            collector.retries.remove(&id);
+        for (set, is_member) in [
+            (&mut collector.retries, has_retry),
+            (&mut collector.full, is_full),
+        ] {
+            if is_member {
+                set.insert(id);
+            } else {
+                set.remove(&id);
+            }
         }
     }
 
@@ -273,9 +283,8 @@ impl<T> Scheduler<T> {
 
     /// A write has freed memory, so partitions that were full can wait for more records again.
     pub(super) fn collect_again(&mut self) {
-        let due = self.collector.iter().flat_map(|collector| &collector.due);
-        let urgent = due.take_while(|(due, _)| *due == Due::Now);
-        for id in Vec::from_iter(urgent.map(|(_, id)| *id)) {
+        let full = self.collector.iter().flat_map(|collector| &collector.full);
+        for id in Vec::from_iter(full.copied()) {
             self.refresh(id);
         }
     }

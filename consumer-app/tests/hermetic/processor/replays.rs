@@ -5,7 +5,7 @@ use consumer_app::processor::Permanent;
 use test_broker::{ApiKey, BatchBuilder, Fault};
 
 use super::*;
-use crate::support::run;
+use crate::support::{broker_of, run};
 
 async fn complete(service: Service) -> Journal {
     timeout(SECOND * 300, service.task)
@@ -212,5 +212,28 @@ fn a_redrive_restores_the_origin_and_its_letters_neither_grow_nor_loop() {
             assert_eq!(seen, all[if round == 0 { 0 } else { 2 }..]);
             assert_eq!(letters(&broker), 6 + 2 * round);
         }
+    });
+}
+
+#[test]
+fn a_truncation_after_the_end_does_not_move_the_commit() {
+    run(async {
+        let broker = broker_of(2, 1);
+        append(&broker, 0, 0..10, 1);
+        broker.inject(Fault::delay(SECOND * 20).on(ApiKey::Fetch).times(1));
+        let service = Service::start(processor(&broker).until_end(), async |_| {
+            sleep(SECOND * 60).await;
+            Ok(())
+        });
+        sleep(SECOND * 10).await;
+        (0..2).for_each(|_| append(&broker, 0, 0..10, 1));
+        sleep(SECOND * 20).await;
+        broker.truncate("t", 0, 20).unwrap();
+        broker.move_leader("t", 0, 2).unwrap();
+        append(&broker, 0, 0..20, 1);
+        assert_eq!(
+            (complete(service).await.len(), committed(&broker, 0)),
+            (10, 10)
+        );
     });
 }

@@ -9,7 +9,9 @@ fn topics(names: &[&str], records: i64) -> TestBroker {
     let broker = with_dead_letters(broker(1));
     for name in names {
         broker.create_topic(name, 1).unwrap();
-        append_to(&broker, name, 0, 0..records, 1);
+        if records > 0 {
+            append_to(&broker, name, 0, 0..records, 1);
+        }
     }
     broker
 }
@@ -209,5 +211,28 @@ fn unusable_combinations_are_rejected_at_the_start() {
                 .to_string();
             assert!(error.contains(expected), "{error}");
         }
+    });
+}
+
+#[test]
+fn a_paused_route_does_not_keep_the_overdraft_from_another() {
+    run(async {
+        let broker = topics(&["a", "b"], 0);
+        let counters = [(); 2].map(|()| Counter::default());
+        let router = member(&broker)
+            .set("buffer.memory", "2097152")
+            .router()
+            .route(Route::topic("a", counting(&counters[0])))
+            .route(Route::topic("b", counting(&counters[1])));
+        let handle = router.handle().route("a");
+        handle.pause().unwrap();
+        let _task = spawn_local(router.local().run_routes());
+        for topic in ["a", "b"] {
+            append_to(&broker, topic, 0, [0], 900_000);
+            sleep(SECOND * 20).await;
+        }
+        until(|| counters[1].get() == 1).await;
+        handle.resume().unwrap();
+        until(|| counters[0].get() == 1).await;
     });
 }

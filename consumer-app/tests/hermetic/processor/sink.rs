@@ -325,3 +325,75 @@ fn until_end_does_not_wait_for_the_last_batch_to_fill() {
         assert_eq!(store.writes(), [100, 50]);
     });
 }
+
+#[test]
+fn a_share_group_keeps_acquiring_beside_a_failing_record() {
+    run(async {
+        let (broker, store) = (keyed(1, 300, 1), Store::default());
+        let sink = worker(&broker).retry_for(HOUR);
+        let _service = store.start(sink, (50, SECOND), |rows| {
+            reject_if(rows.iter().any(|row| row.offset() == 3))
+        });
+        until(|| store.rows.len() == 299).await;
+    });
+}
+
+#[test]
+fn a_share_group_does_not_wait_for_an_outage_at_the_stop() {
+    run(async {
+        let (broker, store) = (keyed(1, 10, 1), Store::default());
+        let service = store.start(worker(&broker), (10, SECOND), |_| {
+            Err(Outage::new("down").retry_after(HOUR).into())
+        });
+        sleep(SECOND * 30).await;
+        let began = Instant::now();
+        service.stop().await;
+        assert!(began.elapsed() < SECOND * 10);
+    });
+}
+
+#[test]
+fn full_partitions_do_not_starve_the_others() {
+    run(async {
+        let (broker, store) = (broker(4), Store::default());
+        for batch in 0..300 {
+            append(&broker, batch % 3, 0..10, 10_000);
+        }
+        let small = member(&broker)
+            .set("buffer.memory", "8388608")
+            .processor(["t"]);
+        let _service = store.start(small.rate_limit(1, SECOND), (10, SECOND), accept);
+        sleep(SECOND * 20).await;
+        append(&broker, 3, [0], 1);
+        sleep(SECOND * 70).await;
+        let written = [0, 1, 2, 3].map(|partition| store.rows.offsets(partition).len());
+        assert!(
+            written[..3].iter().all(|rows| *rows >= 100) && written[3] == 1,
+            "{written:?}"
+        );
+    });
+}
+
+#[test]
+fn later_records_of_a_key_wait_for_the_letter_of_a_named_one() {
+    run(async {
+        let (broker, store) = (with_dead_letters(keyed(1, 3, 1)), Store::default());
+        let produce = test_broker::Fault::delay(SECOND * 20).on(test_broker::ApiKey::Produce);
+        broker.inject(produce);
+        let _service = store.start(
+            processor(&broker).dead_letter_topic("dead"),
+            (3, SECOND),
+            |rows| {
+                let index = rows.iter().position(|row| row.offset() == 1);
+                index.map_or(Ok(()), |index| {
+                    Err(BadRecords::nothing_written()
+                        .with(index, Permanent::new("malformed"))
+                        .into())
+                })
+            },
+        );
+        sleep(SECOND * 15).await;
+        assert_eq!(store.rows.offsets(0), [0]);
+        until(|| store.rows.offsets(0) == [0, 2]).await;
+    });
+}
