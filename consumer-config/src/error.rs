@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::feature::Feature;
 use super::key::{ConfigKey, named};
 use super::kind::ParseFailure;
 use super::secret::HIDDEN;
@@ -42,8 +43,8 @@ pub enum ConfigError {
         /// The values that are accepted, because they need no support.
         accepted: &'static [&'static str],
     },
-    /// The key, or this value, needs a feature that is not available.
-    #[error("{key}: not supported yet: {what}{}", accepted_note(.accepted))]
+    /// The key, or this value, needs a feature that is not implemented, or a Cargo feature that this build lacks.
+    #[error("{key}: not supported{}: {what}{}", yet(.what), accepted_note(.accepted))]
     NotYetSupported {
         /// The key.
         key: &'static str,
@@ -123,6 +124,12 @@ fn unknown_key_advice(key: &str, similar: Option<&str>) -> String {
             .to_owned();
     }
     suggestion(similar)
+}
+
+/// A Cargo feature can be enabled today, so its message must not suggest waiting for a release.
+fn yet(what: &str) -> &'static str {
+    let is_optional = Feature::ALL.map(Feature::describe).contains(&what);
+    if is_optional { "" } else { " yet" }
 }
 
 fn suggestion(key: Option<&str>) -> String {

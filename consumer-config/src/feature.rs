@@ -9,6 +9,8 @@ pub(super) enum Feature {
 }
 
 impl Feature {
+    pub(super) const ALL: [Self; 3] = [Self::Tls, Self::Sasl, Self::Tokens];
+
     /// Whether this build includes the feature.
     pub(super) const fn is_built(self) -> bool {
         match self {

@@ -80,11 +80,11 @@ fn check_group_protocol(config: &ConsumerConfig, errors: &mut ConfigErrors) {
 }
 
 fn check_security(config: &ConsumerConfig, errors: &mut ConfigErrors) {
-    let mut missing = |key: &str, feature: Feature, accepted| {
+    let mut missing = |key, feature: Feature, accepted| {
         if !feature.is_built() {
-            errors.push(ConfigError::NotSupported {
-                key: key.to_owned(),
-                reason: feature.describe(),
+            errors.push(ConfigError::NotYetSupported {
+                key,
+                what: feature.describe(),
                 accepted,
             });
         }

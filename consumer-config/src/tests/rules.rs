@@ -124,6 +124,19 @@ fn a_mechanism_missing_from_the_build_is_rejected_by_name() {
     }
 }
 
+/// `.ci/lean` runs this test, because the workspace's build has the features.
+#[cfg(not(any(feature = "aws-msk-iam", feature = "google", feature = "oidc")))]
+#[test]
+fn a_missing_cargo_feature_is_named_in_the_released_variant() {
+    const KEY: &str = "sasl.oauthbearer.token.endpoint.url";
+    let errors = config(&[(KEY, "http://localhost")]).validate().unwrap_err();
+    let [error @ ConfigError::NotYetSupported { key: KEY, .. }] = errors.as_slice() else {
+        panic!("{errors:?}")
+    };
+    let expected = "not supported: OIDC token retrieval requires the Cargo feature `oidc`";
+    assert!(error.to_string().contains(expected), "{error}");
+}
+
 /// Java accepts these keys too. The warning helps a user who has copied a file from another environment.
 #[test]
 fn keys_unused_by_the_security_protocol_cause_a_warning() {
