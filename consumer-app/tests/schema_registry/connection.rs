@@ -3,8 +3,9 @@
 use std::process::Command;
 use std::sync::Arc;
 
-use consumer_app::ConsumerConfig;
 use consumer_app::schema::{ErrorKind, SchemaRegistry, TokenFuture, TokenSource};
+use consumer_app::{Consumer, ConsumerConfig};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::WebPkiClientVerifier;
 use serde_json::{Value, json};
 use test_broker::TestBroker;
@@ -109,25 +110,13 @@ fn settings_that_cannot_be_applied_are_rejected() {
     assert!(ConsumerConfig::from_pairs([("schema.registry.ssl.keystore.kye", "x")]).is_err());
 }
 
-#[tokio::test]
-async fn a_pem_client_key_and_the_hostname_setting_apply() {
-    let [server, user] = ["registry.test", "user.test"]
-        .map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let mut users = rustls::RootCertStore::empty();
-    users.add(user.cert.der().clone()).unwrap();
-    let users = WebPkiClientVerifier::builder_with_provider(users.into(), Arc::clone(&provider));
-    let key = server.signing_key.serialize_der().try_into().unwrap();
-    let tls = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_client_cert_verifier(users.build().unwrap())
-        .with_single_cert(vec![server.cert.der().clone()], key);
-    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls.unwrap()));
+/// Responds to every request with `body`. Returns the URL.
+async fn serve_https(tls: rustls::ServerConfig, body: Value) -> String {
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("https://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
-        let body = json!({"schema": ID_ONLY}).to_string();
+        let body = body.to_string();
         let response = format!(
             "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
@@ -142,6 +131,77 @@ async fn a_pem_client_key_and_the_hostname_setting_apply() {
             }
         }
     });
+    url
+}
+
+/// Only one server of each case has TLS. It accepts one cipher suite, so the supplied provider decides the outcome.
+#[tokio::test]
+async fn supplied_crypto_provider_serves_the_registry_and_its_token_endpoint() {
+    let with_only = |suite| CryptoProvider {
+        cipher_suites: vec![suite],
+        ..aws_lc_rs::default_provider()
+    };
+    let (accepted, other) = (
+        aws_lc_rs::cipher_suite::TLS13_AES_256_GCM_SHA384,
+        aws_lc_rs::cipher_suite::TLS13_CHACHA20_POLY1305_SHA256,
+    );
+    let server = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let key = server.signing_key.serialize_der().try_into().unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(with_only(accepted).into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![server.cert.der().clone()], key);
+    let body = json!({"schema": ID_ONLY, "access_token": "abc", "expires_in": 3600});
+    let https = serve_https(tls.unwrap(), body).await;
+    let (plain, broker) = (
+        Registry::start().await,
+        TestBroker::builder().start().await.unwrap(),
+    );
+    let oauth = cfg!(feature = "oidc").then(|| {
+        format!(
+            "schema.registry.url={}\nbearer.auth.credentials.source=OAUTHBEARER\n\
+             bearer.auth.issuer.endpoint.url={https}\nbearer.auth.client.id=u\nbearer.auth.client.secret=secret",
+            plain.url
+        )
+    });
+    for settings in oauth
+        .into_iter()
+        .chain([format!("schema.registry.url={https}")])
+    {
+        for (suite, is_accepted) in [(accepted, true), (other, false)] {
+            let consumer = Consumer::builder()
+                .bootstrap_servers(&broker.bootstrap_servers())
+                .config(&ConsumerConfig::from_properties(&settings).unwrap())
+                .set(
+                    "schema.registry.ssl.truststore.certificates",
+                    server.cert.pem().as_str(),
+                )
+                .tls_crypto_provider(with_only(suite))
+                .set("security.protocol", "PLAINTEXT");
+            let consumer = consumer.build().await.unwrap();
+            let client = SchemaRegistry::builder(consumer.config()).unwrap();
+            let result = to_json(&client.build().unwrap(), SEVEN).await;
+            assert_eq!(result.is_ok(), is_accepted, "{settings}: {result:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_pem_client_key_and_the_hostname_setting_apply() {
+    let [server, user] = ["registry.test", "user.test"]
+        .map(|name| rcgen::generate_simple_self_signed([name.to_owned()]).unwrap());
+    let provider = Arc::new(aws_lc_rs::default_provider());
+    let mut users = rustls::RootCertStore::empty();
+    users.add(user.cert.der().clone()).unwrap();
+    let users = WebPkiClientVerifier::builder_with_provider(users.into(), Arc::clone(&provider));
+    let key = server.signing_key.serialize_der().try_into().unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(users.build().unwrap())
+        .with_single_cert(vec![server.cert.der().clone()], key);
+    let url = serve_https(tls.unwrap(), json!({"schema": ID_ONLY})).await;
     let settings = [
         ("SSL_ENDPOINT_IDENTIFICATION_ALGORITHM", "none".to_owned()),
         ("URL", url),

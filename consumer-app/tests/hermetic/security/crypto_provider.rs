@@ -9,7 +9,25 @@ use super::{alice, connection_error, sasl_broker};
 use crate::support::{produce, read, run, tp};
 
 #[derive(Debug)]
-struct CountedRandom(AtomicUsize);
+pub(super) struct CountedRandom(AtomicUsize);
+
+impl CountedRandom {
+    pub(super) const fn new() -> Self {
+        Self(AtomicUsize::new(0))
+    }
+
+    pub(super) fn provider(&'static self) -> CryptoProvider {
+        CryptoProvider {
+            secure_random: self,
+            ..aws_lc_rs::default_provider()
+        }
+    }
+
+    /// Whether a handshake has used the provider since the last call.
+    pub(super) fn take_use(&self) -> bool {
+        self.0.swap(0, Ordering::Relaxed) > 0
+    }
+}
 
 impl SecureRandom for CountedRandom {
     fn fill(&self, bytes: &mut [u8]) -> Result<(), GetRandomFailed> {
@@ -20,22 +38,18 @@ impl SecureRandom for CountedRandom {
 
 #[test]
 fn supplied_provider_serves_the_handshakes_and_survives_later_settings() {
-    static RANDOM: CountedRandom = CountedRandom(AtomicUsize::new(0));
+    static RANDOM: CountedRandom = CountedRandom::new();
     run(async {
         let broker = sasl_broker(true, |settings| settings);
         produce(&broker, 0, 2);
-        let provider = CryptoProvider {
-            secure_random: &RANDOM,
-            ..aws_lc_rs::default_provider()
-        };
         let later = consumer_app::ConsumerConfig::from_properties("max.poll.records=1").unwrap();
         let builder = alice(&broker, "SASL_SSL", "PLAIN")
-            .tls_crypto_provider(provider)
+            .tls_crypto_provider(RANDOM.provider())
             .config(&later);
         let mut consumer = builder.spawn_local().unwrap();
         consumer.assign([tp(0)]).await.unwrap();
         assert_eq!(read(&mut consumer, 2).await, [0, 1]);
-        assert!(RANDOM.0.load(Ordering::Relaxed) > 0);
+        assert!(RANDOM.take_use());
     });
 }
 

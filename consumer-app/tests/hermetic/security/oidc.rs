@@ -10,6 +10,7 @@ use tokio::task::LocalSet;
 use tokio_rustls::TlsAcceptor;
 
 use super::credentials::{assert_invalid, assert_reads, with_properties};
+use super::crypto_provider::CountedRandom;
 use super::*;
 
 const ASSERTION_TYPE: &str =
@@ -312,6 +313,27 @@ async fn https_verifies_the_endpoint_with_each_dialects_trust_store() {
         })
         .await;
     }
+}
+
+/// The broker has no TLS, so only the token endpoint's handshake can use the provider.
+#[tokio::test]
+async fn supplied_crypto_provider_serves_the_token_endpoint() {
+    static RANDOM: CountedRandom = CountedRandom::new();
+    let certificate = CA.issue(&["127.0.0.1"], Validity::Now).unwrap();
+    Setup::run(Some(certificate), async |setup| {
+        setup.write(&CA.pem());
+        for properties in [
+            keys("~client.id=app\n~client.secret=hunter2\nhttps.ca.location=$FILE"),
+            java("clientId=app clientSecret=hunter2 ssl.truststore.location='$FILE'"),
+            strimzi("oauth.client.secret=hunter2 oauth.ssl.truststore.location='$FILE' oauth.ssl.truststore.type=PEM"),
+        ] {
+            let builder = setup.builder(&properties);
+            let builder = builder.tls_crypto_provider(RANDOM.provider());
+            let requests = setup.read(builder.set("security.protocol", "SASL_PLAINTEXT")).await;
+            assert!(!requests.is_empty() && RANDOM.take_use(), "{properties}");
+        }
+    })
+    .await;
 }
 
 #[test]
