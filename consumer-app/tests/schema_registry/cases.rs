@@ -9,8 +9,7 @@ use test_broker::{ProducerRecord, TestBroker};
 
 use crate::support::{Registry, output};
 
-/// Limits the memory to 256 MiB. By default, glibc would reserve 64 MiB of that address space for each thread.
-const TIGHT_LIMIT: &str = "export MALLOC_ARENA_MAX=1 && ulimit -v 262144";
+const TIGHT_LIMIT: &str = "ulimit -v 262144";
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -135,6 +134,7 @@ async fn run(path: &Path) -> Result<(), String> {
     for limit in limits {
         let mut command = Command::new("sh");
         command
+            .env_remove("MALLOC_ARENA_MAX")
             .args(["-c", &format!("{limit} && exec \"$@\""), "sh"])
             .arg(env!("CARGO_BIN_EXE_consumer-app"))
             .args(["-C", "-b", &broker.bootstrap_servers(), "-t", "t", "-e"])

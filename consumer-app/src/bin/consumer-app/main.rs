@@ -1,5 +1,7 @@
 //! The command line's subcommands. The exit codes are 0 for success, 1 for a failure and 2 for a usage error.
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod address_space;
 mod attached;
 mod broker;
 mod check;
@@ -68,6 +70,8 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    address_space::use_one_arena_if_limited();
     let mut words = with_default_command(std::env::args_os().collect());
     attached::keep_equals_signs(&Arguments::command(), &mut words);
     // On a usage error, clap exits here with the same code as `EXIT_WRONG_USAGE`.
