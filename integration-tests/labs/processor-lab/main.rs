@@ -1,6 +1,8 @@
 //! Benchmarks the processor on one partition of Apache Kafka, in key order. Each measurement has its own process and group.
 //! Prints Markdown tables, and fails if a target is missed.
 
+#[cfg(feature = "avro-lab")]
+mod avro;
 mod stuck;
 mod throughput;
 mod timed;
@@ -22,10 +24,10 @@ struct Arguments {
     /// The parts to run.
     #[arg(value_enum, default_values_t = Part::value_variants().to_vec())]
     parts: Vec<Part>,
-    /// The 100-byte records in each topic with uniform keys.
+    /// The records in each topic with uniform keys.
     #[arg(long, default_value_t = 3_000_000)]
     records: u64,
-    /// The unmeasured start of a run; at most a fifth of the records.
+    /// The unmeasured start of a run; at most a fifth of the records, or half of the Avro orders.
     #[arg(long, default_value_t = 8_000)]
     warmup_ms: u64,
     /// The measured part of a run, unless the records end earlier.
@@ -57,12 +59,17 @@ enum Part {
     Keys,
     /// Resident memory with one stuck key.
     Stuck,
+    /// Avro orders, beside the Java consumer with Java Avro.
+    #[cfg(feature = "avro-lab")]
+    Avro,
 }
 
 #[derive(Serialize, Deserialize)]
 enum Child {
     Timed(timed::Task),
     Stuck(stuck::Task),
+    #[cfg(feature = "avro-lab")]
+    Avro(timed::Task),
 }
 
 impl Child {
@@ -71,6 +78,8 @@ impl Child {
         Ok(match self {
             Self::Timed(task) => serde_json::to_string(&task.run().await?)?,
             Self::Stuck(task) => serde_json::to_string(&task.run().await?)?,
+            #[cfg(feature = "avro-lab")]
+            Self::Avro(task) => serde_json::to_string(&avro::run(task).await?)?,
         })
     }
 
@@ -114,19 +123,13 @@ struct Lab {
 
 impl Lab {
     /// Creates and fills a topic, unless an earlier part has.
-    fn fill(
-        &mut self,
-        topic: &str,
-        records: u64,
-        keys: Vec<Key>,
-        value_bytes: usize,
-    ) -> Result<()> {
+    fn fill(&mut self, topic: &str, records: u64, keys: Vec<Key>, value: Vec<u8>) -> Result<()> {
         if !self.topics.iter().any(|known| known == topic) {
             self.topics.push(topic.to_owned());
             self.kafka.create_topic(topic, 1, 1, &[])?;
             self.kafka.produce(ProduceSpec {
                 keys,
-                values: vec![Value::Bytes(vec![b'v'; value_bytes])],
+                values: vec![Value::Bytes(value)],
                 batch_size: 256 * 1024,
                 linger_ms: 20,
                 ..ProduceSpec::new(topic, records)
@@ -169,6 +172,8 @@ fn main() -> Result<ExitCode> {
             Part::Skewed => throughput::skewed(&mut lab)?,
             Part::Keys => throughput::keys(&mut lab)?,
             Part::Stuck => stuck::report(&mut lab)?,
+            #[cfg(feature = "avro-lab")]
+            Part::Avro => avro::report(&mut lab)?,
         }
     }
     Ok(exit_code(lab.all_met))

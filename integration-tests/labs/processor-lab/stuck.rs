@@ -89,8 +89,8 @@ pub(crate) fn report(lab: &mut Lab) -> Result<()> {
             size: 8,
         },
     );
-    lab.fill("idle", 1, vec![Key::Null], VALUE_BYTES)?;
-    lab.fill("backlog", records, keys, VALUE_BYTES)?;
+    lab.fill("idle", 1, vec![Key::Null], vec![b'v'; VALUE_BYTES])?;
+    lab.fill("backlog", records, keys, vec![b'v'; VALUE_BYTES])?;
     let servers = lab.kafka.bootstrap_servers().to_owned();
     let measure = |topic: &str, records, stuck_key: &str| {
         let task = Task {

@@ -22,7 +22,7 @@ fn uniform(lab: &mut Lab, distinct: u64, concurrency: u16, handler_ms: u64) -> R
         &topic,
         records,
         vec![Key::Numbered { distinct, size: 8 }],
-        VALUE_BYTES,
+        vec![b'v'; VALUE_BYTES],
     )?;
     Ok(Task {
         servers: lab.kafka.bootstrap_servers().to_owned(),
@@ -101,7 +101,7 @@ pub(crate) fn skewed(lab: &mut Lab) -> Result<()> {
     let keys = ranks
         .iter()
         .map(|rank| Key::Bytes(format!("{rank:08}").into()));
-    lab.fill("skewed", RECORDS, keys.collect(), VALUE_BYTES)?;
+    lab.fill("skewed", RECORDS, keys.collect(), vec![b'v'; VALUE_BYTES])?;
     let title = format!(
         "10 ms handlers, Zipf keys: the hottest has {hottest} of {RECORDS} records and limits the ideal"
     );

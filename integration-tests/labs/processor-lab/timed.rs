@@ -1,6 +1,5 @@
-//! One timed run of either client. `java/parallel-consumer/ProcessorLab.java` measures in the same way.
+//! One timed run of either client. `java/parallel-consumer/ProcessorLab.java` and `java/avro/AvroLab.java` measure in the same way.
 
-use std::convert::Infallible;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -51,7 +50,7 @@ pub(crate) struct Measured {
 }
 
 impl Measured {
-    fn between([start, end]: [Sample; 2]) -> Result<Self> {
+    pub(crate) fn between([start, end]: [Sample; 2]) -> Result<Self> {
         ensure!(
             start.records > 0 && end.records > start.records,
             "the client handled no records in the measured window"
@@ -71,7 +70,12 @@ impl Task {
     }
 
     pub(crate) fn peer(&self, buffer: u32) -> Result<Measured> {
-        let mut java = Jars::fetch_parallel_consumer()?.java();
+        let jars = Jars::fetch_parallel_consumer()?;
+        self.java(&jars, &format!("-Dbuffer={buffer}"), "ProcessorLab")
+    }
+
+    pub(crate) fn java(&self, jars: &Jars, option: &str, class: &str) -> Result<Measured> {
+        let mut java = jars.java();
         java.args([
             "-XX:TieredStopAtLevel=4",
             "-Xms2g",
@@ -84,23 +88,36 @@ impl Task {
                 number => format!("-D{name}={number}"),
             });
         }
-        Measured::between(output(
-            java.args([&format!("-Dbuffer={buffer}"), "ProcessorLab"]),
-        )?)
+        Measured::between(output(java.args([option, class]))?)
     }
 
     pub(crate) async fn run(self) -> Result<[Sample; 2]> {
+        let millis = self.handler_ms;
+        self.run_with(move |_| async move {
+            if millis > 0 {
+                wait(millis).await;
+            }
+            Ok(())
+        })
+        .await
+    }
+
+    pub(crate) async fn run_with<F: Future<Output = Result<()>> + Send + 'static>(
+        self,
+        handle: impl Fn(Delivery) -> F + Send + Sync + 'static,
+    ) -> Result<[Sample; 2]> {
         let origin = Instant::now();
         let processor = builder(&self.servers)
             .processor([&self.topic])
             .order(Order::Key)
             .concurrency(self.concurrency.into());
-        let handler = move |_: Delivery| async move {
-            if self.handler_ms > 0 {
-                wait(self.handler_ms).await;
+        let handler = move |record: Delivery| {
+            let handled = handle(record);
+            async move {
+                handled.await?;
+                HANDLED.fetch_add(1, Relaxed);
+                anyhow::Ok(())
             }
-            HANDLED.fetch_add(1, Relaxed);
-            Ok::<_, Infallible>(())
         };
         let measurement = async {
             sample_at(origin, 1, 60_000).await?;

@@ -57,6 +57,17 @@ impl Jars {
         Self::of(&compiled(&[source], &jars)?, jars)
     }
 
+    /// The Java client 4.4.0 with Java Avro 1.12.0, and the class `AvroLab`.
+    ///
+    /// # Errors
+    ///
+    /// As [`fetch`](Self::fetch).
+    pub fn fetch_avro() -> Result<Self> {
+        let jars = dependencies("avro/pom.xml", &[])?;
+        let source = Path::new(SOURCES).join("avro/AvroLab.java");
+        Self::of(&compiled(&[source], &jars)?, jars)
+    }
+
     pub(crate) fn fetch_broker(version: &str, scala: &str) -> Result<Self> {
         let broker = dependencies(
             "older-broker/pom.xml",
