@@ -138,7 +138,7 @@ impl Client {
         }
         let format = root.schema_type.unwrap_or_default();
         if format == Format::Json && !decoding.validates_json {
-            return Schema::compile(format, &root.schema, &[]);
+            return Schema::compile(format, &root.schema, &[], decoding.max_payload_bytes);
         }
         let references = references::resolve(api, &self.0.references, &root).await?;
         #[cfg(feature = "json-schema")]
@@ -149,7 +149,12 @@ impl Client {
         let texts = references
             .iter()
             .map(|(reference, document)| (reference.name.as_str(), document.schema.as_str()));
-        Schema::compile(format, &root.schema, &Vec::from_iter(texts))
+        Schema::compile(
+            format,
+            &root.schema,
+            &Vec::from_iter(texts),
+            decoding.max_payload_bytes,
+        )
     }
 }
 
@@ -220,6 +225,8 @@ impl ClientBuilder {
     }
 
     /// Rejects larger keys and values as malformed. Defaults to 8 MiB.
+    ///
+    /// The lists and maps that one Protobuf record is decoded into may take 16 times this size, and at least 128 MiB.
     pub const fn max_payload_bytes(mut self, bytes: usize) -> Self {
         self.decoding.max_payload_bytes = bytes;
         self

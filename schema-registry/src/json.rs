@@ -6,6 +6,8 @@ mod pattern;
 mod size;
 #[cfg(test)]
 mod tests;
+mod text;
+mod unique;
 mod validator;
 
 use std::collections::HashSet;

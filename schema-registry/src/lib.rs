@@ -21,6 +21,8 @@ mod error;
 mod http;
 #[cfg(feature = "json-schema")]
 mod json;
+#[cfg(any(feature = "avro", feature = "protobuf"))]
+mod memory;
 mod payload;
 #[cfg(feature = "protobuf")]
 mod protobuf;

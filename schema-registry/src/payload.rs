@@ -46,12 +46,17 @@ impl Schema {
         format: Format,
         text: &str,
         references: &[(&str, &str)],
+        max_payload_bytes: usize,
     ) -> Result<Self, Error> {
-        Ok(match (format, text, references) {
+        Ok(match (format, text, references, max_payload_bytes) {
             #[cfg(feature = "avro")]
             (Format::Avro, ..) => Self::Avro(avro::Writer::compile(text, references)?),
             #[cfg(feature = "protobuf")]
-            (Format::Protobuf, ..) => Self::Protobuf(protobuf::Schema::compile(text, references)?),
+            (Format::Protobuf, ..) => Self::Protobuf(protobuf::Schema::compile(
+                text,
+                references,
+                max_payload_bytes,
+            )?),
             #[cfg(feature = "json-schema")]
             (Format::Json, ..) => Self::Json(Box::new(json::Schema::unvalidated(text))),
             _ => Self::Unsupported(format),

@@ -4,6 +4,7 @@
 //! the names into a `plan`. For each record, `fields` and `value` locate the values in the bytes without building them,
 //! `well_known` applies the special JSON forms, and `de` or `json` delivers the result.
 
+// Inlining is forced only in optimized builds. Elsewhere it would enlarge the frames until 100 nested messages overflow the stack.
 mod de;
 mod defaults;
 mod descriptor;
@@ -26,17 +27,35 @@ use serde::de::DeserializeOwned;
 use self::fault::Fault;
 use self::plan::{Message, Plan};
 use self::reader::Reader;
+use self::unset::{Required, Rules};
 use self::value::Context;
 use crate::Error;
+use crate::memory::RESULT_BYTES;
 
 /// Bounds the passes over one record. Each but the last settles the default of one field; see [`unset`].
 const MAX_PASSES: usize = 256;
 
-pub(crate) struct Schema(Plan);
+/// The ceiling for a result is at least this multiple of the largest record that the client accepts.
+const RESULT_PER_PAYLOAD_BYTE: usize = 16;
+
+pub(crate) struct Schema {
+    plan: Plan,
+    result_bytes: usize,
+    required: Required,
+}
 
 impl Schema {
-    pub(crate) fn compile(text: &str, references: &[(&str, &str)]) -> Result<Self, Error> {
-        link::link(&files::load(text, references)?).map(Self)
+    pub(crate) fn compile(
+        text: &str,
+        references: &[(&str, &str)],
+        max_payload_bytes: usize,
+    ) -> Result<Self, Error> {
+        let result_bytes = max_payload_bytes.saturating_mul(RESULT_PER_PAYLOAD_BYTE);
+        Ok(Self {
+            plan: link::link(&files::load(text, references)?)?,
+            result_bytes: result_bytes.max(RESULT_BYTES),
+            required: Required::default(),
+        })
     }
 
     /// Reads a count and that many indexes, all zigzag varints. A count of 0 selects the first message.
@@ -46,9 +65,9 @@ impl Schema {
             let zigzag = reader.varint().ok().filter(|zigzag| zigzag % 2 == 0)?;
             usize::try_from(zigzag / 2).ok()
         };
-        let nth = |ids: &[usize], index: usize| Some(&self.0.messages[*ids.get(index)?]);
+        let nth = |ids: &[usize], index: usize| Some(&self.plan.messages[*ids.get(index)?]);
         let message = next().and_then(|count| {
-            let outermost = nth(&self.0.top_level, if count == 0 { 0 } else { next()? })?;
+            let outermost = nth(&self.plan.top_level, if count == 0 { 0 } else { next()? })?;
             (1..count).try_fold(outermost, |outer, _| nth(&outer.nested, next()?))
         });
         let message = message.ok_or_else(|| {
@@ -76,14 +95,16 @@ impl Schema {
         data: &[u8],
     ) -> Result<T, Error> {
         let message = self.split_type(path)?.0;
-        let context = Context::new(&self.0, data).map_err(Fault::deserializing::<T>)?;
-        let budget = context.remaining();
+        let mut rules = self.required.recall::<T>();
         for _ in 0..MAX_PASSES {
+            let context = Context::new(&self.plan, data, self.result_bytes, rules);
+            let context = context.map_err(Fault::deserializing::<T>)?;
             let result = T::deserialize(context.root(message, data));
             if !context.unset.borrow_mut().take_change() {
                 return result.map_err(Fault::deserializing::<T>);
             }
-            context.refund(budget.saturating_sub(context.remaining()));
+            rules = context.unset.take();
+            self.required.remember::<T>(&rules);
         }
         let fault = Fault::limit(format_args!(
             "the unset fields need more than {MAX_PASSES} passes; use `Option` or `#[serde(default)]` for them"
@@ -94,7 +115,7 @@ impl Schema {
     /// Protobuf's canonical JSON mapping.
     pub(crate) fn to_json(&self, path: &[u8], data: &[u8]) -> Result<String, Error> {
         let message = self.split_type(path)?.0;
-        Context::new(&self.0, data)
+        Context::new(&self.plan, data, self.result_bytes, Rules::default())
             .and_then(|context| json::print(context.root(message, data), json::Style::Canonical))
             .map_err(|fault| {
                 Error::malformed(format_args!(

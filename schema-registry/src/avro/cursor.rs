@@ -7,18 +7,20 @@ use super::fault::{Fault, Step};
 use super::limits::Limits;
 use super::plan::{Branch, Field, Label, Length, Node, NodeId, Plan, Source, Symbol};
 
-/// The least that a field, an item or an entry counts against the memory limit. A null takes no bytes, so without this
-/// a few bytes could declare work without end.
+/// The least that a field, an item or an entry counts against the limit on all memory. That bounds the time where the
+/// number of values has no limit: in a reader's defaults, and with a limit that the application has set.
 const VALUE_BYTES: usize = 8;
 
 pub(super) struct Cursor<'a> {
     plan: &'a Plan,
     /// The unread bytes.
     pub(super) data: &'a [u8],
-    /// What remains of the limit on the content.
-    pub(super) allowance: usize,
+    /// What remains of the limit on text and buffers.
+    allowance: usize,
     /// What remains of the limit on all memory.
     total_allowance: usize,
+    /// What remains of the limit on the number of values.
+    pub(super) values: usize,
     /// The number of open records, arrays and maps.
     pub(super) depth: usize,
     limits: Limits,
@@ -52,6 +54,7 @@ impl<'a> Cursor<'a> {
             data,
             allowance: limits.bytes,
             total_allowance: limits.total_bytes,
+            values: limits.values,
             depth: 0,
             limits,
             stack_start: stack_position(),
@@ -94,6 +97,14 @@ impl<'a> Cursor<'a> {
     }
 
     #[cold]
+    fn too_many_values(&mut self) -> Fault {
+        let limit = self.limits.values;
+        self.fail(format_args!(
+            "decoding would allocate more than {limit} values, the limit for data of this size; `avro::max_allocation_bytes` replaces that limit"
+        ))
+    }
+
+    #[cold]
     fn too_deep(&mut self) -> Fault {
         let depth = self.depth;
         self.fail(format_args!(
@@ -101,7 +112,7 @@ impl<'a> Cursor<'a> {
         ))
     }
 
-    /// Counts content against both limits, before it is allocated.
+    /// Counts text or a buffer against both memory limits, before it is allocated.
     #[inline]
     pub(super) fn charge(&mut self, bytes: usize) -> Result<(), Fault> {
         match self.allowance.checked_sub(bytes) {
@@ -109,6 +120,27 @@ impl<'a> Cursor<'a> {
             None => return Err(self.too_large(self.limits.bytes)),
         }
         self.charge_slots(bytes)
+    }
+
+    /// Returns the charge for a buffer that has been freed.
+    pub(super) const fn refund(&mut self, bytes: usize) {
+        self.allowance += bytes;
+        self.total_allowance += bytes;
+    }
+
+    /// The most that [`charge`](Self::charge) accepts.
+    pub(super) fn available(&self) -> usize {
+        self.allowance.min(self.total_allowance)
+    }
+
+    /// Counts fields, items or entries, before they are read.
+    #[inline]
+    fn count(&mut self, values: usize) -> Result<(), Fault> {
+        match self.values.checked_sub(values) {
+            Some(rest) => self.values = rest,
+            None => return Err(self.too_many_values()),
+        }
+        self.charge_slots(values.saturating_mul(VALUE_BYTES))
     }
 
     /// Counts the memory of a collection, which is far larger than dense data, against the total limit only.
@@ -135,12 +167,23 @@ impl<'a> Cursor<'a> {
             return Err(self.too_deep());
         }
         self.depth += 1;
-        self.charge(fields * VALUE_BYTES)
+        self.count(fields)
     }
 
     #[inline]
     pub(super) const fn leave(&mut self) {
         self.depth -= 1;
+    }
+
+    /// Starts a field that the reader's schema adds, and returns the data and the value limit to restore afterwards. The
+    /// writer has no influence on the number of such values per record, so the data need not pay for them.
+    #[inline]
+    pub(super) fn divert(&mut self, source: &'a Source) -> (&'a [u8], usize) {
+        let resume_at = (self.data, self.values.saturating_add(1));
+        if let Source::Default(default) = source {
+            (self.data, self.values) = (default, usize::MAX);
+        }
+        resume_at
     }
 
     #[inline]
@@ -314,7 +357,7 @@ impl<'a> Cursor<'a> {
             self.long()?;
         }
         let count = usize::try_from(count.unsigned_abs()).unwrap_or(usize::MAX);
-        self.charge(count.saturating_mul(VALUE_BYTES))?;
+        self.count(count)?;
         (blocks.remaining, blocks.is_finished) = (count, count == 0);
         Ok(count > 0)
     }

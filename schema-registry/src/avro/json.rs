@@ -40,6 +40,8 @@ struct Writer<'a> {
 
 /// A map's key, and the place of its entry in the output.
 type Entry<'a> = (&'a str, Range<usize>);
+/// A `Vec` of entries doubles as it grows.
+const ENTRY_BYTES: usize = 2 * size_of::<Entry<'_>>();
 
 impl<'a> Writer<'a> {
     fn value(&mut self, id: NodeId) -> Result<(), Fault> {
@@ -117,22 +119,25 @@ impl<'a> Writer<'a> {
         let (mut blocks, mut entries) = (Blocks::default(), Vec::new());
         let first = self.out.len();
         while self.cursor.next(&mut blocks)? {
-            self.cursor.charge_item(2 * size_of::<Entry<'_>>())?;
+            self.cursor.charge(ENTRY_BYTES)?;
             self.separate(entries.len())?;
             let (start, key) = (self.out.len(), self.cursor.text(Length::Prefixed)?);
             self.key(key)?;
             self.value(value).map_err(|fault| fault.at(Step::Entry))?;
             entries.push((key, start..self.out.len()));
         }
+        let charged = entries.len() * ENTRY_BYTES;
         if !entries.is_sorted_by(|one, next| one.0 < next.0) {
             self.sort(first, entries)?;
         }
+        self.cursor.refund(charged);
         self.cursor.leave();
         self.put(b"}")
     }
 
     /// Orders a map's output by key. Of two entries with the same key the later one stays, as in Java.
     fn sort(&mut self, first: usize, mut entries: Vec<Entry<'_>>) -> Result<(), Fault> {
+        // The copy is not refunded, which bounds the time of sorting nested maps.
         self.cursor.charge(self.out.len() - first)?;
         entries.sort_unstable_by_key(|(key, place)| (*key, Reverse(place.start)));
         entries.dedup_by_key(|(key, _)| *key);
@@ -169,13 +174,21 @@ impl<'a> Writer<'a> {
 
     #[inline]
     fn put(&mut self, bytes: &[u8]) -> Result<(), Fault> {
-        self.cursor.charge(bytes.len())?;
         if self.out.capacity() - self.out.len() < bytes.len() {
-            // The buffer doubles, but not beyond the limit.
-            let spare = self.out.len().max(256).min(self.cursor.allowance);
-            self.out.reserve_exact(bytes.len() + spare);
+            self.grow(bytes.len())?;
         }
         self.out.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// The limit applies to the buffer's capacity. Near the limit the buffer grows more slowly than by doubling.
+    #[cold]
+    fn grow(&mut self, needed: usize) -> Result<(), Fault> {
+        let (capacity, length) = (self.out.capacity(), self.out.len());
+        let wanted = capacity.max(512).min(self.cursor.available() / 4);
+        let growth = wanted.max(length + needed - capacity);
+        self.cursor.charge(growth)?;
+        self.out.reserve_exact(capacity + growth - length);
         Ok(())
     }
 }

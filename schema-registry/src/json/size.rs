@@ -1,43 +1,123 @@
 //! Bounds the memory of validation before any is allocated.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
+use serde_json::{Map, Value};
 
+use super::unique;
 use crate::Error;
 
-/// A text up to this length needs no check.
-pub(super) const SMALL: usize = 128 << 10;
-/// A text of any length may have this many tokens. A longer one may have one for each four bytes, which the validator
-/// reserves in any case. It stores 32 bytes per token.
-const TOKENS: usize = 1 << 21;
+/// Validation may take this many bytes, plus [`FACTOR`] times the text's length.
+const BASE: usize = 32 << 20;
+const FACTOR: usize = 12;
+/// A text up to this length cannot exceed the limit.
+const SMALL: usize = 128 << 10;
 
-/// Returns an upper bound for the number of tokens in the validator's index of `text`.
-pub(super) fn check(text: &str) -> Result<usize, Error> {
+/// The validator's index takes this much for each token.
+const TOKEN_BYTES: usize = 32;
+/// It reserves a token for so many bytes of text, and doubles the index if they do not suffice.
+const TEXT_PER_TOKEN: usize = 4;
+/// To find repeated keys, it builds two lists and a hash table for the members of one object at a time.
+const MEMBER_BYTES: usize = 112;
+/// To explain a mismatch, it may build the value as a tree.
+const EXPLAINED_TOKENS: usize = 128 << 10;
+/// To explain a failed `anyOf` or `oneOf`, it stores an error for each branch and token.
+const EXPLAINED_TOKENS_WITH_BRANCHES: usize = 16 << 10;
+
+/// Which of the keywords that need memory a schema uses.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Keywords {
+    has_unique_items: bool,
+    has_branches: bool,
+}
+
+impl Keywords {
+    pub(super) fn note(&mut self, schema: &Map<String, Value>) {
+        self.has_unique_items |= schema.contains_key("uniqueItems");
+        self.has_branches |= schema.contains_key("anyOf") || schema.contains_key("oneOf");
+    }
+}
+
+/// Returns the text to validate, or an error if validation would exceed the limit.
+pub(super) fn prepare(text: &str, keywords: Keywords) -> Result<Cow<'_, str>, Error> {
     if text.len() <= SMALL {
-        return Ok(text.len());
+        return Ok(text.into());
     }
     // This also finds syntax errors, for which the validator would build a whole tree.
-    let Tokens(count) = serde_json::from_str(text).map_err(Error::malformed)?;
-    let limit = TOKENS.max(text.len() / 4);
-    if count > limit {
+    let shape: Shape = serde_json::from_str(text).map_err(Error::malformed)?;
+    let length = text.len().max(shape.tokens.saturating_mul(TEXT_PER_TOKEN));
+    let needed = [
+        (length / TEXT_PER_TOKEN, TOKEN_BYTES),
+        (length, usize::from(length > text.len())),
+        (shape.most_members, MEMBER_BYTES),
+        (
+            shape.most_items,
+            usize::from(keywords.has_unique_items) * unique::ITEM_BYTES,
+        ),
+    ];
+    let needed = needed.map(|(count, bytes)| count.saturating_mul(bytes));
+    let needed = needed.into_iter().fold(0, usize::saturating_add);
+    let limit = text.len().saturating_mul(FACTOR).saturating_add(BASE);
+    if needed > limit {
         return Err(Error::malformed(format_args!(
-            "{count} JSON tokens exceed the validation limit of {limit}; set json.fail.invalid.schema=false"
+            "this dense JSON needs {needed} bytes, which exceeds the validation limit of {limit}; set json.fail.invalid.schema=false"
         )));
     }
-    Ok(count)
+    if length == text.len() {
+        return Ok(text.into());
+    }
+    // Trailing spaces make the validator reserve the exact index, which takes far less memory than doubling it.
+    Ok([text, &" ".repeat(length - text.len())].concat().into())
 }
 
-/// The number of scalars, keys and brackets in a value.
-struct Tokens(usize);
+/// Whether the place of a mismatch can be found within the limit.
+pub(super) fn can_explain(text: &str, keywords: Keywords) -> bool {
+    let limit = if keywords.has_branches {
+        EXPLAINED_TOKENS_WITH_BRANCHES
+    } else {
+        EXPLAINED_TOKENS
+    };
+    serde_json::from_str(text).is_ok_and(|shape: Shape| shape.tokens <= limit)
+}
 
-impl<'de> Deserialize<'de> for Tokens {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Self(1))
+/// What the memory for validating a value depends on.
+#[derive(Clone, Copy)]
+struct Shape {
+    /// The number of scalars, keys and brackets.
+    tokens: usize,
+    /// The length of the longest array.
+    most_items: usize,
+    /// The length of the longest object.
+    most_members: usize,
+}
+
+impl Shape {
+    const SCALAR: Self = Self {
+        tokens: 1,
+        most_items: 0,
+        most_members: 0,
+    };
+    const BRACKETS: Self = Self {
+        tokens: 2,
+        ..Self::SCALAR
+    };
+
+    fn add(&mut self, inner: Self) {
+        self.tokens += inner.tokens;
+        self.most_items = self.most_items.max(inner.most_items);
+        self.most_members = self.most_members.max(inner.most_members);
     }
 }
 
-impl<'de> Visitor<'de> for Tokens {
+impl<'de> Deserialize<'de> for Shape {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(Self::SCALAR)
+    }
+}
+
+impl<'de> Visitor<'de> for Shape {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -69,18 +149,23 @@ impl<'de> Visitor<'de> for Tokens {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
-        let mut count = 2;
-        while let Some(Self(item)) = items.next_element()? {
-            count += item;
+        let (mut shape, mut count) = (Self::BRACKETS, 0);
+        while let Some(item) = items.next_element()? {
+            shape.add(item);
+            count += 1;
         }
-        Ok(Self(count))
+        shape.most_items = shape.most_items.max(count);
+        Ok(shape)
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Self, A::Error> {
-        let mut count = 2;
-        while let Some((Self(key), Self(value))) = members.next_entry()? {
-            count += key + value;
+        let (mut shape, mut count) = (Self::BRACKETS, 0);
+        while let Some((key, value)) = members.next_entry()? {
+            shape.add(key);
+            shape.add(value);
+            count += 1;
         }
-        Ok(Self(count))
+        shape.most_members = shape.most_members.max(count);
+        Ok(shape)
     }
 }

@@ -254,15 +254,121 @@ fn a_validation_error_names_the_field_and_no_data() {
     }
 }
 
+fn list(item: &str, count: usize) -> String {
+    format!("[{}]", vec![item; count].join(","))
+}
+
+fn numbered(count: u64, item: impl Fn(u64) -> String) -> String {
+    format!("[{}]", Vec::from_iter((0..count).map(item)).join(","))
+}
+
+/// `--nocapture` prints the figures of the guide.
 #[test]
-fn validation_accepts_large_data_and_rejects_dense_data() {
-    let list = |item: &str, count| format!("[{}]", vec![item; count].join(","));
-    let schema = compile(&json!({"type": "array"}));
-    for ordinary in [list("0", (1 << 21) - 2), list("1234", 1 << 21)] {
-        assert!(schema.to_json(ordinary.as_bytes()).is_ok());
+fn validation_stays_within_the_stated_memory() {
+    let unique = json!({"uniqueItems": true});
+    let branches = json!({"anyOf": [{"items": {"type": "string"}}, {"items": {"type": "null"}}]});
+    let members = |count| format!("{{{}}}", vec![r#""":0"#; count].join(","));
+    let objects = numbered(500_000, |number| format!(r#"{{"a":{number}}}"#));
+    let brackets = "[".repeat(100) + &"]".repeat(100);
+    let (too_dense, mismatch) = (Some("validation limit"), Some("does not match"));
+    for (name, schema, text, error) in [
+        ("numbers", json!({}), list("1234", 1 << 20), None),
+        ("digits", json!({}), list("0", 1 << 21), None),
+        ("brackets", json!({}), list(&brackets, 6500), None),
+        ("more brackets", json!({}), list(&brackets, 8000), too_dense),
+        ("repeated keys", json!({}), members(240_000), None),
+        ("more repeated keys", json!({}), members(300_000), too_dense),
+        ("unique objects", unique.clone(), objects, None),
+        (
+            "equal objects",
+            unique.clone(),
+            list(r#"{"":0}"#, 400_000),
+            mismatch,
+        ),
+        (
+            "fewer equal objects",
+            unique,
+            list(r#"{"":0}"#, 32_000),
+            Some("non-unique"),
+        ),
+        (
+            "failed branches",
+            branches.clone(),
+            list("0", 16_000),
+            Some("anyOf"),
+        ),
+        (
+            "more failed branches",
+            branches,
+            list("0", 130_000),
+            mismatch,
+        ),
+    ] {
+        let (schema, mut result) = (compile(&schema), Ok(IgnoredAny));
+        let peak = allocation_counter::measure(|| result = schema.deserialize(text.as_bytes()));
+        let (peak, size) = (peak.bytes_max as usize, text.len());
+        println!("{name}: {peak} bytes for {size}");
+        match (result, error) {
+            (Err(error), Some(part)) => assert!(error.to_string().contains(part), "{error}"),
+            (result, _) => assert_eq!(result.is_ok(), error.is_none(), "{name}: {result:?}"),
+        }
+        assert!(peak <= (32 << 20) + 12 * size, "{name}: {peak}");
     }
-    let dense = list("0", 1 << 21);
-    let error = schema.to_json(dense.as_bytes()).unwrap_err();
-    assert!(error.to_string().contains("validation limit"), "{error}");
+    let dense = list(&brackets, 8000);
     assert!(Schema::unvalidated("{}").to_json(dense.as_bytes()).is_ok());
+}
+
+/// The validator's own check is the reference.
+#[test]
+fn unique_items_compares_values_and_not_their_spelling() {
+    let (long, longer) = (list("1", 300), list("1", 5000));
+    let short = r#"null true false 0 -0 0.0 1 1.0 1e0 -1 -1.0 0.5 5e-1 1e20 100000000000000000000 1e300 9007199254740992
+        9007199254740993 9007199254740992.0 18446744073709551615 18446744073709551616 "" "1" "a" "\u0061" [] {} [[]]
+        [[],[]] [[[]]] [0] [1,2] [2,1] [[1],2] [1,[2]] {"a":1,"b":2} {"b":2.0,"\u0061":1} {"a":2,"b":1} {"a":1} {"a":0,"a":1}"#;
+    let mut items = Vec::from_iter(short.split_whitespace().map(str::to_owned));
+    items.extend([
+        long.replace('1', "1.0"),
+        long.replace("1]", "2]"),
+        long,
+        longer,
+    ]);
+    let schema = json!({"uniqueItems": true});
+    let (ours, reference) = (
+        compile(&schema),
+        jsonschema::validator_for(&schema).unwrap(),
+    );
+    for one in &items {
+        for other in &items {
+            let text = format!("[{one},7,{other}]");
+            let expected = reference.is_valid(&text.parse().unwrap());
+            assert_eq!(ours.to_json(text.as_bytes()).is_ok(), expected, "{text}");
+        }
+    }
+}
+
+/// A check that compares items with equal hashes would need millions of comparisons for each of these arrays.
+#[test]
+fn unique_items_accepts_many_items_that_a_weak_hash_confuses() {
+    let nested = |number: u64| {
+        let bit = |bit: u32| if number >> bit & 1 == 0 { "[]" } else { "[[]]" };
+        format!("[{}]", Vec::from_iter((0..14).map(bit)).join(","))
+    };
+    let schema = compile(&json!({"uniqueItems": true}));
+    for text in [
+        numbered(1 << 14, nested),
+        numbered(1 << 14, |number| (u64::MAX - number).to_string()),
+    ] {
+        assert!(schema.to_json(text.as_bytes()).is_ok());
+    }
+}
+
+/// Each escaped string that is read takes an allocation, which counts the passes over the innermost array.
+#[test]
+fn nested_unique_arrays_do_not_hash_their_content_at_every_level() {
+    let count = 10_000;
+    let innermost = numbered(count, |number| format!(r#""\n{number}""#));
+    let text = "[".repeat(100) + &innermost + &",0]".repeat(100);
+    let schema = compile(&json!({"uniqueItems": true, "items": {"$ref": "#"}}));
+    let counted = allocation_counter::measure(|| assert!(schema.to_json(text.as_bytes()).is_ok()));
+    assert!(counted.count_total < 4 * count, "{counted:?}");
 }

@@ -6,6 +6,7 @@ use jsonschema::json::{Array, JsonText, JsonTextNode, Node, Object};
 use jsonschema::{Draft, Retrieve, Uri, ValidationError};
 use serde_json::{Value, json};
 
+use super::text::Text;
 use super::{dialect, size};
 use crate::Error;
 use crate::http::{Document, Reference};
@@ -15,7 +16,10 @@ use crate::references::Resolved;
 /// Registries store schemas that fail that comparison, such as one with `"examples": "x"`.
 const ROOT: &str = "json-schema:///registry-root";
 
-pub(super) struct Validator(jsonschema::Validator<JsonText>);
+pub(super) struct Validator {
+    compiled: jsonschema::Validator<Text>,
+    keywords: size::Keywords,
+}
 
 impl Validator {
     pub(super) fn compile(root: &Document, references: &[Resolved]) -> Result<Self, String> {
@@ -34,14 +38,18 @@ impl Validator {
         // Draft 7 is Confluent's default.
         let draft = Draft::Draft7.detect(&root);
         documents.push((ROOT.to_owned(), root));
-        let validator = jsonschema::options_for::<JsonText>()
+        let mut keywords = size::Keywords::default();
+        for (_, document) in &mut documents {
+            dialect::for_each_schema(document, &mut |schema| keywords.note(schema));
+        }
+        let validator = jsonschema::options_for::<Text>()
             // Producers do not all enforce `format`, so it must not reject their records.
             .should_validate_formats(false)
             .with_draft(draft)
             .with_retriever(Documents(documents))
             .build(&json!({"$ref": ROOT}));
         validator
-            .map(Self)
+            .map(|compiled| Self { compiled, keywords })
             .map_err(|error| match error.instance_path().as_str() {
                 "" => error.to_string(),
                 path => format!("at {path:?}: {error}"),
@@ -50,13 +58,13 @@ impl Validator {
 
     /// An error shows only the keys that are among `properties`.
     pub(super) fn validate(&self, text: &str, properties: &HashSet<String>) -> Result<(), Error> {
-        let tokens = size::check(text)?;
-        let document = JsonText::parse(text.as_bytes()).map_err(Error::malformed)?;
-        if self.0.is_valid(document.root()) {
+        let prepared = size::prepare(text, self.keywords)?;
+        let document = JsonText::parse(prepared.as_bytes()).map_err(Error::malformed)?;
+        if self.compiled.is_valid(document.root()) {
             return Ok(());
         }
-        // To explain a failed `anyOf`, the validator stores an error for every value in it.
-        let explained = (tokens <= size::SMALL).then(|| self.0.validate(document.root()).err());
+        let explained = size::can_explain(text, self.keywords)
+            .then(|| self.compiled.validate(document.root()).err());
         Err(Error::malformed(match explained.flatten() {
             Some(error) => describe(&error, document.root(), properties),
             None => "the data does not match the schema".to_owned(),
@@ -72,12 +80,12 @@ fn describe(
     let (mut path, mut node) = (String::new(), Some(root));
     for segment in error.instance_path().as_str().split('/').skip(1) {
         let key = segment.replace("~1", "/").replace("~0", "~");
-        let array = node.and_then(|node| node.as_array());
+        let array = node.as_ref().and_then(Node::<Text>::as_array);
         let is_shown = array.is_some() || properties.contains(&key);
         path.extend(["/", if is_shown { segment } else { "*" }]);
         node = match array {
             Some(array) => key.parse().ok().and_then(|at| array.elements().nth(at)),
-            None => node.and_then(|node| node.as_object()?.get(&key)),
+            None => node.and_then(|node| Node::<Text>::as_object(&node)?.get(&key)),
         };
     }
     match error.kind().keyword() {

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde::de::value::{MapDeserializer, SeqDeserializer, StrDeserializer};
 use serde::de::{Deserializer, Visitor};
 
-use self::access::{List, Map, Object, Target};
+use self::access::{List, Map, Object, Stored, Target};
 use super::fault::Fault;
 use super::json::{self, Style};
 use super::value::{Node, Value, non_finite, text};
@@ -35,7 +35,7 @@ enum Request {
 
 impl Node<'_> {
     /// The common cases are inlined into each field of the user's type, where `request` is a constant.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn deliver<'de, V: Visitor<'de>>(
         self,
         request: Request,
@@ -53,7 +53,7 @@ impl Node<'_> {
             (Request::Struct(names), Value::Message(message, data))
                 if message.well_known.is_none() =>
             {
-                Object::visit(self, message, data, Target::Struct(names), visitor)
+                Object::visit(self, message, data, names, visitor)
             }
             _ => self.deliver_any(request, visitor),
         }
@@ -110,13 +110,16 @@ impl Node<'_> {
                 None => signed(number.into(), visitor),
             },
             (Value::Message(message, data), Request::Struct(names)) => {
-                Object::visit(self, message, data, Target::Struct(names), visitor)
+                Object::visit(self, message, data, names, visitor)
             }
             (Value::Message(message, data), _) => {
-                Object::visit(self, message, data, Target::Map, visitor)
+                let members = Object::open(self, message, data, Target::Map)?;
+                visitor.visit_map(Stored::new(self.context, members))
             }
             (Value::List(list), _) => List::visit(self, list, visitor),
-            (Value::Map(map), _) => visitor.visit_map(Map::open(self, map)?),
+            (Value::Map(map), _) => {
+                visitor.visit_map(Stored::new(self.context, Map::open(self, map)?))
+            }
         }
     }
 
@@ -140,7 +143,7 @@ impl Node<'_> {
 }
 
 /// Like a JSON parser, this passes only negative numbers as signed.
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn signed<'de, V: Visitor<'de>>(value: i64, visitor: V) -> Result<V::Value, Fault> {
     match u64::try_from(value) {
         Ok(value) => visitor.visit_u64(value),
@@ -174,7 +177,7 @@ fn widen(value: f32) -> f64 {
 
 macro_rules! requests {
     ($($request:ident: $($method:ident)+;)+) => {$($(
-        #[inline(always)]
+        #[cfg_attr(not(debug_assertions), inline(always))]
         fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
             self.deliver(Request::$request, visitor)
         }

@@ -71,7 +71,7 @@ impl<'a> Fields<'a> {
     }
 
     /// The field's value, if the data has one.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn get(&self, field: &'a Field) -> Option<Value<'a>> {
         let slot = self.context.slots.borrow()[self.base + field.slot];
         if slot.number != field.number || slot.count == 0 {
@@ -136,7 +136,7 @@ impl<'a> Occurrences<'a> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn take(&mut self, context: &Context<'_>) -> Result<Option<Occurrence<'a>>, Fault> {
         let mut reader = Reader::new(self.data);
         while self.count > 0 {
@@ -199,7 +199,7 @@ impl<'a> Elements<'a> {
         matches!(field.wire, Wire::Length | Wire::Group).then_some(count as usize)
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn take(&mut self) -> Result<Option<Value<'a>>, Fault> {
         let field = self.occurrences.field;
         if self.packed.is_empty() {

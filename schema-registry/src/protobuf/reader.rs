@@ -63,7 +63,7 @@ impl<'a> Reader<'a> {
         &self.data[self.position..]
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn varint(&mut self) -> Result<u64, Fault> {
         let (mut value, mut shift) = (0, 0);
         while let Some(&byte) = self.data.get(self.position) {
@@ -81,7 +81,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Returns the field number and the wire type.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn tag(&mut self) -> Result<(u32, Wire), Fault> {
         let Ok(tag @ 8..) = u32::try_from(self.varint()?) else {
             return Err(Fault::corrupt("invalid field number"));
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the value after a tag: a number's bits, or the [`span`] of the content.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn value(&mut self, number: u32, wire: Wire) -> Result<u64, Fault> {
         match wire {
             Wire::Varint => self.varint(),
@@ -123,7 +123,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn fixed<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
         let bytes = *self.rest().first_chunk().ok_or_else(truncated)?;
         self.position += N;

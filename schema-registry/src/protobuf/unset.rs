@@ -2,12 +2,17 @@
 //!
 //! Serde does not reveal which fields have `#[serde(default)]`, or which names are aliases. A struct therefore receives
 //! the declared defaults at first. If it reports a missing or duplicate field, a rule is added for that field alone, and
-//! the record is decoded again.
+//! the record is decoded again. The schema remembers the missing fields, so that later records need one pass.
 
-use std::ptr;
+use std::collections::HashMap;
+use std::sync::{OnceLock, PoisonError, RwLock};
 
+use serde::de::DeserializeOwned;
+
+use super::fault::Fault;
 use super::fields::Fields;
 use super::plan::{Field, Unset};
+use super::value::Node;
 
 /// A struct that is being filled from a message.
 pub(super) struct Recipient<'r, 'a> {
@@ -28,33 +33,75 @@ impl Recipient<'_, '_> {
     }
 
     fn owns(&self, rule: &Rule) -> bool {
-        ptr::eq(rule.message, self.declared.as_ptr()) && rule.type_name == self.type_name
+        rule.message == self.declared.as_ptr().addr() && rule.type_name == self.type_name
     }
 
     fn rule(&self, index: usize, action: Action) -> Rule {
         Rule {
             type_name: self.type_name,
-            message: self.declared.as_ptr(),
+            message: self.declared.as_ptr().addr(),
             index,
+            is_certain: matches!(action, Action::Imply(name) if name == self.declared[index].name.schema),
             action,
         }
     }
 }
 
+#[derive(Clone)]
 struct Rule {
     type_name: &'static str,
     /// Identifies the message type by the address of its fields.
-    message: *const Field,
+    message: usize,
     index: usize,
+    /// The struct reported this very field as missing. A rule for an alias is a guess that suits only one record.
+    is_certain: bool,
     action: Action,
 }
 
-#[derive(PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 enum Action {
     /// Delivers zero or the first symbol, because the struct reported this name as missing.
     Imply(&'static str),
     /// Omits the default if the fields at these indexes are set, because one of them is its alias.
     Withhold(Vec<usize>),
+}
+
+/// The certain rules of one schema, for each Rust type that has needed any.
+#[derive(Default)]
+pub(super) struct Required(OnceLock<RwLock<HashMap<usize, Vec<Rule>>>>);
+
+impl Required {
+    /// Takes no lock until a rule has been remembered, which never happens in proto3.
+    #[inline]
+    pub(super) fn recall<T: DeserializeOwned>(&self) -> Rules {
+        let rules = self.0.get().and_then(|known| {
+            let known = known.read().unwrap_or_else(PoisonError::into_inner);
+            known.get(&identity::<T>()).cloned()
+        });
+        Rules {
+            rules: rules.unwrap_or_default(),
+            has_changed: false,
+        }
+    }
+
+    #[cold]
+    pub(super) fn remember<T: DeserializeOwned>(&self, rules: &Rules) {
+        let certain = rules.rules.iter().filter(|rule| rule.is_certain);
+        let known = self.0.get_or_init(RwLock::default);
+        let mut known = known.write().unwrap_or_else(PoisonError::into_inner);
+        let known = known.entry(identity::<T>()).or_default();
+        if certain.clone().count() > known.len() {
+            *known = certain.cloned().collect();
+        }
+    }
+}
+
+/// The address of the type's decoding function. Types can share a name, and `TypeId` would require `T: 'static`. Two
+/// types share this address only if they decode alike.
+#[inline(never)]
+fn identity<T: DeserializeOwned>() -> usize {
+    let decode: fn(Node<'static>) -> Result<T, Fault> = T::deserialize;
+    decode as usize
 }
 
 /// The rules for one record.
@@ -103,7 +150,7 @@ impl Rules {
                 let Some(pair) = candidates.windows(2).find(|pair| pair[0] == rule.index) else {
                     return;
                 };
-                rule.index = pair[1];
+                (rule.index, rule.is_certain) = (pair[1], false);
             }
             (None, Some(&index)) => self.rules.push(to.rule(index, action)),
             (None, None) => return,

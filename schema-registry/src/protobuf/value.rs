@@ -9,32 +9,45 @@ use super::plan::{Enum, Kind, Message, Plan, Utf8};
 use super::reader::{MAX_DEPTH, Reader, Wire, range, too_deep};
 use super::unset::Rules;
 use super::well_known;
+use crate::memory::{FREE_VALUES, OWN_BASE, OWN_FACTOR, own_limit};
 
-/// A record may spend this many bytes, plus [`BUDGET_FACTOR`] times its size.
-const BUDGET_BASE: usize = 32 << 20;
-const BUDGET_FACTOR: usize = 8;
+/// A map may receive this many unset fields for each byte of the record. An element of a list takes at least two bytes.
+const UNSET_PER_BYTE: usize = 16;
+/// These suffice for most records, which then take one allocation.
+const FIRST_SLOTS: usize = 32;
 
 pub(super) struct Context<'a> {
     pub(super) plan: &'a Plan,
     pub(super) unset: RefCell<Rules>,
     /// The slots of all open messages, the innermost last.
     pub(super) slots: RefCell<Vec<Slot>>,
-    /// Bounds all that can outgrow the record: buffers, names and defaults from the schema, and repeated passes.
+    /// Bounds all that can outgrow the record: buffers, names and defaults from the schema, and repeated scans.
     budget: Cell<usize>,
+    /// What remains for the lists and maps of the Rust type.
+    result: Cell<usize>,
+    /// How many more unset fields may be delivered to a map, which would store them all.
+    unset_members: Cell<usize>,
 }
 
 impl<'a> Context<'a> {
     #[inline]
-    pub(super) fn new(plan: &'a Plan, data: &[u8]) -> Result<Self, Fault> {
+    pub(super) fn new(
+        plan: &'a Plan,
+        data: &[u8],
+        result_bytes: usize,
+        rules: Rules,
+    ) -> Result<Self, Fault> {
         if i32::try_from(data.len()).is_err() {
             return Err(Fault::limit("a Protobuf message cannot exceed 2 GiB"));
         }
-        let budget = data.len().saturating_mul(BUDGET_FACTOR);
+        let unset_members = data.len().saturating_mul(UNSET_PER_BYTE);
         Ok(Self {
             plan,
-            unset: RefCell::default(),
-            slots: RefCell::new(Vec::with_capacity(32)),
-            budget: Cell::new(budget.saturating_add(BUDGET_BASE)),
+            unset: RefCell::new(rules),
+            slots: RefCell::new(Vec::with_capacity(FIRST_SLOTS)),
+            budget: Cell::new(own_limit(data.len()) - FIRST_SLOTS * size_of::<Slot>()),
+            result: Cell::new(result_bytes),
+            unset_members: Cell::new(unset_members.saturating_add(FREE_VALUES)),
         })
     }
 
@@ -62,8 +75,26 @@ impl<'a> Context<'a> {
         self.budget.set(self.budget.get() + bytes);
     }
 
+    /// Counts memory that the Rust type is about to allocate.
+    #[inline]
+    pub(super) fn spend_on_result(&self, bytes: usize) -> Result<(), Fault> {
+        let remaining = self.result.get().checked_sub(bytes);
+        self.result.set(remaining.ok_or_else(result_too_large)?);
+        Ok(())
+    }
+
+    pub(super) fn count_unset_member(&self) -> Result<(), Fault> {
+        let remaining = self.unset_members.get().checked_sub(1).ok_or_else(|| {
+            Fault::limit(format_args!(
+                "the number of unset fields exceeds the limit of {FREE_VALUES} plus {UNSET_PER_BYTE} per byte; decode into a struct"
+            ))
+        });
+        self.unset_members.set(remaining?);
+        Ok(())
+    }
+
     /// Reads the value after a tag. A group has no length, so each enclosing level passes over its content again.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn read(
         &self,
         reader: &mut Reader<'_>,
@@ -78,7 +109,7 @@ impl<'a> Context<'a> {
     }
 
     /// Interprets what the reader returned from `data`.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn value(&self, kind: Kind, raw: u64, data: &'a [u8]) -> Value<'a> {
         match kind {
             Kind::Bool => Value::Bool(raw != 0),
@@ -101,9 +132,16 @@ impl<'a> Context<'a> {
 #[cold]
 pub(super) fn over_budget() -> Fault {
     Fault::limit(format_args!(
-        "decoding exceeds the limit of {} MiB plus {BUDGET_FACTOR} times the record's size",
-        BUDGET_BASE >> 20
+        "decoding exceeds the limit of {} MiB plus {OWN_FACTOR} times the record's size",
+        OWN_BASE >> 20
     ))
+}
+
+#[cold]
+fn result_too_large() -> Fault {
+    Fault::limit(
+        "the result's memory exceeds the limit; decode into a smaller type, or raise `max_payload_bytes`",
+    )
 }
 
 #[derive(Clone, Copy)]

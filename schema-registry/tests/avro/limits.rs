@@ -8,9 +8,20 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::registry::lookup;
-use crate::support::{array, assert_fails, decimal, long, map, payload, prefixed, record};
+use crate::support::{array, assert_fails, decimal, long, map, payload, prefixed, record, resolve};
 
 const MIB: usize = 1 << 20;
+/// The stated size of the largest value in a `serde_json::Value`, which is an object of one member.
+const VALUE_BYTES: usize = 700;
+
+/// The stated limit for text and buffers.
+fn own_limit(data: &[u8]) -> usize {
+    (32 * MIB + 8 * data.len()).min(8 * MIB + 64 * data.len())
+}
+
+fn max_values(data: &[u8]) -> usize {
+    16_384 + 4 * data.len()
+}
 
 /// The most memory that `decode` held at once, and its result.
 fn peak<T>(decode: impl FnOnce() -> Result<T, Error>) -> (usize, Result<(), Error>) {
@@ -90,16 +101,121 @@ fn data_that_expands_is_rejected_within_the_stated_memory() {
         ),
         (doubling, Vec::new()),
     ] {
-        let (payload, limit) = (payload(&schema, &data), 8 * MIB + 64 * data.len());
+        let (payload, limit) = (payload(&schema, &data), own_limit(&data));
         let (bytes, result) = peak(|| payload.deserialize::<Value>());
         assert_fails(result, "max_allocation_bytes");
-        let total = (8 * MIB + 4096 * data.len()).min(128 * MIB);
+        let total = (limit + VALUE_BYTES * max_values(&data)).min(128 * MIB);
         assert!(bytes <= total, "{bytes} of {total}");
         // The counter's allocator copies a growing buffer, and so holds it twice for a moment.
         let (bytes, result) = peak(|| payload.to_json());
         assert_fails(result, "max_allocation_bytes");
         assert!(bytes <= 2 * limit, "{bytes} of {limit}");
     }
+}
+
+#[test]
+fn values_without_bytes_are_limited_by_the_size_of_the_data() {
+    let nulls = |count| repeated(b"", count);
+    let limit = max_values(&nulls(16_000));
+    for (count, is_accepted) in [(limit, true), (limit + 1, false)] {
+        let data = nulls(count);
+        let payload = payload(&array(json!("null")), &data);
+        assert_eq!(payload.to_json().is_ok(), is_accepted);
+        assert_eq!(payload.deserialize::<Value>().is_ok(), is_accepted);
+        assert_eq!(payload.deserialize::<IgnoredAny>().is_ok(), is_accepted);
+    }
+}
+
+#[test]
+fn a_readers_defaults_need_no_bytes_but_its_aliases_do() {
+    let writer = record("R", &[("x", json!("int"))]);
+    let mut reader = writer.clone();
+    let added = (0..10).map(
+        |index| json!({"name": format!("d{index}"), "type": array(json!("int")), "default": [1]}),
+    );
+    reader["fields"].as_array_mut().unwrap().extend(added);
+    let items: Vec<Value> =
+        resolve(&array(writer), &array(reader), &repeated(b"\0", 10_000)).unwrap();
+    assert_eq!((items.len(), &items[9999]["d9"]), (10_000, &json!([1])));
+
+    let nulls = array(json!("null"));
+    let mut reader = record("R", &[("copy", nulls.clone()), ("x", nulls.clone())]);
+    reader["fields"][0]["aliases"] = json!(["x"]);
+    let reader = avro::Schema::parse(&reader.to_string()).unwrap();
+    let data = repeated(b"", 1_000_000);
+    let payload = payload(&record("R", &[("x", nulls)]), &data);
+    let (bytes, result) = peak(|| payload.avro::<Value>(&reader));
+    assert_fails(result, "values");
+    assert!(bytes < MIB, "{bytes}");
+}
+
+/// `--nocapture` prints the figures of the guide.
+#[test]
+fn the_worst_records_stay_within_the_stated_memory() {
+    #[derive(Deserialize)]
+    struct Point {
+        #[serde(rename = "x")]
+        _x: Option<i64>,
+    }
+    let point = |name: &str| array(record("P", &[(name, json!("int"))]));
+    let long_name = "n".repeat(2000);
+    let zeros = |count| repeated(b"\0", count);
+    for (name, schema, data, has_json) in [
+        ("small records", point("x"), zeros(170_000), true),
+        ("more small records", point("x"), zeros(MIB), true),
+        (
+            "names of 30 letters",
+            point(&long_name[..30]),
+            zeros(MIB),
+            true,
+        ),
+        ("long names", point(&long_name), zeros(MIB), false),
+        (
+            "long names, 8 MiB",
+            point(&long_name),
+            zeros(8 * MIB - 10),
+            false,
+        ),
+        ("repeated keys", map(json!("null")), zeros(MIB), false),
+        (
+            "empty records",
+            array(record("P", &[("x", json!("null"))])),
+            repeated(b"", 8000),
+            true,
+        ),
+    ] {
+        let (payload, limit) = (payload(&schema, &data), own_limit(&data));
+        let mut kept = 0;
+        let (json, result) = peak(|| payload.to_json().map(|json| kept = json.capacity()));
+        assert_eq!(result.is_ok(), has_json, "{name}: {result:?}");
+        assert!(kept <= limit && json <= 2 * limit, "{name}: {kept}, {json}");
+        let (skipped, _) = peak(|| payload.deserialize::<IgnoredAny>());
+        assert!(skipped < 4096, "{name}: {skipped}");
+        let (value, result) = peak(|| payload.deserialize::<Value>());
+        let total = (limit + VALUE_BYTES * max_values(&data)).min(128 * MIB);
+        assert!(value <= total, "{name}: {value}");
+        let (size, has_value) = (data.len(), result.is_ok());
+        println!("{name}, {size} bytes: JSON {json} ({kept} kept), Value {value} ({has_value})");
+    }
+    let data = zeros(MIB);
+    let points = payload(&point("x"), &data);
+    let (bytes, result) = peak(|| points.deserialize::<Vec<Point>>());
+    println!("small records as structs: {bytes}");
+    assert!(
+        result.is_ok() && bytes <= 2 * size_of::<Point>() * MIB,
+        "{bytes}"
+    );
+}
+
+#[test]
+fn many_small_maps_are_printed() {
+    let entries = [long(2), prefixed(b"b"), prefixed(b"a"), vec![0]].concat();
+    let data = repeated(&entries, 400_000);
+    let json = payload(&array(map(json!("null"))), &data).to_json();
+    assert_eq!(
+        json.unwrap().matches(r#"{"a":null,"b":null}"#).count(),
+        400_000
+    );
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! Depth, memory and work stay bounded, whatever the schema and the record declare.
 
+use std::cell::Cell;
+
 use schema_registry::{Error, ErrorKind};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 
 use crate::generate::{Generator, Syntax};
@@ -114,6 +116,122 @@ fn long_defaults_count_towards_the_limit() {
         schema.typed::<Outer>(&bytes(1, "").repeat(50_000)),
         "exceeds the limit",
     );
+}
+
+/// `--nocapture` prints the figures of the guide.
+#[test]
+fn the_worst_records_stay_within_the_stated_memory() {
+    let list_of =
+        |fields: &str| Schema::proto3(&format!("repeated B b = 1; message B {{ {fields} }}"));
+    let wide = String::from_iter((1..=1000).map(|number| format!("bool f{number} = {number};")));
+    let symbols = format!("repeated E e = 1; enum E {{ {} = 0; }}", "N".repeat(2000));
+    let keys = (0..200_000).flat_map(|key| bytes(1, int(1, key)));
+    let (empty, result) = (bytes(1, ""), Some("result's memory"));
+    for (name, schema, data, cause) in [
+        (
+            "small messages",
+            list_of("bool x = 1;"),
+            empty.repeat(170_000),
+            None,
+        ),
+        (
+            "more small messages",
+            list_of("bool x = 1;"),
+            empty.repeat(1 << 19),
+            result,
+        ),
+        (
+            "unset fields",
+            list_of(&wide),
+            empty.repeat(5000),
+            Some("unset fields"),
+        ),
+        (
+            "long symbols",
+            Schema::proto3(&symbols),
+            bytes(1, vec![0; 1 << 20]),
+            Some("8 times"),
+        ),
+        (
+            "packed numbers",
+            Schema::proto3("repeated int32 n = 1;"),
+            bytes(1, vec![0; 4 << 20]),
+            result,
+        ),
+        (
+            "map entries",
+            Schema::proto3("map<int32, bool> m = 1;"),
+            keys.collect(),
+            None,
+        ),
+    ] {
+        let checked = schema.with(&[0], &data, |payload| {
+            let mut kept = 0;
+            let json = allocation_counter::measure(|| {
+                kept = payload.to_json().map_or(0, |json| json.capacity() as u64);
+            });
+            let value = allocation_counter::measure(|| match cause {
+                Some(cause) => assert_refused(payload.deserialize::<Value>(), cause),
+                None => drop(payload.deserialize::<Value>().unwrap()),
+            });
+            let (json, value, size) = (json.bytes_max, value.bytes_max, data.len());
+            println!("{name}, {size} bytes: JSON {json} ({kept} kept), Value {value}");
+            // The counter's allocator copies a growing buffer, and so holds it twice for a moment.
+            assert!(kept <= budget(&data) && json <= 2 * budget(&data), "{name}");
+            assert!(value <= 128 << 20, "{name}");
+            Ok(())
+        });
+        checked.unwrap();
+    }
+}
+
+#[test]
+fn only_the_first_record_takes_a_pass_for_each_required_unset_field() {
+    thread_local!(static PASSES: Cell<usize> = const { Cell::new(0) });
+    fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i32, D::Error> {
+        PASSES.set(PASSES.get() + 1);
+        i32::deserialize(deserializer)
+    }
+    #[derive(Deserialize)]
+    struct Counted {
+        #[serde(deserialize_with = "count")]
+        id: i32,
+        a: i32,
+        b: i32,
+        c: i32,
+    }
+    let schema = Schema::proto2(
+        "optional int32 id = 1; optional int32 a = 2; optional int32 b = 3; optional int32 c = 4;",
+    );
+    for (rest, b, passes) in [(vec![], 0, 4), (vec![], 0, 1), (int(3, 9), 9, 1)] {
+        let value: Counted = schema.typed(&[int(1, 7), rest].concat()).unwrap();
+        assert_eq!((value.id, value.a, value.b, value.c), (7, 0, b, 0));
+        assert_eq!(PASSES.take(), passes);
+    }
+}
+
+#[test]
+fn what_one_type_requires_does_not_affect_another_of_the_same_name() {
+    fn five() -> i32 {
+        5
+    }
+    let schema = Schema::proto2("optional int32 a = 1;");
+    let required = {
+        #[derive(Deserialize)]
+        struct Same {
+            a: i32,
+        }
+        schema.typed::<Same>(b"").unwrap().a
+    };
+    let defaulted = {
+        #[derive(Deserialize)]
+        struct Same {
+            #[serde(default = "five")]
+            a: i32,
+        }
+        schema.typed::<Same>(b"").unwrap().a
+    };
+    assert_eq!((required, defaulted), (0, 5));
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Presents records, arrays, maps and the branches of unions to a visitor.
 //!
-//! The visitor allocates, so the memory limit is charged with an estimate from the size of the Rust types: twice an
-//! item's size, since a collection doubles as it grows.
+//! The visitor allocates, so the memory limit is charged with an estimate from the size of the Rust types.
 
 use serde::Deserializer;
 use serde::de::{
@@ -13,18 +12,10 @@ use super::{Decoder, Value};
 use crate::avro::cursor::{Blocks, Cursor};
 use crate::avro::fault::{Fault, Step};
 use crate::avro::plan::{Field, Length, NodeId, Source};
+use crate::memory::{item_bytes, key_bytes, slot_bytes};
 
 /// The largest capacity that a visitor is advised to reserve before the items have been read.
 const MAX_SIZE_HINT: usize = 16;
-/// The first entry of a `BTreeMap` allocates a node for about this many.
-const FIRST_NODE_ENTRIES: usize = 12;
-/// The smallest allocation, which a key takes besides its text.
-const KEY_BYTES: usize = 32;
-
-/// The memory for a key or a value of type `T` in a map.
-const fn slot_bytes<T>(is_first: bool) -> usize {
-    size_of::<T>() * if is_first { FIRST_NODE_ENTRIES } else { 2 }
-}
 
 fn map_key<'de, K: DeserializeSeed<'de>>(
     cursor: &mut Cursor<'_>,
@@ -34,7 +25,7 @@ fn map_key<'de, K: DeserializeSeed<'de>>(
 ) -> Result<Option<K::Value>, Fault> {
     if size_of::<K::Value>() > 0 {
         cursor.charge(key.len())?;
-        cursor.charge_slots(slot_bytes::<K::Value>(is_first) + KEY_BYTES)?;
+        cursor.charge_slots(key_bytes::<K::Value>(is_first))?;
     }
     seed.deserialize(key.into_deserializer()).map(Some)
 }
@@ -128,12 +119,11 @@ impl<'de, const AS_MAP: bool> MapAccess<'de> for Fields<'_, '_, AS_MAP> {
         }
         let resume_at = match &field.source {
             Source::Data | Source::Dropped => None,
-            Source::Shared => Some(cursor.data),
-            Source::Default(default) => Some(std::mem::replace(&mut cursor.data, default)),
+            Source::Shared | Source::Default(_) => Some(cursor.divert(&field.source)),
         };
         let result = self.decoder.read(field.node, seed);
-        if let Some(data) = resume_at {
-            self.decoder.cursor.data = data;
+        if let Some(place) = resume_at {
+            (self.decoder.cursor.data, self.decoder.cursor.values) = place;
         }
         result.map_err(|fault| fault.at(Step::Field(&field.name)))
     }
@@ -214,9 +204,7 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
         if !cursor.next(&mut self.blocks)? {
             return Ok(None);
         }
-        // A `Vec` without a size hint starts with four items.
-        let slots = if self.blocks.count == 1 { 4 } else { 2 };
-        cursor.charge_item(slots * size_of::<S::Value>())?;
+        cursor.charge_item(item_bytes::<S::Value>(self.blocks.count == 1))?;
         let item = self.decoder.read(self.node, seed).map(Some);
         item.map_err(|fault| fault.at(Step::Item(self.blocks.count - 1)))
     }

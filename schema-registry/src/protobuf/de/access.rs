@@ -8,11 +8,12 @@ use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 
 use super::key::KeyText;
+use crate::memory::{item_bytes, key_bytes, slot_bytes};
 use crate::protobuf::fault::{Class, Fault};
 use crate::protobuf::fields::{Elements, Entries, Fields, Occurrences};
 use crate::protobuf::plan::{Field, Message, Name, Unset};
 use crate::protobuf::unset::Recipient;
-use crate::protobuf::value::{Node, Value};
+use crate::protobuf::value::{Context, Node, Value};
 use crate::protobuf::well_known::{self, Any, Content, WellKnown};
 
 /// What each member costs of the budget, since unset fields are delivered without taking space in the record.
@@ -50,10 +51,10 @@ impl<'a> Object<'a> {
         node: Node<'a>,
         message: &'a Message,
         data: &'a [u8],
-        target: Target,
+        names: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault> {
-        let mut object = Self::open(node, message, data, target)?;
+        let mut object = Self::open(node, message, data, Target::Struct(names))?;
         object.type_name = type_name::<V::Value>();
         visitor
             .visit_map(&mut object)
@@ -84,7 +85,7 @@ impl<'a> Object<'a> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn open(
         node: Node<'a>,
         message: &'a Message,
@@ -128,7 +129,7 @@ impl<'a> Object<'a> {
     }
 
     /// Moves to the next member. Returns false at the end.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn advance(&mut self) -> Result<bool, Fault> {
         self.unset = None;
         if let Some(member) = self.extra.pop() {
@@ -143,6 +144,9 @@ impl<'a> Object<'a> {
                 self.node.value = value;
             } else if field.unset == Unset::Zero {
                 context.spend(MEMBER_BYTES)?;
+                if matches!(self.target, Target::Map) {
+                    context.count_unset_member()?;
+                }
                 self.node.value = fields.default_of(field);
             } else {
                 if field.unset != Unset::Absent {
@@ -198,7 +202,7 @@ impl<'de> MapAccess<'de> for Object<'_> {
         }
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Fault> {
         let value = if self.unset.is_some() {
             seed.deserialize(UnsetOptional(self.node))
@@ -206,6 +210,48 @@ impl<'de> MapAccess<'de> for Object<'_> {
             seed.deserialize(self.node)
         };
         value.map_err(|fault| fault.in_field(&self.name.schema))
+    }
+}
+
+/// Counts the memory of the members that a map stores. A struct's fields are in memory that its owner counts.
+pub(super) struct Stored<'a, A> {
+    context: &'a Context<'a>,
+    members: A,
+    is_first: bool,
+}
+
+impl<'a, A> Stored<'a, A> {
+    pub(super) const fn new(context: &'a Context<'a>, members: A) -> Self {
+        Self {
+            context,
+            members,
+            is_first: true,
+        }
+    }
+}
+
+impl<'de, A: MapAccess<'de, Error = Fault>> MapAccess<'de> for Stored<'_, A> {
+    type Error = Fault;
+
+    fn next_key_seed<K: DeserializeSeed<'de>>(
+        &mut self,
+        seed: K,
+    ) -> Result<Option<K::Value>, Fault> {
+        let key = self.members.next_key_seed(seed)?;
+        if key.is_some() && size_of::<K::Value>() > 0 {
+            (self.context).spend_on_result(key_bytes::<K::Value>(self.is_first))?;
+        }
+        Ok(key)
+    }
+
+    fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, Fault> {
+        let is_first = std::mem::take(&mut self.is_first);
+        (self.context).spend_on_result(slot_bytes::<S::Value>(is_first))?;
+        self.members.next_value_seed(seed)
+    }
+
+    fn size_hint(&self) -> Option<usize> {
+        self.members.size_hint()
     }
 }
 
@@ -280,6 +326,7 @@ impl<'de> SeqAccess<'de> for List<'_> {
         let Some(element) = self.elements.take()? else {
             return Ok(None);
         };
+        (self.node.context).spend_on_result(item_bytes::<S::Value>(self.index == 0))?;
         self.index += 1;
         match seed.deserialize(self.node.with(element)) {
             Ok(element) => Ok(Some(element)),
