@@ -40,7 +40,7 @@ pub(super) struct Checkpoint {
 }
 
 /// Identifies one reception of a record. The same offset gets another receipt after a rewind.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Receipt {
     pub(super) offset: i64,
     rewinds: u64,
@@ -60,8 +60,9 @@ pub(super) struct Tracker {
     /// The offset ranges that an earlier owner finished at or after the position.
     restored: VecDeque<Range<i64>>,
     restored_epoch: Option<i32>,
-    /// When each record with a retry deadline first failed, possibly under an earlier owner.
-    failing_since: BTreeMap<i64, WallTime>,
+    /// When each record with a retry deadline first failed, possibly under an earlier owner. A record that a rewind has made stale is
+    /// still retried, and its offset may name another record by then.
+    failing_since: BTreeMap<Receipt, WallTime>,
     rewinds: u64,
     /// The position at a change of the topic id that kept it. What finished below it may belong to the previous topic.
     foreign_end: i64,
@@ -79,12 +80,16 @@ impl Tracker {
     }
 
     pub(super) fn restore(Checkpoint { position, finished }: Checkpoint) -> Self {
+        let receipt = Receipt {
+            offset: position.offset,
+            rewinds: 0,
+        };
         Self {
             position: Some(position),
             restored: finished.ranges.into(),
             restored_epoch: finished.leader_epoch,
             failing_since: (finished.failing_since.iter())
-                .map(|since| (position.offset, *since))
+                .map(|since| (receipt, *since))
                 .collect(),
             ..Self::default()
         }
@@ -97,6 +102,11 @@ impl Tracker {
         let known = self.position.map(|known| known.offset);
         if cause == JumpCause::Lookup && known == Some(to.offset) {
             return;
+        }
+        // The restored time concerns a record that has yet to be received.
+        if let Some(offset) = known {
+            let rewinds = self.rewinds;
+            self.failing_since.remove(&Receipt { offset, rewinds });
         }
         let is_new_topic = cause == JumpCause::NewTopic;
         let is_rewind = is_new_topic || known > Some(to.offset);
@@ -117,8 +127,6 @@ impl Tracker {
         if is_rewind || cause != JumpCause::Lookup {
             self.restored.clear();
         }
-        self.failing_since
-            .retain(|offset, _| self.unfinished.get(*offset).is_some());
         self.position = None;
         self.advance(to);
     }
@@ -195,21 +203,20 @@ impl Tracker {
             && record.rewinds != receipt.rewinds
         {
             self.unfinished.insert(receipt.offset, record);
-        } else {
-            self.failing_since.remove(&receipt.offset);
         }
+        self.failing_since.remove(&receipt);
     }
 
     /// Registers a failure of an unfinished record, and returns the time of its first. Another host's clock may be ahead.
-    pub(super) fn failed(&mut self, offset: i64, now: WallTime) -> WallTime {
-        let since = self.failing_since.entry(offset).or_insert(now);
+    pub(super) fn failed(&mut self, receipt: Receipt, now: WallTime) -> WallTime {
+        let since = self.failing_since.entry(receipt).or_insert(now);
         *since = now.min(*since);
         *since
     }
 
     /// When the record's first failure was registered.
-    pub(super) fn failing_since(&self, offset: i64) -> Option<WallTime> {
-        self.failing_since.get(&offset).copied()
+    pub(super) fn failing_since(&self, receipt: Receipt) -> Option<WallTime> {
+        self.failing_since.get(&receipt).copied()
     }
 
     /// When the record was received, if it is unfinished.
@@ -261,12 +268,14 @@ impl Tracker {
                 _ => ranges.push(range),
             }
         }
+        let (offset, record) = (position.offset, self.unfinished.get(position.offset));
+        let rewinds = record.map_or(self.rewinds, |record| record.rewinds);
         Some(Checkpoint {
             position,
             finished: Finished {
                 ranges,
                 leader_epoch,
-                failing_since: self.failing_since(position.offset),
+                failing_since: self.failing_since(Receipt { offset, rewinds }),
             },
         })
     }

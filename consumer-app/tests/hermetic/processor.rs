@@ -22,6 +22,7 @@ mod replays;
 mod routes;
 mod share_attempts;
 mod share_group;
+mod simulated_faults;
 mod sink;
 
 use std::sync::{Arc, Mutex};

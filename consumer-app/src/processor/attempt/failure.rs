@@ -41,7 +41,7 @@ impl Attempt {
         let (Some(work), received) = (&mut self.work, &self.first.received) else {
             return;
         };
-        let (route, offset) = (work.route(), received.offset());
+        let (route, receipt) = (work.route(), work.first.receipt);
         let policy = shared.settings.policy_of(route);
         let deadline = policy
             .retry_for
@@ -54,7 +54,7 @@ impl Attempt {
             let time_left = deadline.map(|(limit, now)| {
                 let since = scheduler
                     .tracker(partition)
-                    .and_then(|tracker| tracker.failing_since(offset));
+                    .and_then(|tracker| tracker.failing_since(receipt));
                 limit.saturating_sub(now.since(since.unwrap_or(now)))
             });
             let is_last = mark == Some(Mark::Permanent)
@@ -71,7 +71,7 @@ impl Attempt {
             if let (Blame::Record, Some((_, now))) = (blame, deadline)
                 && let Some(tracker) = scheduler.tracker(partition)
             {
-                tracker.failed(offset, now);
+                tracker.failed(receipt, now);
             }
             (blame, is_last, time_left)
         });
