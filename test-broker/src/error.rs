@@ -96,4 +96,13 @@ pub enum Error {
         /// The high watermark of the log.
         high_watermark: i64,
     },
+
+    /// A log holds a batch that cannot be decoded, which only `append_raw` can cause.
+    #[error("{partition} cannot be read: {reason}")]
+    Unreadable {
+        /// The partition.
+        partition: TopicPartition,
+        /// The fault in the batch.
+        reason: String,
+    },
 }

@@ -112,7 +112,7 @@ pub use groups::{GroupDescription, GroupMember, GroupProtocol, GroupState};
 pub use kafka_protocol::ResponseError;
 pub use kafka_protocol::messages::ApiKey;
 pub use listener::Listener;
-pub use record_batch::{Compression, TopicPartition};
+pub use record_batch::{Compression, OwnedRecord, TopicPartition};
 pub use records::{BatchBuilder, IntoBytes, ProducerRecord};
 pub use request_log::{
     FetchPartitionSummary, FetchSummary, RequestRecord, RequestSummary, ShareSummary,

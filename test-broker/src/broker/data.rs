@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use record_batch::{Compression, TopicPartition};
+use record_batch::{Compression, OwnedRecord, TopicPartition};
 
 use super::{TestBroker, change, find, out_of_range};
 use crate::error::Error;
@@ -100,6 +100,59 @@ impl TestBroker {
         change(&mut cluster, topic, partition, |found, decoder| {
             let appended = found.log.append_as_is(entries, decoder);
             appended.map_err(|error| append_error(topic, partition, &error))
+        })
+    }
+
+    /// Returns the records of a topic, by partition and then by offset, as a `read_committed` consumer would receive them.
+    ///
+    /// ```
+    /// use test_broker::TestBroker;
+    ///
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), test_broker::Error> {
+    /// let broker = TestBroker::builder().topic("orders", 2).start_in_memory()?;
+    /// broker.produce("orders", 1, ["a chair"])?;
+    /// assert_eq!(broker.records("orders")?[0].value().unwrap(), "a chair");
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::UnknownTopic`], [`Error::Unreadable`].
+    pub fn records(&self, topic: &str) -> Result<Vec<OwnedRecord>, Error> {
+        let mut records = self.partition_records(topic, 0)?;
+        for partition in 1.. {
+            match self.partition_records(topic, partition) {
+                Err(Error::UnknownPartition { .. }) => break,
+                found => records.extend(found?),
+            }
+        }
+        Ok(records)
+    }
+
+    /// Like [`records`](Self::records), for one partition.
+    ///
+    /// ```
+    /// # fn example(broker: test_broker::TestBroker) -> Result<(), test_broker::Error> {
+    /// assert!(broker.partition_records("orders", 0)?.is_empty());
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::UnknownTopic`], [`Error::UnknownPartition`], [`Error::Unreadable`].
+    pub fn partition_records(
+        &self,
+        topic: &str,
+        partition: i32,
+    ) -> Result<Vec<OwnedRecord>, Error> {
+        let mut cluster = self.shared().cluster();
+        change(&mut cluster, topic, partition, |found, decoder| {
+            let records = found.log.records(decoder);
+            records.map_err(|error| Error::Unreadable {
+                partition: TopicPartition::new(topic, partition),
+                reason: error.to_string(),
+            })
         })
     }
 

@@ -1,7 +1,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use record_batch::{AbortedTransaction, BatchHeader};
+use record_batch::{
+    AbortedTransaction, BatchError, BatchHeader, Decoder, FreshBuffers, OwnedRecord, entries,
+};
 
 use super::PartitionLog;
 
@@ -134,6 +136,25 @@ impl PartitionLog {
             });
         }
         batches
+    }
+
+    /// The records that a `read_committed` consumer receives from the start of the log.
+    pub(crate) fn records(&self, decoder: &mut Decoder) -> Result<Vec<OwnedRecord>, BatchError> {
+        let visible = self.log_start_offset..self.last_stable_offset();
+        let mut records = Vec::new();
+        for batch in &self.batches {
+            if batch.header.is_control() || self.is_aborted(&batch.header) {
+                continue;
+            }
+            for entry in entries(&batch.bytes) {
+                let decoded = decoder.decode(&batch.bytes, &entry?, &mut FreshBuffers)?;
+                let wanted = decoded
+                    .records()
+                    .filter(|record| visible.contains(&record.offset()));
+                records.extend(wanted.map(OwnedRecord::from));
+            }
+        }
+        Ok(records)
     }
 
     fn is_aborted(&self, header: &BatchHeader) -> bool {
