@@ -148,12 +148,12 @@ impl PartitionState {
         self.lock().offsets
     }
 
-    /// The high watermark from the last response, or -1 before the first.
+    /// The high watermark from the last response or lookup, or -1 before the first.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Relaxed)
     }
 
-    /// The last stable offset from the last response, or -1 before the first.
+    /// The last stable offset from the last response or lookup, or -1 before the first.
     pub fn last_stable_offset(&self) -> i64 {
         self.last_stable_offset.load(Ordering::Relaxed)
     }
@@ -305,6 +305,9 @@ impl SharedState {
             None => JumpCause::NewTopic,
         };
         progress.report_jump(cause);
+        if cause == JumpCause::NewTopic {
+            progress.inherited = None;
+        }
         match (progress.offsets.given, progress.committed) {
             (Some(_), _) => progress.has_foreign_epochs = true,
             (None, Some(offset)) => drop(self.0.stale_commits.insert(state.name.clone(), offset)),

@@ -101,6 +101,9 @@ impl Handler<CommittedFound> for BufferActor {
         for (id, _, found) in &mut message.0 {
             if let Some(state) = self.state(*id) {
                 found.take_if(|found| self.shared.is_stale_commit(state.name(), found.offset));
+                if let Some(found) = found.filter(|found| found.offset >= 0) {
+                    state.inherit_commit(found.offset);
+                }
             }
         }
         Self::handle(self, ctx, |machine, now, effects| {

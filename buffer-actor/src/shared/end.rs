@@ -4,6 +4,7 @@
 //! Fetch response. The two run on different threads. Each calls [`EndWatch::check`] after its own update, so at least
 //! one of them sees both updates.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kafka_types::TopicPartition;
@@ -40,6 +41,8 @@ pub(super) struct EndState {
     is_queued: bool,
     /// The position at which the last end-of-partition signal was reported, so that it is not reported twice.
     reported: Option<i64>,
+    /// A Fetch response has reported the watermarks since the last call of [`PartitionState::take_fetched`].
+    was_fetched: bool,
 }
 
 impl EndState {
@@ -50,6 +53,7 @@ impl EndState {
 
     pub(super) const fn watermarks_received(&mut self) {
         self.is_current = true;
+        self.was_fetched = true;
     }
 }
 
@@ -60,16 +64,55 @@ impl PartitionState {
         Some(offsets.given? >= self.current_end(&self.end_state(), limit)?)
     }
 
+    /// The end of the log for `limit`, from the latest Fetch response or [lookup](Self::refresh_end).
+    #[doc(hidden)]
+    pub fn known_end(&self, limit: ReadLimit) -> Option<i64> {
+        let end = match limit {
+            ReadLimit::HighWatermark => self.high_watermark(),
+            ReadLimit::LastStableOffset => self.last_stable_offset(),
+        };
+        (end >= 0).then_some(end)
+    }
+
+    /// The offsets from `offset` to the known end that retention has not deleted; never negative (F067). Read `offset`
+    /// first, so that a concurrent update can only move the end further ahead of it.
+    #[doc(hidden)]
+    pub fn lag_from(&self, offset: i64, limit: ReadLimit) -> Option<i64> {
+        let start = offset.max(self.log_start_offset()).max(0);
+        Some((self.known_end(limit)? - start).max(0))
+    }
+
+    /// Returns whether a Fetch response has reported the watermarks since the previous call.
+    #[doc(hidden)]
+    pub fn take_fetched(&self) -> bool {
+        std::mem::take(&mut self.end_state().was_fetched)
+    }
+
+    /// Applies the end that a ListOffsets request found, unless a Fetch response, which may be newer, has arrived since
+    /// [`take_fetched`](Self::take_fetched). Call it on the buffer's thread.
+    #[doc(hidden)]
+    pub fn refresh_end(&self, limit: ReadLimit, end: i64) {
+        let state = self.end_state();
+        // Only a fetch can validate the position against a shorter log, which must not pass for the end of the partition.
+        let is_truncated = self.current_end(&state, limit) > Some(end);
+        if state.was_fetched || is_truncated {
+            return;
+        }
+        match limit {
+            ReadLimit::HighWatermark => self.high_watermark.store(end, Ordering::Relaxed),
+            ReadLimit::LastStableOffset => {
+                self.high_watermark.fetch_max(end, Ordering::Relaxed);
+                self.last_stable_offset.store(end, Ordering::Relaxed);
+            }
+        }
+    }
+
     pub(super) fn end_state(&self) -> MutexGuard<'_, EndState> {
         self.end.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn current_end(&self, state: &EndState, limit: ReadLimit) -> Option<i64> {
-        let end = match limit {
-            ReadLimit::HighWatermark => self.high_watermark(),
-            ReadLimit::LastStableOffset => self.last_stable_offset(),
-        };
-        (state.is_current && end >= 0).then_some(end)
+        self.known_end(limit).filter(|_| state.is_current)
     }
 
     /// Returns the partition's position if it is at the end of the log and no poll has signalled that end yet. It also

@@ -29,6 +29,8 @@ pub(super) struct Progress {
     pub(super) has_foreign_epochs: bool,
     /// The offset of the last commit that the group coordinator acknowledged.
     pub(super) committed: Option<i64>,
+    /// The group's committed offset when the partition was assigned.
+    pub(super) inherited: Option<i64>,
     pub(super) topic_ids: TopicIds,
     /// Why the position last jumped, for example by a seek or a reset. It is `None` once [`PartitionState::take_jump`]
     /// has reported the jump with its new position.
@@ -62,6 +64,7 @@ impl Progress {
             is_blocked: false,
             has_foreign_epochs: false,
             committed: None,
+            inherited: None,
             topic_ids: TopicIds::UNKNOWN,
             unreported_jump: None,
         }
@@ -264,6 +267,30 @@ impl PartitionState {
     /// The offset of the last acknowledged commit under this assignment.
     pub fn last_committed(&self) -> Option<i64> {
         self.lock().committed
+    }
+
+    pub(crate) fn inherit_commit(&self, offset: i64) {
+        self.lock().inherited = Some(offset);
+    }
+
+    /// The group's committed offset: the [last commit](Self::last_committed), or else the one that the assignment found.
+    #[doc(hidden)]
+    pub fn group_offset(&self) -> Option<i64> {
+        let progress = self.lock();
+        progress.committed.or(progress.inherited)
+    }
+
+    /// The offset before which every record is processed. Unlike [`Offsets::processed`], it includes the transaction
+    /// markers and gaps that the current poll has passed.
+    #[doc(hidden)]
+    pub fn processed_end(&self) -> Option<i64> {
+        let progress = self.lock();
+        let processed = progress.offsets.processed?;
+        if processed < progress.uncommitted.end {
+            Some(processed)
+        } else {
+            progress.offsets.given
+        }
     }
 
     /// Whether a record before the current position has been delivered since the partition was assigned.
