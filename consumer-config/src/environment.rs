@@ -99,12 +99,14 @@ impl ConsumerConfig {
     }
 }
 
-/// Whether the key is the Java consumer's or this crate's own.
+/// Whether the key is the Java consumer's or this crate's own. The monitoring keys do not count, because applications may already
+/// have variables with similar names.
 pub(super) fn is_consumer_key(key: &ConfigKey) -> bool {
     let mut others = compat::producer::KEYS
         .iter()
         .chain(compat::registry::KEYS)
-        .chain(super::registry::KEYS);
+        .chain(super::registry::KEYS)
+        .chain(super::monitoring::KEYS);
     !dialect::is_librdkafka_only(key.name) && others.all(|other| other.name != key.name)
 }
 

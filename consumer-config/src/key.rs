@@ -6,7 +6,9 @@ use std::sync::LazyLock;
 use super::error::{ConfigError, excerpt};
 use super::feature::Feature;
 use super::kind::{Kind, ParseFailure};
-use super::{ConsumerConfig, client, compat, fetch, group, kerberos, registry, sasl, tls, tokens};
+use super::{
+    ConsumerConfig, client, compat, fetch, group, kerberos, monitoring, registry, sasl, tls, tokens,
+};
 
 /// Describes a configuration key; [`ConsumerConfig::keys`] lists them all.
 pub struct ConfigKey {
@@ -159,6 +161,7 @@ pub(super) static SECTIONS: &[(&str, &[ConfigKey])] = &[
     ("Client", client::KEYS),
     ("Fetching", fetch::KEYS),
     ("Groups", group::KEYS),
+    ("Monitoring", monitoring::KEYS),
     ("TLS", tls::KEYS),
     ("SASL", sasl::KEYS),
     ("Kerberos (GSSAPI)", kerberos::KEYS),

@@ -23,6 +23,7 @@ pub mod internal;
 mod kerberos;
 mod key;
 mod kind;
+mod monitoring;
 mod offset_reset;
 mod properties;
 mod providers;
@@ -84,6 +85,7 @@ pub struct ConsumerConfig {
     client: client::Client,
     fetch: fetch::Fetch,
     group: group::Group,
+    monitoring: monitoring::Monitoring,
     tls: tls::Tls,
     sasl: sasl::Sasl,
     kerberos: kerberos::Kerberos,

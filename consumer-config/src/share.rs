@@ -22,6 +22,10 @@ const REJECTED_INSIDE: &[(&str, &str)] = &[
     ),
     ("enable.auto.commit", NO_OFFSETS),
     ("enable.auto.offset.store", NO_OFFSETS),
+    (
+        "ready.when.caught.up",
+        "a share group does not report the ends of its partitions; remove it",
+    ),
 ];
 
 const IGNORED_INSIDE: &[&str] = &[
@@ -31,6 +35,7 @@ const IGNORED_INSIDE: &[&str] = &[
     "group.protocol",
     "group.remote.assignor",
     "heartbeat.interval.ms",
+    "lag.refresh.interval.ms",
     "partition.assignment.strategy",
     "session.timeout.ms",
 ];

@@ -72,6 +72,8 @@ enable.partition.eof | false | true ~ false ~ 1 -> true ~ F -> false | 2 ~ yes
 check.crcs | true | false ~ TRUE -> true | no
 buffer.memory | 67108864 | 1048576 ~ 9223372036854775807 | 1048575 ~ 0 ~ -1 ~ 64MiB
 max.decompressed.batch.bytes | 134217728 | 1 ~ 2147483647 | 0 ~ -1 ~ 2147483648
+lag.refresh.interval.ms | 10000 | 100 ~ 2147483647 ~ -1 ~ -2 -> -1 | 0 ~ 99 ~ 10s
+ready.when.caught.up | false | true ~ FALSE -> false | 1 ~ yes
 group.id | | billing ~ ü | ∅
 group.instance.id | | node-1 ~ a.b_C | ∅ ~ . ~ .. ~ a b ~ ü
 group.protocol | classic | consumer ~ CONSUMER -> consumer ~ Classic -> classic | ∅ ~ kip848
