@@ -148,6 +148,21 @@ impl ConsumerBuilder {
         self.set_flag("enable.partition.eof", is_enabled)
     }
 
+    /// `ready.when.caught.up`: whether [readiness](crate::ConsumerHandle::health) waits until the records that the assigned
+    /// partitions held at the start are processed. It waits only once, so a later backlog does not fail the probe.
+    ///
+    /// ```
+    /// # use consumer_app::{Consumer, OffsetReset};
+    /// # fn example() {
+    /// // A cache must not receive requests before it is loaded.
+    /// let builder = Consumer::builder().auto_offset_reset(OffsetReset::Earliest).ready_when_caught_up(true);
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn ready_when_caught_up(self, is_enabled: bool) -> Self {
+        self.set_flag("ready.when.caught.up", is_enabled)
+    }
+
     fn set_flag(mut self, key: &str, value: bool) -> Self {
         let result = self.config.set_typed(key, &value.to_string());
         self.errors.extend(result.err());

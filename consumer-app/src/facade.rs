@@ -1,6 +1,7 @@
 //! Starts and connects the actors of one consumer.
 
 mod cluster;
+mod log_ends;
 mod producer;
 mod settings;
 mod share;
@@ -8,6 +9,7 @@ mod shutdown;
 mod topic_status;
 pub(crate) mod wiring;
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -162,6 +164,7 @@ pub(crate) fn start(mut plan: Plan, ended: oneshot::Sender<()>) -> Result<Starte
         wiring,
         snapshot: None,
         producer: None,
+        end_lookups: BTreeSet::new(),
         ended: Some(ended),
     });
     Ok(Started { ports, group })

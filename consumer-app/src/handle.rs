@@ -22,7 +22,7 @@ use tokio::sync::watch;
 
 use crate::config::ConsumerConfig;
 use crate::error::Result;
-use crate::facade::{Close, Ports};
+use crate::facade::{Close, Ports, read_limit};
 use crate::metrics::{Metrics, Sources};
 
 /// A cheaply cloned handle for everything except polling, from any task or thread.
@@ -89,7 +89,7 @@ impl ConsumerHandle {
         let status = self.ports.status.clone();
         let sources = Sources {
             client_id: self.config.client_id().into(),
-            isolation: self.config.isolation_level(),
+            read_limit: read_limit(&self.config),
             stats: Arc::clone(&self.ports.stats),
             shared: self.ports.shared.clone(),
             application: self.ports.application.clone(),

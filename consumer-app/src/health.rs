@@ -4,13 +4,17 @@
 //! and send no request to a broker. All types here implement [`serde::Serialize`]. See `docs/guide/health.md`.
 
 mod assess;
+mod catch_up;
 mod partition;
+mod processor;
 mod reports;
 mod share;
 mod snapshot;
 mod verdict;
 
 pub use self::partition::{PartitionSnapshot, PartitionStatus};
+pub(crate) use self::processor::ErrorText;
+pub use self::processor::{BlockingRecord, ProcessorSnapshot, RouteSnapshot};
 use self::reports::Reports;
 pub(crate) use self::reports::{HandlerReport, Handlers, Registry, Unfinished};
 pub use self::snapshot::{
@@ -58,6 +62,10 @@ impl ConsumerHandle {
     /// [`Error::Closed`](crate::Error::Closed), [`Error::Failed`](crate::Error::Failed).
     pub fn snapshot(&self) -> impl Future<Output = Result<Snapshot>> + Send + 'static + use<> {
         let handle = self.clone();
-        async move { Ok(Snapshot::new(&handle, &Reports::collect(&handle).await?)) }
+        async move { handle.snapshot_with(ErrorText::Hidden).await }
+    }
+
+    pub(crate) async fn snapshot_with(&self, errors: ErrorText) -> Result<Snapshot> {
+        Ok(Snapshot::new(self, &Reports::collect(self).await?, errors))
     }
 }

@@ -1,4 +1,4 @@
-//! A read-only web page, health routes and Prometheus metrics for one consumer. Requires the feature `inspector`.
+//! A read-only web page, health routes and Prometheus metrics for one consumer or processor. Requires the feature `inspector`.
 //!
 //! | route | response |
 //! |---|---|
@@ -8,12 +8,13 @@
 //! | `/metrics` | all metrics in the Prometheus text format |
 //!
 //! The inspector does no work between requests. It has no authentication, and shows topic names, offsets and broker addresses,
-//! but no credentials or record contents.
+//! but no credentials or record contents, unless you [show the handlers' errors](Inspector::show_handler_errors).
 
 mod page;
 mod prometheus;
 mod routes;
 mod server;
+mod subject;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -21,9 +22,12 @@ use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use axum::Router;
 
 pub use self::server::InspectorServer;
+use self::subject::Subject;
 use crate::ConsumerHandle;
+use crate::health::ErrorText;
+use crate::processor::ProcessorHandle;
 
-/// Serves the state of a consumer over HTTP.
+/// Serves the state of a consumer or a [processor](Self::for_processor) over HTTP.
 ///
 /// ```no_run
 /// use consumer_app::inspector::Inspector;
@@ -36,7 +40,8 @@ use crate::ConsumerHandle;
 /// ```
 #[derive(Debug, Clone)]
 pub struct Inspector {
-    consumer: ConsumerHandle,
+    subject: Subject,
+    errors: ErrorText,
 }
 
 impl Inspector {
@@ -46,12 +51,60 @@ impl Inspector {
 
     /// An inspector of `consumer`. It does not keep the consumer open.
     pub const fn new(consumer: ConsumerHandle) -> Self {
-        Self { consumer }
+        Self {
+            subject: Subject::Consumer(consumer),
+            errors: ErrorText::Hidden,
+        }
+    }
+
+    /// An inspector of a processor and its consumer. It is live but not ready until the processor starts, and down after a failed
+    /// start or the stop.
+    ///
+    /// ```no_run
+    /// use consumer_app::inspector::Inspector;
+    /// # use consumer_app::processor::{BoxError, Delivery};
+    /// # async fn charge(_: Delivery) -> Result<(), BoxError> { Ok(()) }
+    ///
+    /// # async fn example(builder: consumer_app::ConsumerBuilder) -> Result<(), BoxError> {
+    /// let processor = builder.processor(["orders"]).shutdown_on_signals();
+    /// let _server = Inspector::for_processor(processor.handle()).start()?;
+    /// processor.run(charge).await?;
+    /// # Ok(()) }
+    /// ```
+    pub const fn for_processor(processor: ProcessorHandle) -> Self {
+        Self {
+            subject: Subject::Processor(processor),
+            errors: ErrorText::Hidden,
+        }
+    }
+
+    /// Adds the last error of each record that holds back a commit to the page and to `/snapshot`. **A handler's error may quote
+    /// the record**, so restrict access to those routes as you would to the topic. Probes and metrics never include it.
+    ///
+    /// ```
+    /// # use consumer_app::inspector::Inspector;
+    /// # fn example(processor: consumer_app::processor::Processor) -> axum::Router {
+    /// Inspector::for_processor(processor.handle()).show_handler_errors().router()
+    /// # }
+    /// ```
+    #[must_use]
+    pub const fn show_handler_errors(mut self) -> Self {
+        self.errors = ErrorText::Shown;
+        self
     }
 
     /// The routes, to nest under any path of an axum 0.8 service. Access control is up to that service.
+    ///
+    /// With `nest_service`, the page is at both `/kafka` and `/kafka/`. axum's `nest` matches only the path as it was written.
+    ///
+    /// ```
+    /// # use consumer_app::inspector::Inspector;
+    /// # fn example(consumer: consumer_app::ConsumerHandle) -> axum::Router {
+    /// axum::Router::new().nest_service("/kafka", Inspector::new(consumer).router())
+    /// # }
+    /// ```
     pub fn router<S: Clone + Send + Sync + 'static>(self) -> Router<S> {
-        routes::router().with_state(self.consumer)
+        routes::router().with_state(self)
     }
 
     /// [`start_on`](Self::start_on) the [default address](Self::DEFAULT_ADDRESS).

@@ -3,6 +3,8 @@
 pub(crate) mod application;
 #[cfg(feature = "metrics")]
 mod export;
+#[cfg(any(feature = "inspector", feature = "metrics"))]
+pub(crate) mod processor;
 mod snapshot;
 mod table;
 #[cfg(test)]

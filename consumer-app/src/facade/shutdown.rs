@@ -1,5 +1,6 @@
 //! The actor that keeps the other actors alive, reports their failures and stops them in order. It is not on the data path.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use buffer_actor::messages::WakeReader;
 use coordinator_actor::LeaveOption;
 use coordinator_actor::messages::{self, GroupFailed};
 use fetch_actor::messages::CloseAll;
-use kafka_types::ClusterSnapshot;
+use kafka_types::{ClusterSnapshot, NodeId};
 use producer_actor::Producer;
 use share_actor::messages::ShareCommand;
 use tokio::sync::oneshot;
@@ -32,12 +33,18 @@ pub(crate) struct FacadeActor {
     pub(super) snapshot: Option<Arc<ClusterSnapshot>>,
     /// The dead-letter producer, which starts on first use.
     pub(super) producer: Option<Producer>,
+    /// The leaders whose log ends are being looked up.
+    pub(super) end_lookups: BTreeSet<NodeId>,
     /// Dropped to signal that shutdown is complete.
     pub(super) ended: Option<oneshot::Sender<()>>,
 }
 
 impl Actor for FacadeActor {
     type Context = Context<Self>;
+
+    fn started(&mut self, ctx: &mut Context<Self>) {
+        self.watch_log_ends(ctx);
+    }
 }
 
 impl Handler<ActorFailed> for FacadeActor {

@@ -8,7 +8,6 @@ use coordinator_actor::OffsetAndMetadata;
 use kafka_types::TopicPartition;
 
 use super::ConsumerHandle;
-use crate::config::IsolationLevel;
 use crate::error::{Error, Result};
 use crate::facade::read_limit;
 
@@ -28,15 +27,12 @@ impl ConsumerHandle {
         self.ports.shared.owned(partition)?.offsets().given
     }
 
-    /// The high watermark in the latest Fetch response, or the last stable offset with `isolation.level=read_committed`. `None`
-    /// until the partition is assigned and fetched. Reads local state.
+    /// The high watermark in the latest Fetch response, or the last stable offset with `isolation.level=read_committed`. While
+    /// the partition is paused or waits for memory, it is looked up every `lag.refresh.interval.ms`. `None` until the first of
+    /// those after the assignment. Reads local state.
     pub fn known_end(&self, partition: &TopicPartition) -> Option<i64> {
         let state = self.ports.shared.get(partition)?;
-        let end = match self.config.isolation_level() {
-            IsolationLevel::ReadCommitted => state.last_stable_offset(),
-            IsolationLevel::ReadUncommitted => state.high_watermark(),
-        };
-        (end >= 0).then_some(end)
+        state.known_end(read_limit(&self.config))
     }
 
     /// Whether the position has reached the [`known_end`](Self::known_end). `None` if the partition is not assigned, or until a Fetch

@@ -10,8 +10,8 @@ use serde::{Serialize, Serializer};
 
 use super::reports::{GRACE, Reports, Unfinished, lasting};
 
-/// An assigned partition. The log's offsets are those of the last Fetch response, so they and the lag do not grow while the
-/// partition is not fetched. Unknown values are `None`.
+/// An assigned partition. The log's offsets are those of the last Fetch response. While the partition is paused or waits for
+/// memory, its end is looked up every `lag.refresh.interval.ms`. Unknown values are `None`.
 #[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct PartitionSnapshot {
@@ -41,8 +41,8 @@ pub struct PartitionSnapshot {
     pub high_watermark: Option<i64>,
     /// Offsets from the position to the end of the log for this isolation level.
     pub lag: Option<i64>,
-    /// Offsets from [`committed`](Self::committed) to that end: what the group's lag monitors show. It includes the records that are
-    /// being processed, and those after a stuck one.
+    /// Offsets from the group's committed offset, also an earlier owner's, to that end: what the group's lag monitors show. It
+    /// includes the records that are being processed, and those after a stuck one.
     pub committed_lag: Option<i64>,
     /// Bytes that are prefetched.
     pub buffered_bytes: u64,
@@ -178,18 +178,13 @@ impl PartitionSnapshot {
     pub(super) fn new(reports: &Reports, state: &PartitionState, fetch: &FetchReport) -> Self {
         let name = state.name();
         // In ascending order, so that concurrent progress cannot make a lower offset overtake a higher one.
-        let committed = state.last_committed();
+        let (committed, group_offset) = (state.last_committed(), state.group_offset());
         let position = state.offsets().given;
         let known = |offset: i64| (offset >= 0).then_some(offset);
         let log_start_offset = known(state.log_start_offset());
         let last_stable_offset = known(state.last_stable_offset());
         let high_watermark = known(state.high_watermark());
-        let end = match reports.read_limit {
-            ReadLimit::LastStableOffset => last_stable_offset,
-            _ => high_watermark,
-        };
-        let lag_of =
-            |offset: Option<i64>| Some((end? - offset?.max(log_start_offset.unwrap_or(0))).max(0));
+        let lag_of = |offset: Option<i64>| state.lag_from(offset?, reports.read_limit);
         let unfinished = reports.handlers.unfinished.get(name).copied();
         let (status, detail) = Evidence {
             reports,
@@ -213,7 +208,7 @@ impl PartitionSnapshot {
             last_stable_offset,
             high_watermark,
             lag: lag_of(position),
-            committed_lag: lag_of(committed),
+            committed_lag: lag_of(group_offset),
             buffered_bytes: fetch.buffered_bytes,
         }
     }
@@ -221,11 +216,19 @@ impl PartitionSnapshot {
 
 pub(super) type Diagnosis = (PartitionStatus, Option<String>);
 
-pub(super) fn stuck(Unfinished { offset, age, .. }: Unfinished) -> Diagnosis {
-    PartitionStatus::HandlerStuck.because(format_args!(
-        "offset {offset} is unfinished after {} s",
-        age.as_secs()
-    ))
+impl Unfinished {
+    /// The diagnosis of its partition, if the record is paused or stuck.
+    pub(super) fn halt(self) -> Option<Diagnosis> {
+        if self.is_paused {
+            return Some(PartitionStatus::Paused.because("its handler is paused"));
+        }
+        let (offset, seconds) = (self.offset, self.age.as_secs());
+        self.is_stuck.then(|| {
+            PartitionStatus::HandlerStuck.because(format_args!(
+                "offset {offset} is unfinished after {seconds} s"
+            ))
+        })
+    }
 }
 
 struct Evidence<'a> {
@@ -239,14 +242,15 @@ struct Evidence<'a> {
 impl Evidence<'_> {
     /// A cause precedes its symptoms: a stuck handler pauses the partition, and an application that does not poll fills the budget.
     fn diagnose(&self) -> Diagnosis {
-        self.held_back()
+        self.unfinished
+            .and_then(Unfinished::halt)
+            .or_else(|| self.held_back())
             .or_else(|| self.fault())
             .unwrap_or_else(|| self.flow())
     }
 
     fn held_back(&self) -> Option<Diagnosis> {
         match self.unfinished {
-            Some(record) if record.is_stuck => Some(stuck(record)),
             Some(record) if record.is_partition_full => Some((PartitionStatus::HandlersBusy, None)),
             _ => self
                 .state
@@ -313,7 +317,7 @@ impl Evidence<'_> {
         } = self;
         let at_end = state.is_at_end(reports.read_limit);
         let is_buffered = fetch.position > self.position;
-        // Without requests, the known end of the log is stale.
+        // Without requests, the known end of the log may be stale.
         let may_have_records =
             at_end == Some(false) || matches!(fetch.reason, Reason::Budget | Reason::Credit);
         if may_have_records && reports.poll_idle >= GRACE {

@@ -15,7 +15,10 @@ use metadata_actor::MetadataReport;
 use session_actor::{LaneReport, SessionActor};
 use share_actor::ShareReport;
 
+use super::Problem;
+use super::catch_up::{CatchUp, Progress};
 use crate::facade::read_limit;
+use crate::processor::ProcessorMetrics;
 use crate::status::Mode;
 use crate::{ConsumerHandle, Result};
 
@@ -33,6 +36,8 @@ pub(crate) struct HandlerReport {
     /// Whether the processor has no room for more records.
     pub(crate) is_saturated: bool,
     pub(crate) is_stopping: bool,
+    /// `None` without a processor. It holds the handlers' errors, which must not reach a problem's message.
+    pub(crate) metrics: Option<ProcessorMetrics>,
 }
 
 /// The lowest unfinished record of a partition.
@@ -41,17 +46,20 @@ pub(crate) struct Unfinished {
     pub(crate) offset: i64,
     pub(crate) age: Duration,
     pub(crate) is_stuck: bool,
+    /// Whether the application has paused its route.
+    pub(crate) is_paused: bool,
     /// Whether later records of its partition are finishing.
     pub(crate) is_overtaken: bool,
     /// The processor takes no more of the partition's records, and may have paused it.
     pub(crate) is_partition_full: bool,
 }
 
-/// The parts of a consumer that start after it. The registry keeps none of them alive.
+/// The parts of a consumer that start after it, none of which the registry keeps alive, and what its health checks remember.
 #[derive(Default)]
 pub(crate) struct Registry {
     lanes: Mutex<Vec<WeakAddr<SessionActor>>>,
     handlers: OnceLock<Weak<dyn Handlers>>,
+    catch_up: Mutex<CatchUp>,
 }
 
 impl Registry {
@@ -66,6 +74,10 @@ impl Registry {
         self.handlers.get_or_init(|| handlers);
     }
 
+    fn catch_up(&self) -> MutexGuard<'_, CatchUp> {
+        self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn lanes(&self) -> MutexGuard<'_, Vec<WeakAddr<SessionActor>>> {
         self.lanes.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -76,6 +88,8 @@ pub(super) struct Reports {
     pub(super) now: Instant,
     pub(super) mode: Mode,
     pub(super) read_limit: ReadLimit,
+    /// The time since consumption began.
+    pub(super) active: Duration,
     /// The time since the last poll ended, or since consumption began if that is later.
     pub(super) poll_idle: Duration,
     pub(super) buffer: BufferReport,
@@ -84,6 +98,8 @@ pub(super) struct Reports {
     pub(super) share: Option<ShareReport>,
     pub(super) lanes: BTreeMap<(NodeId, Lane), LaneReport>,
     pub(super) handlers: HandlerReport,
+    /// Present until a consumer with `ready.when.caught.up` has caught up.
+    pub(super) catching_up: Option<Problem>,
 }
 
 impl Reports {
@@ -115,15 +131,22 @@ impl Reports {
         let active = status
             .active_since()
             .map_or(Duration::ZERO, |since| now.saturating_duration_since(since));
-        Ok(Self {
+        let buffer = buffer.map_err(|_| status.gone())?;
+        let read_limit = read_limit(&handle.config);
+        // This precedes the processor's report, or a record that arrives between the two would count as handled.
+        let progress = (handle.config.ready_when_caught_up()
+            && !ports.registry.catch_up().is_done())
+        .then(|| Progress::of_all(&buffer, read_limit));
+        let mut reports = Self {
             now,
             mode: status.mode(),
-            read_limit: read_limit(&handle.config),
+            read_limit,
+            active,
             poll_idle: ports
                 .application
                 .idle(now)
                 .map_or(active, |idle| idle.min(active)),
-            buffer: buffer.map_err(|_| status.gone())?,
+            buffer,
             metadata: metadata.map_err(|_| status.gone())?,
             group: group.transpose().map_err(|_| status.gone())?,
             share,
@@ -131,7 +154,11 @@ impl Reports {
             handlers: handlers
                 .map(|handlers| handlers.report())
                 .unwrap_or_default(),
-        })
+            catching_up: None,
+        };
+        reports.catching_up =
+            progress.and_then(|progress| ports.registry.catch_up().check(&reports, &progress));
+        Ok(reports)
     }
 
     pub(super) fn lanes_of(&self, node: NodeId) -> impl Iterator<Item = &LaneReport> {

@@ -6,7 +6,7 @@ use kafka_types::NodeId;
 use share_actor::{PartitionReport, SessionReport, ShareError, ShareReport};
 
 use super::HealthStatus::{Degraded, NotReady};
-use super::partition::{Diagnosis, stuck};
+use super::partition::Diagnosis;
 use super::reports::{GRACE, Reports};
 use super::{
     BrokerSnapshot, FetchSessionSnapshot, GroupSnapshot, PartitionSnapshot, PartitionStatus,
@@ -130,13 +130,9 @@ pub(super) fn partitions(reports: &Reports) -> impl Iterator<Item = PartitionSna
 }
 
 fn diagnose(reports: &Reports, partition: &PartitionReport) -> Diagnosis {
-    if let Some(record) = reports
-        .handlers
-        .unfinished
-        .get(&partition.name)
-        .filter(|record| record.is_stuck)
-    {
-        return stuck(*record);
+    let unfinished = reports.handlers.unfinished.get(&partition.name);
+    if let Some(halt) = unfinished.and_then(|record| record.halt()) {
+        return halt;
     }
     let session = partition.leader.and_then(|node| session(reports, node));
     if let Some(error) = session.and_then(|session| lasting(&session.failure)) {

@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 
 use super::assess::assess;
 use super::reports::Reports;
-use super::{Health, PartitionSnapshot, share};
+use super::{ErrorText, Health, PartitionSnapshot, ProcessorSnapshot, share};
 use crate::ConsumerHandle;
 
 /// The state of a consumer at one moment. It contains no credentials and no record contents. Durations are serialised in
@@ -27,6 +27,8 @@ pub struct Snapshot {
     pub bytes_consumed: u64,
     /// The sum of the known lags of the partitions.
     pub lag: i64,
+    /// The sum of their committed lags. A partition without a committed offset counts with its lag.
+    pub committed_lag: i64,
     /// The time that the application has gone without polling; zero during a poll.
     #[serde(rename = "poll_idle_ms", serialize_with = "millis")]
     pub poll_idle: Duration,
@@ -38,6 +40,8 @@ pub struct Snapshot {
     pub brokers: Vec<BrokerSnapshot>,
     /// The assignment, by topic and index.
     pub partitions: Vec<PartitionSnapshot>,
+    /// `None` unless a processor owns the consumer.
+    pub processor: Option<ProcessorSnapshot>,
 }
 
 /// The consumer's memory budget, in bytes.
@@ -136,7 +140,7 @@ pub enum RebalanceKind {
 }
 
 impl Snapshot {
-    pub(super) fn new(handle: &ConsumerHandle, reports: &Reports) -> Self {
+    pub(super) fn new(handle: &ConsumerHandle, reports: &Reports, errors: ErrorText) -> Self {
         let (ports, config, now) = (&handle.ports, &handle.config, reports.now);
         let assigned = reports.buffer.partitions.iter();
         let mut partitions: Vec<_> = assigned
@@ -165,6 +169,10 @@ impl Snapshot {
                 .iter()
                 .filter_map(|partition| partition.lag)
                 .fold(0, i64::saturating_add),
+            committed_lag: partitions
+                .iter()
+                .filter_map(|partition| partition.committed_lag.or(partition.lag))
+                .fold(0, i64::saturating_add),
             poll_idle: reports.poll_idle,
             memory,
             group: reports
@@ -177,6 +185,7 @@ impl Snapshot {
                 .map(|broker| share::with_session(broker, reports))
                 .collect(),
             partitions,
+            processor: ProcessorSnapshot::new(&reports.handlers, errors),
         }
     }
 }
@@ -248,6 +257,6 @@ impl Rebalance {
     }
 }
 
-fn millis<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn millis<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_u64(duration.as_millis().try_into().unwrap_or(u64::MAX))
 }

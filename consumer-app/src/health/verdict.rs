@@ -79,6 +79,14 @@ pub enum ProblemKind {
     MemoryHeld,
     /// A broker has recently throttled a ShareFetch and discarded its records, so the share consumer has slowed down.
     ShareFetchThrottled,
+    /// The processor has not started yet.
+    Starting,
+    /// With `ready.when.caught.up`: records from before the start are still unprocessed.
+    CatchingUp,
+    /// The application has paused the processor or one of its routes.
+    Paused,
+    /// The circuit breaker of the processor or of one of its routes is open.
+    BreakerOpen,
 }
 
 impl Health {
@@ -96,6 +104,12 @@ impl Health {
             Error::Closed => Self::down(ProblemKind::Closed, error),
             _ => Self::down(ProblemKind::Failed, error),
         }
+    }
+
+    #[cfg(feature = "inspector")]
+    pub(crate) fn starting() -> Self {
+        let (kind, message) = (ProblemKind::Starting, "the processor has not started yet");
+        Self::new(vec![Problem::new(kind, HealthStatus::NotReady, message)])
     }
 
     pub(crate) fn down(kind: ProblemKind, message: impl ToString) -> Self {

@@ -27,8 +27,15 @@ const STATUSES = {
   caught_up: { tone: "good" },
 };
 
-/** The log end of a partition that may not be fetched is out of date, so its lag is a lower bound. */
-const hasStaleLag = ({ status }) => !["consuming", "caught_up", "open_transaction"].includes(status);
+/** The log end of a partition that may not be fetched is as old as its last lookup, so its lag is a lower bound. */
+function hasStaleLag({ status, lag }) {
+  // A processor that keeps up behind a stuck record is still fetching.
+  const isFetched = ["consuming", "caught_up", "open_transaction"].includes(status) || (status === "handler_stuck" && lag === 0);
+  return !isFetched;
+}
+
+/** A processor reads past a stuck record, so only the lag of its commits shows the backlog. */
+const backlogKey = (processor) => (processor ? "committed_lag" : "lag");
 
 const view = { status: null, sort: "status", descending: true, page: 0, frozen: false };
 let partitions = [];
@@ -39,6 +46,7 @@ let samples = [];
 const whole = new Intl.NumberFormat("en", { maximumFractionDigits: 0 });
 const compact = new Intl.NumberFormat("en", { notation: "compact", maximumFractionDigits: 1 });
 const number = (value) => (value == null ? "–" : whole.format(value));
+const counted = (count, noun) => `${number(count)} ${noun}${count === 1 ? "" : "s"}`;
 const label = (name) => name[0].toUpperCase() + name.slice(1).replaceAll("_", " ");
 const clock = (at) => new Date(at).toLocaleTimeString("en-GB");
 
@@ -83,7 +91,7 @@ function update(parent, children) {
   while (parent.children.length > children.length) parent.lastElementChild.remove();
 }
 
-function fillTable(section, rows, emptyText) {
+function fillTable(section, rows, emptyText = "") {
   const empty = Object.assign(cell("empty", emptyText), { colSpan: $(`${section} thead tr`).cells.length });
   update($(`${section} tbody`), (rows.length ? rows : [[empty]]).map((cells) => element("tr", "", ...cells)));
 }
@@ -97,8 +105,13 @@ function headline(section, value, note) {
 
 const charts = [
   { section: "#throughput", key: "rate", note: (sample) => `records/s · ${bytes(sample.byteRate)}/s` },
-  { section: "#lag", key: "lag", note: ({ stale }) => (stale ? `offsets · lower bound for ${number(stale)} ${stale > 1 ? "partitions" : "partition"}` : "offsets") },
+  { section: "#lag", key: "lag", note: lagNote },
 ];
+
+function lagNote({ processor, stale }) {
+  const unit = processor ? "offsets uncommitted" : "offsets";
+  return stale ? `${unit} · lower bound for ${counted(stale, "partition")}` : unit;
+}
 
 function axisMaximum(value) {
   const magnitude = 10 ** Math.floor(Math.log10(value));
@@ -162,22 +175,70 @@ function renderMemory({ limit, used, reserved, held }) {
   update($("#memory dl"), parts.flatMap(([tone, name, size]) => [element("dt", tone, name), element("dd", "", bytes(size))]));
 }
 
+function routeStates(routes) {
+  const states = [
+    routes.some((route) => route.is_breaker_open) && badge("bad", "Breaker open"),
+    routes.some((route) => route.is_paused) && badge("wait", routes.every((route) => route.is_paused) ? "Paused" : "Partly paused"),
+  ].filter(Boolean);
+  return states.length ? states : [badge("good", "Running")];
+}
+
+function blockingRow({ topic, partition, offset, age_ms, is_stuck, has_failed, last_error }) {
+  const absent = has_failed ? "Hidden, because it may quote the record; see Inspector::show_handler_errors" : "No call has failed";
+  return [
+    cell("name", `${topic}-${partition}`),
+    cell("", is_stuck ? badge("bad", "Stuck") : badge("wait", "Retrying")),
+    last_error == null ? cell("wide muted", absent) : cell("wide", element("code", "", last_error)),
+    cell("number", number(offset)),
+    cell("number", duration(age_ms)),
+  ];
+}
+
+function renderProcessor(processor) {
+  $("#processor").hidden = !processor;
+  if (!processor) return;
+  const { routes, blocking } = processor;
+  const { successRate, callMs } = samples.at(-1);
+  const sum = (key) => routes.reduce((total, route) => total + route[key], 0);
+  const counts = [
+    ["Running", number(processor.in_flight), `${number(sum("running"))} of ${counted(sum("concurrency"), "call")}`],
+    ["Waiting", number(processor.waiting), `${bytes(processor.held_bytes)} unfinished`],
+    ["Retrying", number(processor.retrying), processor.failing_keys ? `${counted(processor.failing_keys, "key")} in an outage` : `${number(processor.retries)} in total`, processor.retrying && "wait"],
+    ["Succeeded", number(processor.succeeded), `${number(successRate)} per second`],
+    ["Dead letters", number(processor.dead_letters), `${number(processor.skipped)} skipped`, processor.dead_letters && "bad"],
+    ["Handler time", callMs == null ? "–" : callMs < 1 ? "< 1 ms" : duration(callMs), "mean of recent calls"],
+  ];
+  update($("#states"), routeStates(routes));
+  update($("#counts"), counts.map(([name, value, note, tone]) => element("div", tone || "", element("span", "muted", name), element("strong", "", value), element("small", "", note))));
+  $("#routes").hidden = routes.every(({ name }) => !name);
+  fillTable("#routes", routes.map((route) => [
+    cell("name", route.name),
+    cell("wide", ...routeStates([route]).flatMap((state) => [state, " "])),
+    cell("number", `${number(route.running)} of ${number(route.concurrency)}`),
+  ]));
+  const rows = blocking.slice(0, PAGE_SIZE).map(blockingRow);
+  if (blocking.length > PAGE_SIZE) rows.push([cell(""), cell(""), cell("wide muted", `and ${number(blocking.length - PAGE_SIZE)} more; see the JSON`), cell(""), cell("")]);
+  $("#blocking").hidden = !rows.length;
+  fillTable("#blocking", rows);
+}
+
 function sortKey(partition) {
   if (view.sort === "name") return partition.index;
   if (view.sort === "status") return URGENCY[STATUSES[partition.status].tone];
   return partition[view.sort] ?? -1;
 }
 
-function partitionRow(partition, maxLag) {
+function partitionRow(partition, barKey, maxLag) {
   const { tone, reason = "" } = STATUSES[partition.status];
   const bar = element("i", "bar");
-  bar.style.setProperty("--share", `${(100 * partition.lag) / maxLag}%`);
+  bar.style.setProperty("--share", `${(100 * partition[barKey]) / maxLag}%`);
+  const lagCell = (key) => cell("number", partition[key] != null && hasStaleLag(partition) ? "≥ " : "", number(partition[key]), key === barKey ? bar : "");
   return [
     cell("name", partition.name),
     cell("", badge(tone, label(partition.status))),
     cell("wide muted", partition.detail ?? reason),
-    cell("number", partition.lag != null && hasStaleLag(partition) ? "≥ " : "", number(partition.lag), bar),
-    ...["committed_lag", "rate", "committed", "position", "fetch_position", "high_watermark"].map((key) => cell("number", number(partition[key]))),
+    ...["lag", "committed_lag"].map(lagCell),
+    ...["rate", "committed", "position", "fetch_position", "high_watermark"].map((key) => cell("number", number(partition[key]))),
     cell("number", bytes(partition.buffered_bytes)),
     cell("number", partition.broker ?? "–"),
   ];
@@ -197,8 +258,9 @@ function renderPartitions() {
   const lastPage = Math.max(0, Math.ceil(matches.length / PAGE_SIZE) - 1);
   view.page = Math.min(view.page, lastPage);
   const first = view.page * PAGE_SIZE;
-  const maxLag = partitions.reduce((max, { lag }) => Math.max(max, lag), 1);
-  const rows = matches.slice(first, first + PAGE_SIZE).map((partition) => partitionRow(partition, maxLag));
+  const barKey = backlogKey(samples.at(-1)?.processor);
+  const maxLag = partitions.reduce((max, partition) => Math.max(max, partition[barKey]), 1);
+  const rows = matches.slice(first, first + PAGE_SIZE).map((partition) => partitionRow(partition, barKey, maxLag));
   fillTable("#partitions", rows, partitions.length ? "No partition matches the filter" : "No partitions are assigned");
   $("#range").textContent = `${number(first + 1)}–${number(first + rows.length)} of ${number(matches.length)}`;
   $("#pager").hidden = lastPage === 0;
@@ -254,9 +316,14 @@ function record(snapshot, at) {
     return { ...partition, index, name, rate: rate(partition.position, positions.get(name)) };
   });
   samples = samples.filter((sample) => sample.at > at - HISTORY_MS);
+  const { processor } = snapshot;
+  const callRate = rate(processor?.calls, last?.processor?.calls);
   samples.push({
     at,
-    lag: snapshot.lag,
+    lag: snapshot[backlogKey(processor)],
+    processor: processor && { calls: processor.calls, time: processor.handler_time_ms, succeeded: processor.succeeded },
+    successRate: rate(processor?.succeeded, last?.processor?.succeeded),
+    callMs: callRate ? rate(processor.handler_time_ms, last.processor.time) / callRate : null,
     stale: partitions.filter(hasStaleLag).length,
     records: snapshot.records_consumed,
     bytes: snapshot.bytes_consumed,
@@ -270,6 +337,7 @@ function render(snapshot) {
   $("#updated").textContent = `Updated ${clock(samples.at(-1).at)}`;
   charts.forEach(renderChart);
   renderMemory(snapshot.memory);
+  renderProcessor(snapshot.processor);
   renderPartitions();
   renderBrokers(snapshot.brokers);
   renderGroup(snapshot.group);

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt::{self, Display, Write};
 
 use crate::health::{Health, PartitionSnapshot, PartitionStatus};
-use crate::metrics::definitions;
+use crate::metrics::{definitions, processor};
+use crate::processor::ProcessorMetrics;
 use crate::{MetricDefinition, MetricKind, Metrics};
 
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -17,8 +18,9 @@ pub(super) struct Exposition<'a> {
 }
 
 struct Family {
-    /// The start of each sample: the name and the `client_id` label.
-    prefix: String,
+    name: String,
+    /// The start of each sample's labels.
+    client_label: String,
     text: String,
 }
 
@@ -81,7 +83,7 @@ impl<'a> Exposition<'a> {
             let family = self.family(
                 definition.group(),
                 definition.name(),
-                definition.kind(),
+                type_name(definition.kind()),
                 Help(definition),
             );
             match (&metric.topic.map(Escaped), &metric.partition) {
@@ -94,6 +96,24 @@ impl<'a> Exposition<'a> {
         }
     }
 
+    pub(super) fn processor(&mut self, metrics: &ProcessorMetrics) {
+        for series in processor::series(metrics) {
+            let kind = type_name(series.kind);
+            let family = self.family(processor::GROUP, series.name, kind, series.meaning);
+            match series.route {
+                Some(route) => family.sample(&[("route", &Escaped(route))], series.value),
+                None => family.sample(&[], series.value),
+            }
+        }
+        let (name, meaning) = (processor::HANDLER_TIME, processor::HANDLER_TIME_MEANING);
+        let family = self.family(processor::GROUP, name, "histogram", meaning);
+        for (bound, calls) in processor::buckets(metrics) {
+            family.suffixed("_bucket", &[("le", &bound)], calls);
+        }
+        family.suffixed("_sum", &[], metrics.handler_time.sum().as_secs_f64());
+        family.suffixed("_count", &[], metrics.handler_time.count());
+    }
+
     pub(super) fn finish(self) -> String {
         self.families
             .into_values()
@@ -102,33 +122,41 @@ impl<'a> Exposition<'a> {
     }
 
     fn gauge(&mut self, name: &'static str, help: &str) -> &mut Family {
-        self.family("consumer", name, MetricKind::Gauge, help)
+        self.family("consumer", name, "gauge", help)
     }
 
     fn family(
         &mut self,
         group: &'static str,
         name: &'static str,
-        kind: MetricKind,
+        kind: &str,
         help: impl Display,
     ) -> &mut Family {
         self.families.entry((group, name)).or_insert_with(|| {
             let name = format!("kafka_{group}_{name}").replace('-', "_");
-            let kind = match kind {
-                MetricKind::Counter => "counter",
-                MetricKind::Gauge => "gauge",
-            };
             Family {
-                prefix: format!("{name}{{client_id=\"{}\"", Escaped(self.client_id)),
+                client_label: format!("{{client_id=\"{}\"", Escaped(self.client_id)),
                 text: format!("# HELP {name} {help}\n# TYPE {name} {kind}\n"),
+                name,
             }
         })
     }
 }
 
+const fn type_name(kind: MetricKind) -> &'static str {
+    match kind {
+        MetricKind::Counter => "counter",
+        MetricKind::Gauge => "gauge",
+    }
+}
+
 impl Family {
     fn sample(&mut self, labels: &[(&str, &dyn Display)], value: impl Display) {
-        self.text.push_str(&self.prefix);
+        self.suffixed("", labels, value);
+    }
+
+    fn suffixed(&mut self, suffix: &str, labels: &[(&str, &dyn Display)], value: impl Display) {
+        self.text.extend([&*self.name, suffix, &*self.client_label]);
         // Writing to a `String` cannot fail.
         for (name, label) in labels {
             let _ = write!(self.text, ",{name}=\"{label}\"");

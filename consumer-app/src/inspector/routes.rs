@@ -1,7 +1,5 @@
 //! The HTTP handlers.
 
-use std::time::Duration;
-
 use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
@@ -10,17 +8,11 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures_util::future::try_join;
 use serde::Serialize;
-use tokio::time::timeout;
 
-use super::{page, prometheus};
-use crate::health::{Health, ProblemKind};
-use crate::{ConsumerHandle, Error};
+use super::{Inspector, page, prometheus};
+use crate::health::{Health, Snapshot};
 
-/// The time after which the actors count as unresponsive. It expires only if application code, such as an assignor,
-/// blocks their thread.
-const ACTOR_TIMEOUT: Duration = Duration::from_secs(5);
-
-pub(super) fn router() -> Router<ConsumerHandle> {
+pub(super) fn router() -> Router<Inspector> {
     let headers = async |response: Response| {
         (
             [
@@ -35,27 +27,31 @@ pub(super) fn router() -> Router<ConsumerHandle> {
         .route("/snapshot", get(snapshot))
         .route(
             "/health/live",
-            get(|consumer| probe(consumer, Health::is_live)),
+            get(|inspector| probe(inspector, Health::is_live)),
         )
         .route(
             "/health/ready",
-            get(|consumer| probe(consumer, Health::is_ready)),
+            get(|inspector| probe(inspector, Health::is_ready)),
         )
         .route("/metrics", get(metrics))
         .route_layer(map_response(headers))
 }
 
-async fn snapshot(State(consumer): State<ConsumerHandle>) -> Response {
-    match or_down(consumer.snapshot()).await {
+async fn read(inspector: &Inspector) -> Result<Snapshot, Health> {
+    let Inspector { subject, errors } = inspector;
+    let consumer = subject.consumer()?;
+    subject.or_down(consumer.snapshot_with(*errors)).await
+}
+
+async fn snapshot(State(inspector): State<Inspector>) -> Response {
+    match read(&inspector).await {
         Ok(snapshot) => json(StatusCode::OK, &snapshot),
         Err(health) => json(StatusCode::SERVICE_UNAVAILABLE, &health),
     }
 }
 
-async fn probe(State(consumer): State<ConsumerHandle>, passes: fn(&Health) -> bool) -> Response {
-    let (Ok(health) | Err(health)) = or_down(consumer.snapshot())
-        .await
-        .map(|snapshot| snapshot.health);
+async fn probe(State(inspector): State<Inspector>, passes: fn(&Health) -> bool) -> Response {
+    let (Ok(health) | Err(health)) = read(&inspector).await.map(|snapshot| snapshot.health);
     let status = if passes(&health) {
         StatusCode::OK
     } else {
@@ -65,30 +61,31 @@ async fn probe(State(consumer): State<ConsumerHandle>, passes: fn(&Health) -> bo
 }
 
 /// The scrape of a consumer that is down succeeds, so that its health gauges can raise an alert.
-async fn metrics(State(consumer): State<ConsumerHandle>) -> impl IntoResponse {
-    let mut exposition = prometheus::Exposition::new(consumer.config().client_id());
-    match or_down(try_join(consumer.snapshot(), consumer.metrics())).await {
-        Ok((snapshot, metrics)) => {
-            exposition.health(&snapshot.health);
-            exposition.partitions(&snapshot.partitions);
-            exposition.metrics(&metrics);
+async fn metrics(State(Inspector { subject, .. }): State<Inspector>) -> impl IntoResponse {
+    let consumer = subject.consumer();
+    let client_id = consumer.as_ref().map(|found| found.config().client_id());
+    let mut exposition = prometheus::Exposition::new(client_id.unwrap_or_default());
+    match &consumer {
+        Ok(consumer) => {
+            let both = try_join(consumer.snapshot(), consumer.metrics());
+            match subject.or_down(both).await {
+                Ok((snapshot, metrics)) => {
+                    exposition.health(&snapshot.health);
+                    exposition.partitions(&snapshot.partitions);
+                    exposition.metrics(&metrics);
+                }
+                Err(health) => exposition.health(&health),
+            }
+            if let Some(metrics) = subject.processor_metrics() {
+                exposition.processor(&metrics);
+            }
         }
-        Err(health) => exposition.health(&health),
+        Err(health) => exposition.health(health),
     }
     (
         [(header::CONTENT_TYPE, prometheus::CONTENT_TYPE)],
         exposition.finish(),
     )
-}
-
-async fn or_down<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Health> {
-    match timeout(ACTOR_TIMEOUT, call).await {
-        Ok(result) => result.map_err(Health::stopped),
-        Err(_) => Err(Health::down(
-            ProblemKind::Failed,
-            "the consumer's actors do not respond; their thread is blocked",
-        )),
-    }
 }
 
 fn json(status: StatusCode, value: &impl Serialize) -> Response {

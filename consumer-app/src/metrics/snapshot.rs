@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 
 use actor_kit::Sampled;
 use buffer_actor::messages::BufferStatus;
-use buffer_actor::{ConsumedCounts, PartitionState, Portion, SharedState};
+use buffer_actor::{ConsumedCounts, PartitionState, Portion, ReadLimit, SharedState};
 use coordinator_actor::GroupCounts;
 use kafka_types::TopicPartition;
-use kafka_wire::fetch::IsolationLevel;
 use session_actor::{FetchSamples, FetchStats};
 use share_actor::{ShareMetrics, ShareReport};
 
@@ -82,6 +81,8 @@ pub struct Metrics {
 pub struct PartitionMetrics {
     /// Offsets from the position to the log end for this isolation level, at least 0. `None` while either is unknown.
     pub lag: Option<i64>,
+    /// Offsets from the group's committed offset to that end, at least 0. `None` while either is unknown.
+    pub committed_lag: Option<i64>,
     /// Offsets from the log start to the position, at least 0. `None` while either is unknown.
     pub lead: Option<i64>,
     /// The id of the follower that serves fetches, if any (KIP-392).
@@ -93,19 +94,15 @@ pub struct PartitionMetrics {
 }
 
 impl PartitionMetrics {
-    fn read(state: &PartitionState, isolation: IsolationLevel, now: Instant) -> Self {
-        // The position is read first, so that a concurrent update can only move the end further ahead of it (F067).
+    fn read(state: &PartitionState, limit: ReadLimit, now: Instant) -> Self {
+        let committed = state.group_offset();
         let position = state.offsets().given;
-        let end = match isolation {
-            IsolationLevel::ReadCommitted => state.last_stable_offset(),
-            IsolationLevel::ReadUncommitted => state.high_watermark(),
-        };
         let start = state.log_start_offset();
         let recent = state.lags(now);
-        let lag = position.filter(|_| end >= 0);
         let lead = position.filter(|_| start >= 0);
         Self {
-            lag: lag.map(|position| end.saturating_sub(position.max(start)).max(0)),
+            lag: position.and_then(|offset| state.lag_from(offset, limit)),
+            committed_lag: committed.and_then(|offset| state.lag_from(offset, limit)),
             lead: lead.map(|position| position.saturating_sub(start).max(0)),
             preferred_read_replica: state.read_replica().map(|node| node.0),
             recent_lag: recent.lag,
@@ -135,7 +132,7 @@ impl PartitionMetrics {
 /// The shared state from which a snapshot is read.
 pub(crate) struct Sources {
     pub(crate) client_id: Arc<str>,
-    pub(crate) isolation: IsolationLevel,
+    pub(crate) read_limit: ReadLimit,
     pub(crate) stats: Arc<FetchStats>,
     pub(crate) shared: SharedState,
     pub(crate) application: ApplicationStats,
@@ -179,7 +176,7 @@ impl Sources {
                 .collect(),
             partitions: partitions
                 .map(|state| {
-                    let metrics = PartitionMetrics::read(&state, self.isolation, now);
+                    let metrics = PartitionMetrics::read(&state, self.read_limit, now);
                     (state.name().clone(), metrics)
                 })
                 .collect(),

@@ -309,6 +309,7 @@ static DEFINITIONS: &[MetricDefinition] = &[
     java(CONSUMER, "time-between-poll-max", Gauge, "ms", "Maximum time; the limit is `max.poll.interval.ms`.", Client(|m| m.polls.time_between.max)),
     java(CONSUMER, "poll-idle-ratio-avg", Gauge, "0 to 1", "Fraction of time spent in `poll`: near 1 the consumer waits for records, near 0 the application is the bottleneck. Java divides a poll's duration by that duration plus the time since the previous poll began.", Client(|m| m.polls.idle_ratio.avg())),
 
+    own("records-committed-lag", Gauge, "records", "High watermark (last stable offset under `read_committed`) minus the group's committed offset, so it includes the records being processed. Absent until the group has an offset.", Partition(|p| p.committed_lag.map(|lag| lag as f64))),
     own("fetch-requests-total", Counter, "requests", "Fetch requests sent.", Client(|m| Some(m.fetch_requests as f64))),
     own("session-touches-total", Counter, "requests", "Requests that only kept a fetch session alive.", Client(|m| Some(m.session_touches as f64))),
     own("sessions-lost-total", Counter, "sessions", "Fetch sessions evicted by the broker or lost with their connection (KAFKA-17182).", Client(|m| Some(m.sessions_lost as f64))),

@@ -94,12 +94,12 @@ impl StuckWatch {
 
 impl Handlers for StuckWatch {
     fn report(&self) -> HandlerReport {
-        let records = self.shared.metrics().oldest_unfinished.into_iter();
+        let metrics = self.shared.metrics();
         let now = actor_kit::now();
         let recently = now
             .checked_sub(SAMPLE_INTERVAL * STUCK_INTERVALS)
             .unwrap_or(now);
-        let unfinished = records.map(|record| {
+        let unfinished = metrics.oldest_unfinished.iter().map(|record| {
             let id = (record.partition.clone(), record.offset);
             let unfinished = Unfinished {
                 offset: record.offset,
@@ -108,12 +108,15 @@ impl Handlers for StuckWatch {
                     .intervals()
                     .get(&id)
                     .is_some_and(|count| *count >= STUCK_INTERVALS),
+                is_paused: self
+                    .shared
+                    .with(|state| state.scheduler.is_route_paused(&record.partition)),
                 is_overtaken: self
                     .shared
                     .with(|state| state.scheduler.is_overtaken(&record.partition, recently)),
                 is_partition_full: record.is_partition_full,
             };
-            (record.partition, unfinished)
+            (record.partition.clone(), unfinished)
         });
         HandlerReport {
             unfinished: unfinished.collect(),
@@ -125,6 +128,7 @@ impl Handlers for StuckWatch {
                 }
             }),
             is_stopping: self.shared.stopping.initialized(),
+            metrics: Some(metrics),
         }
     }
 }

@@ -1,6 +1,9 @@
 //! Liveness, readiness and the snapshot.
 
+mod catch_up;
 mod inspector;
+mod lag;
+mod operated;
 mod partitions;
 mod processor;
 

@@ -39,6 +39,8 @@ fn f042_idle_connections_are_closed_before_a_middlebox_drops_them() {
         let broker = broker(1);
         let mut consumer = builder(&broker)
             .set("connections.max.idle.ms", "5000")
+            // The lookups for a paused partition would keep opening a connection.
+            .set("lag.refresh.interval.ms", "-1")
             .connector(Arc::new(Middlebox {
                 broker: broker.clone(),
                 limit: Duration::from_secs(6),

@@ -416,6 +416,7 @@ fn b208_every_defined_metric_has_its_values() {
             let values: Vec<_> = metrics.iter().filter(same).collect();
             let expected = match definition.scope() {
                 _ if definition.name().starts_with("share-") => 0,
+                _ if definition.name() == "records-committed-lag" => 0,
                 MetricScope::Client | MetricScope::Topic => 1,
                 // Partition 1 has delivered no records, so it has no average.
                 MetricScope::Partition if definition.name() == "records-lag-avg" => 1,

@@ -39,6 +39,10 @@ impl<T> Scheduler<T> {
         (self.routes[route.0].breaker.as_ref()).is_some_and(Breaker::is_open)
     }
 
+    pub(in crate::processor) fn is_route_paused(&self, name: &TopicPartition) -> bool {
+        (self.by_name.get(name)).is_some_and(|&id| self.route_of(id).is_paused)
+    }
+
     /// Whether records after the partition's oldest unfinished one have finished, and others still can.
     pub(in crate::processor) fn is_overtaken(&self, name: &TopicPartition, since: Instant) -> bool {
         self.by_name.get(name).is_some_and(|&id| {

@@ -16,7 +16,7 @@ use tower_service::Service;
 use super::{SECOND, poll_for};
 use crate::support::{broker, broker_with, builder, consumer, read, reader_of, run, tp};
 
-const ROUTES: [&str; 5] = [
+pub(super) const ROUTES: [&str; 5] = [
     "/",
     "/snapshot",
     "/health/live",
@@ -24,7 +24,7 @@ const ROUTES: [&str; 5] = [
     "/metrics",
 ];
 
-async fn send(router: &Router, method: &str, path: &str) -> (u16, String) {
+pub(super) async fn send(router: &Router, method: &str, path: &str) -> (u16, String) {
     let request = Request::builder()
         .method(method)
         .uri(path)
@@ -70,6 +70,19 @@ fn nested_probes_follow_an_outage_and_a_close() {
                 "the page lacks {status}"
             );
         }
+    });
+}
+
+#[test]
+fn a_nested_service_has_its_page_with_and_without_a_trailing_slash() {
+    run(async {
+        let consumer = reader_of(&broker(1), 1, &[]).await;
+        let app = Router::new().nest_service("/kafka", Inspector::new(consumer.handle()).router());
+        let page = send(&app, "GET", "/kafka").await;
+        assert!(page.1.starts_with("<!doctype html>"), "{page:?}");
+        assert_eq!(send(&app, "GET", "/kafka/").await, page);
+        assert_eq!(send(&app, "GET", "/kafka/snapshot").await.0, 200);
+        assert_eq!(send(&app, "GET", "/kafka/other").await.0, 404);
     });
 }
 

@@ -1,0 +1,99 @@
+//! `ready.when.caught.up`: readiness waits, once, until the backlog of the start is processed. No clock, no I/O.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use buffer_actor::{BufferReport, ReadLimit};
+use kafka_types::TopicPartition;
+
+use super::HealthStatus::NotReady;
+use super::reports::Reports;
+use super::{Problem, ProblemKind};
+
+/// A joining member has no partitions until the others have handed them over. One that stays without is a standby.
+const STANDBY_AFTER: Duration = Duration::from_secs(30);
+
+#[derive(Default)]
+pub(super) struct CatchUp {
+    /// Each partition's end at the first check that knew it. A busy partition is rarely at its current end when a probe arrives.
+    targets: BTreeMap<TopicPartition, i64>,
+    is_done: bool,
+}
+
+/// How far the application has got in an assigned partition.
+pub(super) struct Progress {
+    partition: TopicPartition,
+    /// With a processor, the records before it have reached the scheduler.
+    processed: Option<i64>,
+    end: Option<i64>,
+}
+
+impl Progress {
+    pub(super) fn of_all(buffer: &BufferReport, limit: ReadLimit) -> Vec<Self> {
+        let states = buffer.partitions.iter();
+        let progress = states.map(|(state, _)| Self {
+            partition: state.name().clone(),
+            // A processor forgets the unfinished records of a revoked partition.
+            processed: state.processed_end().filter(|_| !state.is_revoked()),
+            end: state.known_end(limit),
+        });
+        progress.collect()
+    }
+}
+
+impl CatchUp {
+    pub(super) const fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    pub(super) fn check(&mut self, reports: &Reports, progress: &[Progress]) -> Option<Problem> {
+        if self.is_done {
+            return None;
+        }
+        let previous = std::mem::take(&mut self.targets);
+        let (mut behind, mut offsets) = (0, 0_i64);
+        for Progress {
+            partition,
+            processed,
+            end,
+        } in progress
+        {
+            // A truncation can put the end below the target.
+            let target = end.map(|end| previous.get(partition).map_or(end, |old| end.min(*old)));
+            self.targets
+                .extend(target.map(|target| (partition.clone(), target)));
+            let unfinished = reports.handlers.unfinished.get(partition);
+            let handled = processed.map(|next| unfinished.map_or(next, |old| next.min(old.offset)));
+            let missing = target.zip(handled).map(|(target, next)| target - next);
+            if missing.is_none_or(|missing| missing > 0) {
+                behind += 1;
+                offsets = offsets.saturating_add(missing.unwrap_or(0));
+            }
+        }
+        let group = reports.group.as_ref();
+        let message = if behind > 0 {
+            let assigned = progress.len();
+            format!(
+                "catching up in {behind} of {assigned} partitions; at least {offsets} offsets remain"
+            )
+        } else if group.is_some_and(|group| !group.missing_topics.is_empty()) {
+            "cannot catch up while a subscribed topic is unavailable".to_owned()
+        } else if progress.is_empty() {
+            let change = group.and_then(|group| group.changes.iter().map(|change| change.at).max());
+            let unchanged = change.map_or(reports.active, |at| {
+                reports.now.saturating_duration_since(at)
+            });
+            if unchanged >= STANDBY_AFTER {
+                return None;
+            }
+            "waiting for partitions in which to catch up".to_owned()
+        } else {
+            *self = Self {
+                is_done: true,
+                ..Self::default()
+            };
+            return None;
+        };
+        Some(Problem::new(ProblemKind::CatchingUp, NotReady, message))
+    }
+}

@@ -1,0 +1,163 @@
+//! A processor's part of the snapshot, and its problems.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::HealthStatus::Degraded;
+use super::reports::HandlerReport;
+use super::snapshot::millis;
+use super::{Problem, ProblemKind};
+use crate::error::abridged;
+use crate::processor::RouteMetrics;
+
+/// The number of routes that one problem names.
+const ROUTES_SHOWN: usize = 10;
+
+/// Whether a snapshot includes the handlers' errors, which may quote a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ErrorText {
+    Hidden,
+    Shown,
+}
+
+/// The work of a [processor](crate::processor). Its counts are those of [`ProcessorMetrics`](crate::processor::ProcessorMetrics).
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct ProcessorSnapshot {
+    /// Records in a handler, or being written as dead letters.
+    pub in_flight: usize,
+    /// Records that wait for a handler or for an earlier record.
+    pub waiting: usize,
+    /// Records in retry backoff.
+    pub retrying: usize,
+    /// The memory of all those records.
+    pub held_bytes: u64,
+    /// Total records handled successfully.
+    pub succeeded: u64,
+    /// Total failed calls for which a retry was scheduled.
+    pub retries: u64,
+    /// Total records skipped.
+    pub skipped: u64,
+    /// Total dead letters written.
+    pub dead_letters: u64,
+    /// Keys whose latest call counted as an outage.
+    pub failing_keys: usize,
+    /// Total handler calls that have ended.
+    pub calls: u64,
+    /// The total duration of those calls.
+    #[serde(rename = "handler_time_ms", serialize_with = "millis")]
+    pub handler_time: Duration,
+    /// Its routes. A processor without routes has one, with an empty name.
+    pub routes: Vec<RouteSnapshot>,
+    /// The records that hold back a commit and are stuck or have failed, oldest first.
+    pub blocking: Vec<BlockingRecord>,
+}
+
+/// The state of one route of a processor.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct RouteSnapshot {
+    /// Its topic or pattern.
+    pub name: String,
+    /// Handler calls that are running.
+    pub running: usize,
+    /// The limit on those calls.
+    pub concurrency: usize,
+    /// Whether the application has paused it.
+    pub is_paused: bool,
+    /// Whether its circuit breaker is open.
+    pub is_breaker_open: bool,
+}
+
+/// The lowest unfinished record of a partition, if it is stuck or a call for it has failed.
+#[derive(Debug, Clone, Serialize)]
+#[non_exhaustive]
+pub struct BlockingRecord {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// Its offset.
+    pub offset: i64,
+    /// The time since the processor received it.
+    #[serde(rename = "age_ms", serialize_with = "millis")]
+    pub age: Duration,
+    /// Whether it has held back commits for 30 s.
+    pub is_stuck: bool,
+    /// Whether a call for it has failed.
+    pub has_failed: bool,
+    /// The error of that call. It may quote the record, so only an inspector with `show_handler_errors` includes it.
+    pub last_error: Option<String>,
+}
+
+impl ProcessorSnapshot {
+    pub(super) fn new(handlers: &HandlerReport, errors: ErrorText) -> Option<Self> {
+        let metrics = handlers.metrics.as_ref()?;
+        let blocking = metrics.oldest_unfinished.iter().map(|record| {
+            let unfinished = handlers.unfinished.get(&record.partition);
+            let error = record.last_error.as_ref();
+            BlockingRecord {
+                topic: record.partition.topic().to_owned(),
+                partition: record.partition.partition(),
+                offset: record.offset,
+                age: record.age,
+                is_stuck: unfinished.is_some_and(|record| record.is_stuck),
+                has_failed: error.is_some(),
+                last_error: error.filter(|_| errors == ErrorText::Shown).cloned(),
+            }
+        });
+        let mut blocking: Vec<_> = blocking
+            .filter(|record| record.is_stuck || record.has_failed)
+            .collect();
+        blocking.sort_by_key(|record| Reverse(record.age));
+        let routes = metrics.routes.iter().map(|route| RouteSnapshot {
+            name: route.name.clone(),
+            running: route.running,
+            concurrency: route.concurrency,
+            is_paused: route.is_paused,
+            is_breaker_open: route.is_breaker_open,
+        });
+        Some(Self {
+            in_flight: metrics.in_flight,
+            waiting: metrics.waiting,
+            retrying: metrics.retrying,
+            held_bytes: metrics.held_bytes,
+            succeeded: metrics.succeeded,
+            retries: metrics.retries,
+            skipped: metrics.skipped,
+            dead_letters: metrics.dead_letters,
+            failing_keys: metrics.failing_keys,
+            calls: metrics.handler_time.count(),
+            handler_time: metrics.handler_time.sum(),
+            routes: routes.collect(),
+            blocking,
+        })
+    }
+}
+
+/// A restart would end a pause and reset a breaker, so neither may fail liveness.
+pub(super) fn problems(handlers: &HandlerReport) -> impl Iterator<Item = Problem> {
+    let subject = |is_affected: fn(&RouteMetrics) -> bool| {
+        let routes = handlers.metrics.as_ref()?.routes.iter();
+        let affected = routes.filter(|route| is_affected(route));
+        let names: Vec<_> = affected.map(|route| route.name.as_str()).collect();
+        match names[..] {
+            [] => None,
+            [""] => Some("the processor".to_owned()),
+            [name] => Some(format!("the route {name}")),
+            _ => Some(format!("the routes {}", abridged(&names, ROUTES_SHOWN))),
+        }
+    };
+    let breaker = subject(|route| route.is_breaker_open).map(|subject| {
+        let message =
+            format!("the circuit breaker is open for {subject}; probes test for recovery");
+        Problem::new(ProblemKind::BreakerOpen, Degraded, message)
+    });
+    let pause = subject(|route| route.is_paused).map(|subject| {
+        let message = format!("the application has paused {subject}");
+        Problem::new(ProblemKind::Paused, Degraded, message)
+    });
+    breaker.into_iter().chain(pause)
+}
