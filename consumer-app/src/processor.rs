@@ -30,6 +30,8 @@ mod commits;
 mod control;
 mod dead_letter;
 mod delivery;
+#[cfg(feature = "test-util")]
+mod delivery_builder;
 mod driver;
 mod error;
 mod fence;
@@ -72,6 +74,8 @@ pub use self::control::ControlError;
 use self::control::EarlyControls;
 pub use self::dead_letter::{DeadLetter, DeadLetterSink};
 pub use self::delivery::Delivery;
+#[cfg(feature = "test-util")]
+pub use self::delivery_builder::DeliveryBuilder;
 pub use self::error::{BoxError, Failure, Outage, Permanent, ProcessorError, RetryAfter};
 pub use self::handlers::with_state;
 pub use self::metrics::{

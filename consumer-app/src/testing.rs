@@ -1,6 +1,7 @@
 //! Test support: an in-memory broker, a paused clock and a [`Harness`] for each actor. Requires the feature `test-util`.
 //!
-//! Invalid set-up panics, which fails the test. See `docs/guide/testing.md` for examples.
+//! [`Delivery::builder`](crate::processor::Delivery::builder) makes a record for a handler, and [`TestBroker::records`] reads a
+//! topic. Invalid set-up panics, which fails the test. See `docs/guide/testing.md` and `testing-actors.md` for examples.
 
 mod harness;
 
@@ -9,8 +10,8 @@ use std::sync::Arc;
 
 pub use actor_kit::testing::{Probe, paused_runtime, run};
 pub use test_broker::{
-    self, ApiKey, Fault, ResponseError, ShareGroupConfig, ShareOffsetReset, ShareRecordState,
-    TestBroker,
+    self, ApiKey, Fault, ProducerRecord, ResponseError, ShareGroupConfig, ShareOffsetReset,
+    ShareRecordState, TestBroker,
 };
 pub use tokio::{sync::oneshot, time::sleep};
 pub use {buffer_actor, coordinator_actor, fetch_actor, metadata_actor, session_actor};

@@ -44,7 +44,6 @@ pub struct Delivery {
 impl Delivery {
     /// A delivery that belongs to no processor.
     #[cfg(feature = "test-util")]
-    #[expect(dead_code, reason = "temporary")]
     pub(super) fn detached(partition: TopicPartition, record: PackedRecord, attempt: u32) -> Self {
         let received = Arc::new(Received {
             assignment: Assignment::new(partition, super::scheduler::RouteId::ONLY),

@@ -1,0 +1,113 @@
+//! The helpers for a handler's tests, compared with what a processor receives.
+
+use std::convert::Infallible;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use consumer_app::processor::Delivery;
+use test_broker::{BatchBuilder, Compression, Error, ProducerRecord};
+use tokio::sync::mpsc;
+
+use crate::support::{broker, builder, poll, produce, reader_of, run};
+
+#[test]
+fn a_built_delivery_equals_a_received_one() {
+    run(async {
+        let records = [
+            ProducerRecord::new("v")
+                .key("k")
+                .header("h", "1")
+                .null_header("h"),
+            ProducerRecord::tombstone(""),
+        ];
+        let records = records.map(|record| record.timestamp(1_700_000_000_000));
+        let broker = broker(2);
+        broker.produce("t", 1, records.clone()).unwrap();
+        let (sender, mut received) = mpsc::unbounded_channel();
+        let processor = builder(&broker).group_id("g").processor(["t"]).local();
+        tokio::task::spawn_local(processor.concurrency(1).run(move |record| {
+            sender.send(record).unwrap();
+            std::future::ready(Ok::<_, Infallible>(()))
+        }));
+        let fields = |record: &Delivery| {
+            let headers: Vec<_> = record
+                .headers()
+                .iter()
+                .map(|h| (h.key(), h.value()))
+                .collect();
+            let time = (record.timestamp(), record.timestamp_type());
+            format!(
+                "{record:?} {:?} {:?} {headers:?} {time:?}",
+                record.key(),
+                record.value()
+            )
+        };
+        for (offset, record) in (0..).zip(records) {
+            let built = Delivery::builder("t", record)
+                .partition(1)
+                .offset(offset)
+                .build();
+            assert_eq!(fields(&built), fields(&received.recv().await.unwrap()));
+            assert!(!built.is_cancelled());
+        }
+    });
+}
+
+#[test]
+fn a_delivery_takes_any_valid_position_and_rejects_the_others() {
+    let builder = || Delivery::builder("t", "v");
+    let last = builder().offset(i64::MAX - 1).attempt(u32::MAX).build();
+    assert_eq!((last.offset(), last.attempt()), (i64::MAX - 1, u32::MAX));
+    for invalid in [
+        builder().attempt(0),
+        builder().partition(-1),
+        builder().offset(-1),
+        builder().offset(i64::MAX),
+    ] {
+        assert!(catch_unwind(AssertUnwindSafe(|| invalid.build())).is_err());
+    }
+}
+
+#[test]
+fn the_brokers_records_are_those_of_a_read_committed_consumer() {
+    run(async {
+        let broker = broker(2);
+        produce(&broker, 0, 3);
+        broker.delete_records("t", 0, 1).unwrap();
+        broker
+            .produce_compressed("t", 1, Compression::Lz4, [("k", "zipped")])
+            .unwrap();
+        let transactional = |id| BatchBuilder::new().producer(id, 0, 0).transactional();
+        let batches = [
+            transactional(1).record("aborted"),
+            transactional(2).record("committed"),
+            BatchBuilder::end_transaction(1, 0, false),
+            BatchBuilder::end_transaction(2, 0, true),
+            transactional(3).record("open"),
+        ];
+        for (offset, batch) in (1..).zip(batches) {
+            let batch = batch.base_offset(offset).build();
+            broker.append_raw("t", 1, &batch).unwrap();
+        }
+        let mut consumer = reader_of(&broker, 2, &[("isolation.level", "read_committed")]).await;
+        let mut expected = [Vec::new(), Vec::new()];
+        for _ in 0..3 {
+            for record in &poll(&mut consumer).await {
+                expected[record.partition() as usize].push(record.to_owned());
+            }
+        }
+        assert_eq!(expected.each_ref().map(Vec::len), [2, 2]);
+        assert_eq!(broker.partition_records("t", 1).unwrap(), expected[1]);
+        assert_eq!(broker.records("t").unwrap(), expected.concat());
+
+        assert!(matches!(
+            broker.records("typo"),
+            Err(Error::UnknownTopic { .. })
+        ));
+        let corrupt = BatchBuilder::new()
+            .base_offset(3)
+            .record("v")
+            .record_count(2);
+        broker.append_raw("t", 0, &corrupt.build()).unwrap();
+        assert!(matches!(broker.records("t"), Err(Error::Unreadable { .. })));
+    });
+}
