@@ -43,6 +43,7 @@ test("quickstart shows live traffic and each staged incident", async (t) => {
   await sees(ROWS, /refunds-1Open transaction/);
   await sees("#rebalances tr", "Revoked");
   await sees("#health", "Healthy");
+  assert.ok(await page.isHidden("#processor"));
   await sees(ROWS, /refunds-2No leader/);
   await page.click("#freeze");
   assert.equal(await page.textContent("#health"), "Degraded");
@@ -62,6 +63,43 @@ test("quickstart shows live traffic and each staged incident", async (t) => {
   assert.equal(await app.stop("SIGINT"), 0);
   await sees("#health", "Disconnected");
   await sees("main.stale");
+});
+
+test("a processor shows its work, a stuck record, an open breaker and a pause", async (t) => {
+  const app = await inspected(t, "quickstart", "--processor");
+  const { page, faults, sees } = await open(t, `http://${app.address}/`);
+  const query = await prometheus(t, app.address);
+  await sees("#counts div", /^Succeeded[1-9]/);
+  await sees("#counts div", /^Handler time\d+ ms/);
+  await sees("#counts div", /^Dead letters1/);
+  await sees("#counts div", /^Retrying[1-9]/);
+  await sees("#counts div", /^Waiting[1-9]/);
+  await sees("#routes tr", /^payoutsBreaker open/);
+  await sees("#routes tr", /^receiptsPaused/);
+  await sees("#routes tr", /^paymentsRunning/);
+  await sees("#blocking tr", /^payments-1Stuck.*account 4711/);
+  await sees("#blocking tr", /^payouts-0Stuck.*<h1>Bad Gateway<\/h1>/);
+  await page.click("#freeze");
+  assert.equal(await page.textContent("#health"), "Degraded");
+  assert.equal(await page.locator("main h1").count(), 0);
+  await sees("#problems", "circuit breaker is open for the route payouts");
+  await sees(ROWS, /receipts-0Paused/);
+  await sees("#lag p", /^[1-9][\d,]{4,} offsets uncommitted/);
+  await screenshot(page, "processor");
+  await page.emulateMedia({ colorScheme: "dark" });
+  await page.setViewportSize({ width: 390, height: 800 });
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 390);
+  await screenshot(page, "processor-phone");
+  await query('kafka_processor_metrics_breaker_open{route="payouts"} == 1');
+  await query("histogram_quantile(0.5, rate(kafka_processor_metrics_handler_seconds_bucket[1m])) > 0");
+  await query('kafka_consumer_fetch_manager_metrics_records_committed_lag{topic="receipts"} > 100');
+
+  await page.click("#freeze");
+  await sees("#health", "Healthy");
+  await sees("#states", "Running");
+  await page.locator("#blocking").waitFor({ state: "hidden" });
+  assert.deepEqual(faults, []);
+  assert.equal(await app.stop("SIGTERM"), 0);
 });
 
 test("10,000 partitions are paged, filtered, sorted and scraped, also in an outage", async (t) => {
@@ -111,19 +149,27 @@ test("names and messages are text, also under a path prefix", async (t) => {
   Object.assign(snapshot.brokers[0], { address: MARKUP, rack: MARKUP, error: MARKUP });
   snapshot.group.rebalances[0].partitions = [MARKUP];
   snapshot.health.problems = [{ severity: "degraded", message: MARKUP }];
+  const record = { topic: MARKUP, partition: 0, offset: 1, age_ms: 1, is_stuck: true, has_failed: true, last_error: MARKUP };
+  const hidden = Array(30).fill({ ...record, topic: "t", last_error: null });
+  const counts = { in_flight: 0, waiting: 0, retrying: 0, held_bytes: 0, succeeded: 0, retries: 0, skipped: 0, dead_letters: 0, calls: 0 };
+  snapshot.processor = { ...counts, routes: [{ name: MARKUP, running: 0, concurrency: 1 }], blocking: [record, ...hidden] };
   let reply = { json: snapshot };
   const { page, faults, sees } = await open(t, `${origin}/ops/kafka`, async (page) => {
     await page.route("**/ops/kafka", async (route) => route.fulfill({ response: await route.fetch({ url: origin }) }));
     await page.route("**/ops/kafka/snapshot", (route) => route.fulfill(reply));
   });
   await sees("#client", MARKUP);
-  assert.equal((await page.innerText("body")).split(MARKUP).length - 1, 9);
+  assert.equal((await page.innerText("body")).split(MARKUP).length - 1, 12);
+  await sees("#blocking td", "show_handler_errors");
+  await sees("#blocking td", "and 6 more");
   assert.equal(await page.locator("img").count(), 0);
   assert.equal((await query("kafka_consumer_live")).metric.client_id, MARKUP);
   assert.deepEqual(faults, []);
 
   reply = { status: 503, json: { status: "down", problems: [{ severity: "down", message: "closed" }] } };
   await sees("#health", "Down");
+  reply = { status: 503, json: { status: "not_ready", problems: [{ severity: "not_ready", message: "not started" }] } };
+  await sees("#health", "Not ready");
   reply = { status: 502, body: "Bad Gateway" };
   await sees("#problems", "HTTP status 502");
   reply = { json: snapshot };

@@ -21,11 +21,14 @@ impl Inspect {
     }
 
     pub(super) fn start(&self, consumer: &ConsumerHandle) -> io::Result<Option<InspectorServer>> {
+        self.serve(Inspector::new(consumer.clone()))
+    }
+
+    pub(super) fn serve(&self, inspector: Inspector) -> io::Result<Option<InspectorServer>> {
         let Some(address) = self.inspect else {
             return Ok(None);
         };
-        let server = Inspector::new(consumer.clone())
-            .start_on(address.unwrap_or(Inspector::DEFAULT_ADDRESS))?;
+        let server = inspector.start_on(address.unwrap_or(Inspector::DEFAULT_ADDRESS))?;
         let address = server.local_addr();
         let exposure = if address.ip().is_loopback() {
             ""

@@ -3,6 +3,7 @@
 mod check;
 mod embedded;
 mod live;
+mod processing;
 mod progress;
 
 use std::time::Duration;
@@ -35,10 +36,16 @@ pub(super) struct Arguments {
     records: u64,
     #[command(flatten)]
     inspect: Inspect,
+    /// With --inspect, show a processor with failing handlers instead of a poll loop.
+    #[arg(long, requires = "inspect")]
+    processor: bool,
 }
 
 pub(super) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let mut interrupt = Interrupt::listen()?;
+    if arguments.processor {
+        return processing::run(&arguments.inspect, interrupt).await;
+    }
     if arguments.inspect.is_requested() {
         return live::run(&arguments.inspect, interrupt).await;
     }
