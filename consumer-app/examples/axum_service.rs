@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use axum::{Router, extract::State, routing::get};
-use consumer_app::{Consumer, Error, GroupError, OffsetReset};
+use consumer_app::{Consumer, Error, GroupError, OffsetReset, ShutdownSignal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, oneshot};
@@ -72,23 +72,9 @@ async fn consume(consumer: &mut Consumer, ledger: &Ledger, stop: impl Future) ->
     }
 }
 
-/// Completes on SIGTERM, which containers send, or on Ctrl-C.
-async fn signal() -> std::io::Result<()> {
-    #[cfg(unix)]
-    {
-        use tokio::signal::unix::{SignalKind, signal};
-        let mut terminate = signal(SignalKind::terminate())?;
-        tokio::select! {
-            _ = terminate.recv() => Ok(()),
-            result = tokio::signal::ctrl_c() => result,
-        }
-    }
-    #[cfg(not(unix))]
-    tokio::signal::ctrl_c().await
-}
-
 #[tokio::main]
 async fn main() -> Result<()> {
+    let signal = ShutdownSignal::listen()?;
     let broker = demo::broker().await?;
     let consumer = Consumer::builder()
         .bootstrap_servers(&broker.bootstrap_servers())
@@ -101,7 +87,7 @@ async fn main() -> Result<()> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let address = listener.local_addr()?;
 
-    // A real service waits for `signal()` alone. This one also stops once it serves the expected total.
+    // A real service waits for `signal` alone. This one also stops once it serves the expected total.
     let client = async {
         let mut response = String::new();
         while !response.ends_with(&format!("\n{}", demo::TOTAL)) {
@@ -116,7 +102,7 @@ async fn main() -> Result<()> {
     };
     let stop = async {
         tokio::select! {
-            result = signal() => result.expect("cannot install signal handlers"),
+            () = signal => {}
             result = client => result.expect("GET /total failed"),
         }
     };

@@ -1,4 +1,4 @@
-//! A consumer whose metrics Prometheus can scrape:
+//! A consumer whose metrics reach Prometheus through the application's own `metrics` recorder. The inspector needs none.
 //!
 //! ```text
 //! cargo run -p consumer-app --example prometheus -- localhost:9092 orders 127.0.0.1:9184
@@ -10,7 +10,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use consumer_app::{Consumer, OffsetReset};
+use consumer_app::{Consumer, OffsetReset, ShutdownSignal};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -23,6 +23,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     else {
         return Err("usage: prometheus BROKERS TOPIC ADDRESS".into());
     };
+    let mut stop = ShutdownSignal::listen()?;
     let recorder = PrometheusBuilder::new().install_recorder()?;
     let listener = TcpListener::bind(&address).await?;
     tokio::spawn(serve(listener, recorder));
@@ -45,18 +46,11 @@ async fn main() -> Result<(), Box<dyn Error>> {
                     println!("{} records", records.len());
                 }
             }
-            () = interrupted() => break,
+            () = &mut stop => break,
         }
     }
     consumer.close(Duration::from_secs(5)).await?;
     Ok(())
-}
-
-async fn interrupted() {
-    // If no handler can be installed, Ctrl-C ends the process directly.
-    if tokio::signal::ctrl_c().await.is_err() {
-        std::future::pending().await
-    }
 }
 
 /// Responds to every request with the metrics, whatever its path.

@@ -89,6 +89,7 @@
 //! - [`ConsumerHandle::metrics`] returns [`Metrics`], and [`metric_definitions`] describes them. [`PartitionMetrics`],
 //!   [`PollMetrics`], [`ListenerMetrics`], [`GroupCounts`], [`ConsumedCounts`] and [`FetchSamples`] are its parts. In those,
 //!   [`Sampled`] holds recent values, [`Timing`] request counts and latencies, and [`Portion`] records and bytes.
+//! - [`ShutdownSignal`] completes on SIGTERM or Ctrl-C.
 //! - The module `testing` has an in-memory broker and a paused clock.
 //!
 //! # Features
@@ -122,6 +123,7 @@ mod metrics;
 mod producer;
 mod reader;
 mod records;
+mod signal;
 mod status;
 
 pub use actix_rt::ArbiterHandle;
@@ -153,6 +155,7 @@ pub use record_batch::{
 pub use records::{PartitionRecords, Record, Records, RecordsIter};
 pub use session_actor::FetchSamples;
 pub use share::ShareConsumer;
+pub use signal::ShutdownSignal;
 
 #[doc(hidden)]
 pub use buffer_actor::Policy;
@@ -168,6 +171,7 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/getting-started.md")]
 #[doc = include_str!("../../docs/guide/health.md")]
 #[doc = include_str!("../../docs/guide/inspector.md")]
+#[doc = include_str!("../../docs/guide/operations.md")]
 #[doc = include_str!("../../docs/guide/processor.md")]
 #[doc = include_str!("../../docs/guide/replays.md")]
 #[doc = include_str!("../../docs/guide/retries.md")]
@@ -175,5 +179,6 @@ pub use buffer_actor::Policy;
 #[doc = include_str!("../../docs/guide/security.md")]
 #[doc = include_str!("../../docs/guide/share-groups.md")]
 #[doc = include_str!("../../docs/guide/sinks.md")]
+#[doc = include_str!("../../docs/guide/testing-actors.md")]
 #[doc = include_str!("../../docs/guide/testing.md")]
 struct Examples;
