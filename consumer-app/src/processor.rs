@@ -66,7 +66,7 @@ mod workers;
 
 use std::future::{Pending, pending};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 
@@ -334,6 +334,13 @@ impl<S> Processor<S> {
     /// paused-clock tests and simulations.
     pub fn local(mut self) -> Self {
         self.settings.is_local = true;
+        self
+    }
+
+    /// Replaces the clock of retry deadlines, for simulations in which each host's tokio clock has its own origin.
+    #[doc(hidden)]
+    pub fn wall_clock(mut self, now: fn() -> SystemTime) -> Self {
+        self.settings.wall_clock = Some(now);
         self
     }
 

@@ -1,13 +1,14 @@
 //! The processor's settings, their defaults and their limits.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use actor_kit::Backoff;
 
 use super::dead_letter::Destination;
 use super::scheduler::{MAX_ROUTES, Rate, RouteId, RouteLimits};
 use super::topics::Topics;
+use super::wall_time::WallTime;
 use crate::handle::topics::is_topic_name;
 
 /// Longer durations are shortened to this, so that deadlines cannot overflow.
@@ -183,6 +184,7 @@ pub(super) struct Settings {
     pub(super) is_bounded: bool,
     pub(super) is_redrive: bool,
     pub(super) is_local: bool,
+    pub(super) wall_clock: Option<fn() -> SystemTime>,
 }
 
 impl Settings {
@@ -200,11 +202,16 @@ impl Settings {
             is_bounded: false,
             is_redrive: false,
             is_local: false,
+            wall_clock: None,
         }
     }
 
     pub(super) fn policy_of(&self, route: RouteId) -> &Policy {
         &self.routes[route.0].policy
+    }
+
+    pub(super) fn wall_time(&self) -> WallTime {
+        (self.wall_clock).map_or_else(WallTime::now, |now| WallTime::of(now()))
     }
 
     pub(super) const fn is_sink(&self) -> bool {

@@ -18,6 +18,11 @@ impl WallTime {
         self.0
     }
 
+    pub(super) fn of(time: SystemTime) -> Self {
+        let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
+        Self(signed(since_epoch).min(i64::MAX.into()) as u64)
+    }
+
     /// Advances with tokio's clock, so that deadlines work in tests that pause it. It also follows the system clock when that has
     /// been set by a second or more, or has run during a suspension.
     #[expect(

@@ -14,7 +14,6 @@ use crate::processor::scheduler::{Blame, Outcome, Retry, Subject};
 use crate::processor::settings::LastResort;
 use crate::processor::shared::Finish;
 use crate::processor::sink::Named;
-use crate::processor::wall_time::WallTime;
 use crate::processor::{DeadLetter, Failure, ProcessorError, span};
 
 impl Attempt {
@@ -46,7 +45,7 @@ impl Attempt {
         let deadline = policy
             .retry_for
             .filter(|_| !is_batch)
-            .map(|limit| (limit, WallTime::now()));
+            .map(|limit| (limit, shared.settings.wall_time()));
         let (blame, is_last, time_left) = shared.with(|state| {
             let (scheduler, partition) = (&mut state.scheduler, &received.assignment.partition);
             scheduler.returned(work, now);
